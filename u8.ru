@@ -1,1 +1,0 @@
-﻿INSERT DATA { <urn:a> <urn:b> "Grüße" }
