@@ -16,9 +16,10 @@ PRODUCT = "?a ?b ?c . ?d ?e ?f . ?g ?h ?i"  # more solutions than anybody can wa
 COUNTED = f"SELECT (COUNT(*) AS ?n) {{ {PRODUCT} }}"
 
 
-@pytest.fixture(scope="module")
-def broker():
-    running = RunningBroker.start("--set", "limits.query_s=3", "--set", "limits.update_s=2")
+@pytest.fixture(scope="module", params=["memory", "disk"])
+def broker(request, tmp_path_factory):
+    store = ["--data", str(tmp_path_factory.mktemp("data")), f"--set=store.engine={request.param}"]
+    running = RunningBroker.start(*store, "--set=limits.query_s=3", "--set=limits.update_s=5", memory=False)
     rows = " ".join(f"<urn:s{number}> <urn:p> {number} ." for number in range(QUADS))
     with Sparql(running.http) as sparql:
         sparql.update(f"INSERT DATA {{ {rows} }}")
@@ -87,6 +88,15 @@ def test_an_update_without_end_fails_and_queries_go_on(broker, sparql, before):
     assert "(limits.update_s)" in response.json()["error_description"]
     assert not sparql.ask("ASK { <urn:x> <urn:y> ?n }")
     assert others.slowest["query"] < 1
+
+
+def test_an_update_can_bring_its_own_endless_product():
+    """That the dataset is empty says nothing of a pattern behind data."""
+    running = RunningBroker.start("--set=limits.update_s=1")
+    data = f"INSERT DATA {{ <urn:s> <urn:p> {','.join(map(str, range(QUADS)))} }}"
+    with Sparql(running.http) as sparql:
+        response = sparql.try_update(f"{data} ; INSERT {{ <urn:x> <urn:y> ?n }} WHERE {{ {{ {COUNTED} }} }}")
+    assert (response.status_code, running.stop()) == (504, 0)
 
 
 def test_one_long_subscription_does_not_hold_up_the_next_on_its_socket(broker):

@@ -15,7 +15,7 @@ import time
 from collections import deque
 from typing import TYPE_CHECKING
 
-from triplewire.broker.errors import BrokerError, OverBudget, ShuttingDown
+from triplewire.broker.errors import BrokerError, OverBudget, ShuttingDown, TooManyRequests
 from triplewire.broker.model import BackgroundResults, BindingsDelta, Failure, Notification, Subscribe
 from triplewire.spu.units.naive import NaiveSpu
 from triplewire.spu.units.shaped import ShapedSpu
@@ -38,6 +38,8 @@ log = logging.getLogger("triplewire.broker.core")
 # How long a query is followed beside the core before that tries again: twice as long each time.
 _PATIENCE_S, _MOST_PATIENCE_S = 10.0, 3600.0
 _REMEMBERED = 1000
+# Copies of the dataset that wait for an evaluator: beyond the first number, units of one moment share one.
+_OWN_COPIES, _MOST_COPIES = 8, 32
 
 
 class BackgroundEvaluation:
@@ -58,6 +60,7 @@ class BackgroundEvaluation:
         self._told: dict[str, NaiveSpu] = {}
         self._patience: dict[Query, float] = {}
         self._work: list[Work] = []
+        self._recalled: dict[tuple[bool, int], WholeAnswers] = {}  # of that, by its moment
         self._answers: list[tuple[Subscribe, Notification | BrokerError]] = []
         self._messages: list[tuple[SubscriberId, CoreMessage]] = []
 
@@ -72,7 +75,7 @@ class BackgroundEvaluation:
         if not (self._messages or self._answers or self._work):
             return None
         found = BackgroundResults(tuple(self._messages), tuple(self._answers), tuple(self._work))
-        self._messages, self._answers, self._work = [], [], []
+        self._messages, self._answers, self._work, self._recalled = [], [], [], {}
         return found
 
     def _copy(self, check: Check) -> Moment:
@@ -218,13 +221,24 @@ class BackgroundEvaluation:
         found = self._set_apart(held.subscriptions, held.unit if isinstance(held.unit, NaiveSpu) else None)
         unknown = {one: _unit(one) for (_, told), one in found.items() if told is None}
         if unknown:
-            self._work_out(unknown, lambda check: self._store.copy(check, undo))
+            self._recall(unknown, undo)
         # What has changed since the others were told is due, whatever comes of the update
         for one in found.values():
             if one not in unknown:
                 self._want(one)
         self.sweep()  # first answers that nobody takes now
         return list(found.values())
+
+    def _recall(self, units: dict[QueryGroup, BackgroundUnit], undo: QuadDelta | None) -> None:
+        """Work out what these were told.  That moment can't wait for its turn, and to keep it takes a process."""
+        moment, waiting = (undo is None, self._store.now), len(self._running) - self._at_once
+        if waiting >= _OWN_COPIES and moment in self._recalled:
+            self._recalled[moment].add(units)
+        elif waiting >= _MOST_COPIES:
+            for held in units:
+                self._fail(held, _crowded())
+        elif (work := self._work_out(units, lambda check: self._store.copy(check, undo))) is not None:
+            self._recalled[moment] = work
 
     def _set_apart(
         self, subscriptions: Iterable[Subscription], whole: NaiveSpu | None = None
@@ -251,12 +265,15 @@ class BackgroundEvaluation:
 
     # --- answers ----------------------------------------------------------------------------------------------------
 
-    def _work_out(self, units: dict[QueryGroup, BackgroundUnit], copy: Copy) -> None:
+    def _work_out(self, units: dict[QueryGroup, BackgroundUnit], copy: Copy) -> WholeAnswers | None:
         try:
-            self._run(WholeAnswers(units, copy, self._limit_s))
+            work = WholeAnswers(units, copy, self._limit_s)
         except BrokerError as error:
             for held in units:
                 self._fail(held, error)
+            return None
+        self._run(work)
+        return work
 
     def done(self, work: Task) -> None:
         """An answer is there, or can't be had."""
@@ -271,8 +288,10 @@ class BackgroundEvaluation:
             unit.is_due = False
             if work.error is None or held in work.worked_out:
                 self._tell(held, work)
-            else:
+            elif held is work.failed or isinstance(work.error, ShuttingDown):
                 self._fail(held, work.error)
+            else:  # what it was told has gone with the process
+                self._fail(held, _crowded())
 
     def _tell_first(self, work: FirstAnswer) -> None:
         # Others have ended, or are followed beside the core by now
@@ -362,6 +381,10 @@ class BackgroundEvaluation:
 def _unit(held: QueryGroup) -> BackgroundUnit:
     assert isinstance(held.unit, BackgroundUnit)
     return held.unit
+
+
+def _crowded() -> BrokerError:
+    return TooManyRequests("it could not be evaluated among other expensive subscriptions: subscribe again")
 
 
 def _gone() -> BrokerError:

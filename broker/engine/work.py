@@ -162,17 +162,25 @@ class WholeAnswers(Work):
 
     def __init__(self, units: Mapping[QueryGroup, BackgroundUnit], copy: Copy, limit_s: float) -> None:
         super().__init__(next(iter(units.values())).query, copy, limit_s)
-        self.units = units
+        self.units: dict[QueryGroup, BackgroundUnit] = {}
         self.changes: dict[QueryGroup, BindingsDelta] = {}
         self.worked_out: set[QueryGroup] = set()  # all of them, where there is no `error`
         self._times: dict[QueryGroup, Collection[Term]] = {}
-        self.asked = frozenset(one.spuid for held in units for one in held.subscriptions)
+        self.asked: set[str] = set()
+        self.failed: QueryGroup | None = None  # whose answer the `error` is of
+        self.add(units)
+
+    def add(self, units: Mapping[QueryGroup, BackgroundUnit]) -> None:
+        """More of the same moment, before it runs."""
+        self.units.update(units)
+        self.asked.update(one.spuid for held in units for one in held.subscriptions)
         for unit in units.values():
             unit.is_due = unit.is_current = True
 
     def _do(self, dataset: Moment) -> None:
         for held, unit in self.units.items():
             self._begin()
+            self.failed, self._query = held, unit.query
             if unit.naive.has_answer:
                 self.changes[held] = unit.naive.after(None, dataset)
             else:

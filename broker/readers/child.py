@@ -18,6 +18,7 @@ from pyoxigraph import BlankNode, QueryBoolean, QueryResultsFormat, QuerySolutio
 from triplewire.broker.model import QueryForm
 
 from .backlog import write_change
+from .rehearsal import rehearsed
 from .wire import (
     CHANGES,
     DATA,
@@ -31,6 +32,7 @@ from .wire import (
     MEMORY,
     PANIC,
     QUESTION,
+    REHEARSAL,
     REOPEN,
     ChannelClosed,
 )
@@ -88,6 +90,8 @@ class Child:
     def _take(self, kind: int, payload: bytes) -> None:
         if kind == QUESTION:
             self._answer(*pickle.loads(payload))  # noqa: S301 - the broker's own
+        elif kind == REHEARSAL:
+            self._rehearse(*pickle.loads(payload)[:4])  # noqa: S301 - the broker's own
         elif kind == CHANGES:
             try:
                 store = self._opened()
@@ -119,8 +123,7 @@ class Child:
 
     def _write_answer(self, text: str, options: dict[str, Any], likely: str, name: bytes) -> None:
         if not self._has_own_chance and _CHANCE.search(text) is not None:
-            take_own_chance()
-            self._has_own_chance = True
+            self._take_own_chance()
         writer = _Writer(self._channel, likely, name)
         for left in reversed(range(self._attempts)):
             try:
@@ -134,11 +137,29 @@ class Child:
                 raise  # it is no question's failure alone: this process may have lost more than the answer
             except FAILURES as error:
                 if not (left and _are_gone(error) and writer.starts_anew()):
-                    failure = next(known.__name__ for known in FAILURES if isinstance(error, known))
-                    writer.end((ERROR, f"{failure}\n{error}".encode(errors="backslashreplace")))
+                    writer.end(_error(error))
                     return
             self._store = None
             time.sleep(_PAUSE_S)
+
+    def _rehearse(self, text: str, options: dict[str, Any], likely: str, name: bytes) -> None:
+        if not self._has_own_chance:
+            self._take_own_chance()
+        writer = _Writer(self._channel, likely, name)
+        try:
+            noted = rehearsed(self._opened(), text, options)
+        except FAILURES as error:
+            writer.end(_error(error))
+            return
+        if writer.format_for(QueryForm.SELECT) is not None:
+            pickle.dump(noted, writer)
+            writer.end((END, b""))
+
+    def _take_own_chance(self) -> None:
+        """Have blank nodes, UUID() and RAND() be others than in the broker and its other copies."""
+        for _ in range(_SEEDED_BYTES // _NODE_BYTES + 1):
+            BlankNode()
+        self._has_own_chance = True
 
     def _end(self, error: BaseException) -> NoReturn:
         # The iterators of the answer die here, on the thread that made them, if at all.
@@ -155,10 +176,9 @@ class Child:
             os._exit(1)
 
 
-def take_own_chance() -> None:
-    """In a copy of the broker: have blank nodes, UUID() and RAND() be others than in the broker and its other copies."""
-    for _ in range(_SEEDED_BYTES // _NODE_BYTES + 1):
-        BlankNode()
+def _error(error: Exception) -> Frame:
+    failure = next(known.__name__ for known in FAILURES if isinstance(error, known))
+    return ERROR, f"{failure}\n{error}".encode(errors="backslashreplace")
 
 
 class _Writer:

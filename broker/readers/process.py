@@ -25,6 +25,7 @@ from .wire import (
     MEMORY,
     POLL_S,
     QUESTION,
+    REHEARSAL,
     Channel,
     ChannelClosed,
 )
@@ -123,7 +124,7 @@ class ReaderProcess:
         asked = pickle.dumps(
             (question.text, question.options(), form.value if likely else "", name, question.cpu_s)
         )
-        channel.send(*before, (QUESTION, asked), check=check)
+        channel.send(*before, (REHEARSAL if question.is_rehearsal else QUESTION, asked), check=check)
         kind, payload = channel.receive(check)
         if kind == FORM:
             self._choose(QueryForm(payload.decode()), choose, sink, check)

@@ -52,6 +52,7 @@ class Question:
     cpu_s: float = 0.0  # processor time that the answer may take; 0 for any
     given: Given | None = None  # terms that variables are to have
     dataset: Mapping[str, Any] | None = None  # in Oxigraph's own words, instead of the graphs above
+    is_rehearsal: bool = False  # the text is an update, for `rehearsal.rehearsed`
     reads_clock: bool = False
     now: int = 0  # what NOW() is, in ns since 1970; 0: what the clock says
 

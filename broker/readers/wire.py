@@ -7,6 +7,7 @@
     to the child      QUESTION  pickled: the text, Oxigraph's options, the form that the answer likely has ("" for none)
                                 the format to write it in then, and
                                 the processor time that it may take (0: any)
+                      REHEARSAL the same of an update; the answer is what it noted, pickled (rehearsal.py)
                       FORMAT    after FORM: the format to write the answer in, its kind and media type
                       FORGET    after FORM: the answer is not wanted
                       CHANGES   what was written to the store since (backlog.py)
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 
 Frame: TypeAlias = tuple[int, bytes]
 
-QUESTION, FORMAT, FORGET, CHANGES, REOPEN = range(1, 6)
+QUESTION, FORMAT, FORGET, CHANGES, REOPEN, REHEARSAL = range(1, 7)
 FORM, LIKELY, DATA, END, ERROR, MEMORY, PANIC, FULL = range(11, 19)
 
 # How often whoever waits looks whether it still should.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pickle
 import time
 from itertools import chain
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
@@ -130,6 +131,10 @@ class Rows:
         if self._size > self._most_bytes:
             raise RequestTooLarge(f"the answer has more than {self._most_bytes} bytes ({self._setting})")
         return len(data)
+
+    def noted(self) -> list[Row]:
+        """The answer to a rehearsal."""
+        return list(pickle.loads(b"".join(self._parts)))  # noqa: S301 - from a process of ours
 
     def bindings(self, most_rows: int) -> Bindings:
         """The answer.  Raises RequestTooLarge."""

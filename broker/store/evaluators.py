@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import pickle
 import sys
 import time
 from dataclasses import replace
@@ -12,10 +11,9 @@ from typing import TYPE_CHECKING, Any
 
 from pyoxigraph import QuerySolutions
 
-from triplewire.broker.errors import DeadlineExceeded, NotAtOnce, OverBudget, RequestError, RequestTooLarge
-from triplewire.broker.readers.child import take_own_chance
-from triplewire.broker.readers.forking import run_forked
+from triplewire.broker.errors import DeadlineExceeded, NotAtOnce, OverBudget, RequestTooLarge
 from triplewire.broker.readers.question import Question
+from triplewire.broker.readers.rehearsal import rehearsed
 from triplewire.broker.sparql.budget import Budget, form_of
 
 from .engine_errors import told
@@ -101,14 +99,20 @@ class Evaluators:
         with self.away():
             pass
 
-    def solver(self, update: str) -> Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]:
+    def solver(self, update: str) -> Callable[..., Iterable[Iterable[Term | None]]]:
         """What solves the patterns of an update: all of them together within limits.update_s, from now."""
         return partial(self._solve, update, time.perf_counter() + self._limits.update_s)
 
     def _solve(
-        self, update: str, until: float, sparql: str, options: Mapping[str, Any]
+        self,
+        update: str,
+        until: float,
+        sparql: str,
+        options: Mapping[str, Any],
+        *,
+        is_rehearsal: bool = False,
     ) -> Iterable[Iterable[Term | None]]:
-        """The solutions of one pattern.  Others can ask meanwhile; other updates wait.
+        """The solutions of one pattern, or of a rehearsal.  Others can ask meanwhile; other updates wait.
 
         Raises:
             SyntaxError, ValueError, RuntimeError, OSError: as Oxigraph raised it.
@@ -117,55 +121,25 @@ class Evaluators:
         """
         if self.hurried:
             raise NotAtOnce
-        budget, live, form = self._budget, self._dataset.churn.live, form_of(update)
+        budget, live, form = self._budget, self._dataset.churn.live, (form_of(update), is_rehearsal)
         began = time.perf_counter()
         try:
-            if budget.allows(form, sparql, None, live):
+            # A rehearsal goes through what it has written itself, too: a quad takes two characters at least
+            if budget.allows(form, sparql, None, live + len(update) // 2 if is_rehearsal else live):
+                if is_rehearsal:
+                    return rehearsed(self._dataset.store, sparql, options)
                 found = self._dataset.store.query(sparql, **options)
                 assert isinstance(found, QuerySolutions)
                 return list(in_time(found, until - began))
             rows = Rows(self._limits.answer_bytes, "limits.answer_bytes")
-            self._ask(Question(sparql, dataset=options), rows, until)
-            return rows.bindings(sys.maxsize).rows
+            self._ask(Question(sparql, dataset=options, is_rehearsal=is_rehearsal), rows, until)
+            return rows.noted() if is_rehearsal else rows.bindings(sys.maxsize).rows
         except OverBudget as error:
-            raise DeadlineExceeded(self._too_long()) from error
+            raise DeadlineExceeded(
+                f"the update's WHERE took longer than {self._limits.update_s:g} s (limits.update_s): nothing has changed"
+            ) from error
         finally:
             budget.saw(form, None, live, time.perf_counter() - began)
-
-    def rehearse(self, update: str, work: Callable[[], Any]) -> Any:
-        """What `work` returns, which changes the store and takes that back: in a copy, where it may take long.
-
-        Raises:
-            RequestError, SyntaxError: as `work` does.
-            StoreError: it failed otherwise.
-            DeadlineExceeded: it takes longer than limits.update_s.
-        """
-        if self.hurried:
-            raise NotAtOnce
-        budget, live = self._budget, self._dataset.churn.live
-        form = form_of(update), "rehearsal"
-        began = time.perf_counter()
-
-        def check() -> None:
-            if time.perf_counter() > began + self._limits.update_s:
-                raise DeadlineExceeded(self._too_long())
-
-        try:
-            # A store on disk has threads, which no copy of the process has
-            if not self._dataset.is_copied or budget.allows(form, update, None, live):
-                return work()
-            with self.away():
-                done = run_forked(self._dataset.quiet, partial(_pickled, work), check)
-        finally:
-            budget.saw(form, None, live, time.perf_counter() - began)
-        found = pickle.loads(done)  # noqa: S301 - from ourselves
-        if isinstance(found, Exception):
-            raise found
-        return found
-
-    def _too_long(self) -> str:
-        limit_s = self._limits.update_s
-        return f"the update's WHERE took longer than {limit_s:g} s (limits.update_s): nothing has changed"
 
     def _here(self, question: Question) -> Bindings:
         with told(question.text, question.prefixes):
@@ -229,14 +203,3 @@ class CopiedDataset:
         with told(question.text, question.prefixes):
             self._copy.answer(question, rows.choose, rows, self._check)
         return rows.bindings(self._limits.answer_rows)
-
-
-def _pickled(work: Callable[[], Any]) -> bytes:
-    """What it returns, or what is wrong with the request; in a copy of the broker."""
-    take_own_chance()
-    try:
-        return pickle.dumps(work())
-    except SyntaxError as error:
-        return pickle.dumps(SyntaxError(*error.args))
-    except RequestError as error:
-        return pickle.dumps(RequestError(error.description, code=error.code))

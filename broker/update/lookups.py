@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from .templates import Graph
 
 _OPTIONAL = re.compile(r"\{\s*OPTIONAL\s*(\{[^{}]*\})\s*\}", re.IGNORECASE)
-_MOST = 1000  # solutions; what has more is for who can be ended
+_MOST = 1000  # quads that the solutions make; what has more is for who can be ended
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,15 +58,17 @@ class Lookup:
         """See `Template.bind`.  Raises ValueError."""
         return Lookup(self.pattern.bind(constants), self.optional)
 
-    def solutions(self, overlay: StagedChanges, graph: Graph) -> list[Mapping[str, Term | None]] | None:
-        """What the variables are in each solution over one graph; None where there are many."""
+    def solutions(
+        self, overlay: StagedChanges, graph: Graph, each: int
+    ) -> list[Mapping[str, Term | None]] | None:
+        """What the variables are in each solution over one graph; None where many quads would be made, `each` of one."""
         ((subject, predicate, object_, _),) = self.pattern.quads
         found = overlay.matching(
             subject,
             None if isinstance(predicate, Variable) else predicate,
             None if isinstance(object_, Variable) else object_,
             graph,
-            _MOST,
+            _MOST // max(1, each),
         )
         if found is None:
             return None

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, QuerySolutions
 
 from triplewire.broker.errors import RequestError, RequestTooLarge
+from triplewire.broker.readers.rehearsal import BLANK, NOTE, rehearsed
 from triplewire.broker.rights import ALL
 from triplewire.spu.analysis.ordering import ordered_pattern
 
@@ -42,24 +43,22 @@ if TYPE_CHECKING:
     from .templates import Template
 
     Solution = Mapping[str, Term | None]
+    Solve = Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]
 
-_NOTE = NamedNode("urn:x-triplewire:note")
-_BLANK = NamedNode("urn:x-triplewire:blank")
 _UNBOUND = NamedNode("urn:x-triplewire:unbound")
-_END = "urn:x-triplewire:end-of-rehearsal"
 _BLANK_VARIABLE = "triplewire_blank_"
 
 
 class Solving(NamedTuple):
     """How patterns are solved: by text and Oxigraph's options; what lets others go on; rows that were taken out.
 
-    `rehearse` does what changes the store and takes it back.
+    `rehearse` does what `rehearsed` does.
     """
 
-    solve: Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]
+    solve: Solve
+    rehearse: Solve
     pause: Callable[[], None] | None = None
     rows: LongValues | None = None
-    rehearse: Callable[[Callable[[], Any]], Any] = lambda work: work()
 
 
 def solved(
@@ -91,7 +90,9 @@ class UpdatePlan:
 
         Without `solving` patterns are solved here, however long that takes.
         """
-        self._solve, self._pause, self._rows, self._rehearse = solving or Solving(partial(solved, store))
+        self._solve, self._rehearse, self._pause, self._rows = solving or Solving(
+            partial(solved, store), partial(rehearsed, store)
+        )
         self._store = store
         self._prologue = prologue
         self._operations = operations
@@ -114,8 +115,8 @@ class UpdatePlan:
                 raise RequestTooLarge(
                     "so many rows of VALUES must be in the first operation that has a WHERE"
                 ) from None
-            rehearsal = _Rehearsal(self._store, self._prologue, self._operations, self._options)
-            self._rehearsed = self._rehearse(rehearsal.solutions)
+            rehearsal = _Rehearsal(self._prologue, self._operations, self._options)
+            self._rehearsed = rehearsal.solutions(self._rehearse)
             self._overlay = StagedChanges(self._store, self._rights, self._pause)
             return self._net()
 
@@ -178,7 +179,8 @@ class UpdatePlan:
             return None
         if operation.seen is not None or operation.using or operation.using_named:
             return None
-        return operation.lookup.solutions(self._overlay, operation.with_graph or DefaultGraph())
+        each = sum(len(one.quads) for one in (operation.delete, operation.insert) if one is not None)
+        return operation.lookup.solutions(self._overlay, operation.with_graph or DefaultGraph(), each)
 
     def _select(self, operation: Modify) -> Iterator[Solution]:
         variables = operation.variables
@@ -256,40 +258,25 @@ def _with_blanks(solution: Solution, template: Template) -> Solution:
 class _Rehearsal:
     """The request as Oxigraph carries it out and takes it back, and the solutions that came by."""
 
-    def __init__(
-        self,
-        store: pyoxigraph.Store,
-        prologue: str,
-        operations: Sequence[Operation],
-        options: Mapping[str, Any],
-    ) -> None:
-        self._store = store
+    def __init__(self, prologue: str, operations: Sequence[Operation], options: Mapping[str, Any]) -> None:
         self._prologue = prologue
         self._operations = operations
         self._options = options
-        self._noted: dict[int, list[Solution]] = defaultdict(list)
 
-    def solutions(self) -> dict[int, list[Solution]]:
+    def solutions(self, rehearse: Solve) -> dict[int, list[Solution]]:
         """For each Modify, by its place in the request."""
         parts = [self._written(number, operation) for number, operation in enumerate(self._operations)]
-        text = f"{self._prologue} {' ; '.join(parts)} ; CREATE GRAPH <{_END}> ; CREATE GRAPH <{_END}>"
-        functions: dict[NamedNode, Callable[..., Any]] = {_NOTE: self._note, _BLANK: lambda *_: BlankNode()}
         try:
-            self._store.update(text, custom_functions=functions, **self._options)
+            rows = rehearse(f"{self._prologue} {' ; '.join(parts)}", self._options)
         except RuntimeError as error:
-            if _END not in str(error):
-                raise RequestError(f"the update failed: {error!s:.300}", code="update_failed") from error
-        return dict(self._noted)
-
-    def _note(self, number: Literal, *values: Term) -> Literal:
-        place = int(number.value)
-        operation = self._operations[place]
-        names = _noted_names(operation)
-        bound = {
-            name: None if value == _UNBOUND else value for name, value in zip(names, values, strict=True)
-        }
-        self._noted[place].append(bound)
-        return Literal(True)
+            raise RequestError(f"the update failed: {error!s:.300}", code="update_failed") from error
+        noted: dict[int, list[Solution]] = defaultdict(list)
+        for number, *values in rows:
+            assert isinstance(number, Literal)
+            place = int(number.value)
+            pairs = zip(_noted_names(self._operations[place]), values, strict=True)
+            noted[place].append({name: None if value == _UNBOUND else value for name, value in pairs})
+        return dict(noted)
 
     def _written(self, number: int, operation: Operation) -> str:
         match operation:
@@ -317,14 +304,13 @@ class _Rehearsal:
     def _modify(self, number: int, operation: Modify) -> str:
         blanks = operation.insert.blanks if operation.insert is not None else ()
         made = [
-            f"BIND(<{_BLANK.value}>({place}) AS ?{_BLANK_VARIABLE}{name[1:]})"
-            for place, name in enumerate(blanks)
+            f"BIND({BLANK}({place}) AS ?{_BLANK_VARIABLE}{name[1:]})" for place, name in enumerate(blanks)
         ]
         values = [f"COALESCE(?{name}, <{_UNBOUND.value}>)" for name in operation.variables]
         values += [f"?{_BLANK_VARIABLE}{name[1:]}" for name in blanks]
         arguments = ", ".join([str(number), *values])
         names = " ".join(f"?{name}" for name in operation.variables) or "(1 AS ?triplewire_solution)"
-        note = f"BIND(<{_NOTE.value}>({arguments}) AS ?triplewire_noted)"
+        note = f"BIND({NOTE}({arguments}) AS ?triplewire_noted)"
         parts = [f"WITH {operation.with_graph}"] if operation.with_graph is not None else []
         if operation.delete is not None:
             parts.append(f"DELETE {{ {operation.delete.text('')} }}")

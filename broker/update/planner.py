@@ -118,8 +118,8 @@ class Planner:
             ready = [self._ready(one) for one in judged]
             solving = None
             if self._evaluators is not None:
-                rehearse = partial(self._evaluators.rehearse, update.sparql)
-                solving = Solving(self._evaluators.solver(update.sparql), self._pause, rows, rehearse)
+                solve = self._evaluators.solver(update.sparql)
+                solving = Solving(solve, partial(solve, is_rehearsal=True), self._pause, rows)
             return UpdatePlan(store, prologue, ready, self._options, rights, solving).delta()
         except SyntaxError:
             self._parse(with_one_prologue(update.sparql))  # for the position in the sender's own text

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
     Triple = tuple[int, int, int]
 
-# Quads that a look may find; what has more is for who can be ended.  Each of the few of a join is looked up by itself.
+# Quads that all looks together may find; what has more is for who can be ended.  Each of the few of a join is looked up by itself.
 _MOST, _FEW = 1000, 50
 _DEFAULT = DefaultGraph()
 _SELECT = re.compile(
@@ -180,7 +180,7 @@ class PreparedUpdate:
                 return None
         deleted: set[Quad] = set()
         inserted: set[Quad] = set()
-        found = self.look.quads(store, slots, _MOST)
+        found = self.look.quads(store, slots, _MOST // max(1, len(self.delete) + len(self.insert)))
         if found is None:
             return None
         for quad in found:
@@ -274,7 +274,7 @@ class PreparedQuery:
         slots = self.slots.filled(constants)
         found: list[tuple[str, Row]] = []
         try:
-            self._join(store, slots, 0, found)
+            self._join(store, slots, 0, found, _MOST)
         except _TooMuchError:
             return None
         if self.order is not None:
@@ -282,9 +282,9 @@ class PreparedQuery:
         return Bindings(self.names, tuple([row for _, row in found]))
 
     def _join(
-        self, store: pyoxigraph.Store, slots: list[Any], depth: int, found: list[tuple[str, Row]]
-    ) -> None:
-        """Put together what is found for the looks from `depth` on.  Raises _TooMuchError."""
+        self, store: pyoxigraph.Store, slots: list[Any], depth: int, found: list[tuple[str, Row]], steps: int
+    ) -> int:
+        """Put together what is found for the looks from `depth` on; the `steps` that are left.  Raises _TooMuchError."""
         if depth == len(self.looks):
             key = ""
             if self.order is not None:
@@ -293,17 +293,19 @@ class PreparedQuery:
                     raise _TooMuchError
                 key = term.value
             found.append((key, tuple([slots[slot] for slot in self.asked])))
-            return
+            return steps
         look = self.looks[depth]
         quads = look.quads(store, slots, _MOST if len(self.looks) == 1 else _FEW)
-        if quads is None or len(found) + len(quads) > _MOST:
+        if quads is None or len(quads) > steps:
             raise _TooMuchError
+        steps -= len(quads)
         for quad in quads:
             for place, slot in look.variables:
                 slots[slot] = quad[place]
-            self._join(store, slots, depth + 1, found)
+            steps = self._join(store, slots, depth + 1, found, steps)
         for _, slot in look.variables:
             slots[slot] = None
+        return steps
 
 
 def _narrowness(quad: Sequence[Place], bound: Collection[Place]) -> int:

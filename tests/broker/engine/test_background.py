@@ -225,6 +225,34 @@ def test_one_of_the_queries_that_are_given_away_fails(world, given_away):
     assert len(world.subscriptions) == 2
 
 
+def many_units(world):
+    """Sixty, each of which has to ask whether there is another row."""
+    write(world, f"INSERT DATA {{ {' '.join(f':a :p{n} 1, 2 .' for n in range(60))} }}")
+    for n in range(60):
+        world.subscribe(Query(f"PREFIX : <http://example.org/> ASK {{ ?s :p{n} ?o{n} }}"))
+    world.check()
+    world.impatience = 1.0
+
+
+def test_units_that_are_given_away_at_once_share_a_process(world):
+    """As after a large update; none of their subscriptions ends."""
+    many_units(world)
+    write(world, f"DELETE DATA {{ {' '.join(f':a :p{n} 1 .' for n in range(60))} }}")
+    assert (len(world.tasks), sum(len(task.units) for task in world.tasks)) == (10, 60)
+    write(world, "DELETE DATA { :a :p59 2 }")
+    world.check()
+
+
+def test_processes_that_wait_for_an_evaluator_are_bounded(world):
+    """Each keeps another moment; subscribers beyond them are told what to do."""
+    many_units(world)
+    write(world, *(f"DELETE DATA {{ :a :p{n} 1 }}" for n in range(34)))
+    outcome = world.core.handle(Update("PREFIX : <http://example.org/> DELETE DATA { :a :p34 1 }"))
+    ((_, failure),) = outcome.aside.messages
+    assert (len(world.tasks), outcome.aside.work) == (34, ())
+    assert "subscribe again" in failure.description
+
+
 def test_an_update_that_fails_keeps_no_earlier_change_back(world):
     """The core was about to follow the query again, gives it away for the update, and then nothing is written."""
     world.impatience = 1.0

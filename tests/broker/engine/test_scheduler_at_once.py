@@ -84,6 +84,18 @@ async def test_others_are_for_the_core_thread(one, text):
     assert one.scheduler.statistics.updates == 2
 
 
+async def test_few_solutions_with_a_long_template_are_for_the_core_thread(one):
+    """Whether or not its form is known by then."""
+    await one.scheduler.submit(insert(*range(50)))
+    made = " ".join(f":t{number} :q ?o ." for number in range(50))
+    for subject in (":nobody", ":s"):
+        await one.scheduler.submit(update(f"INSERT {{ {made} }} WHERE {{ {subject} :p ?o }}"))
+    assert [thread is threading.current_thread() for thread in (one.threads[1], one.threads[-1])] == [
+        True,
+        False,
+    ]
+
+
 async def test_what_was_too_much_is_tried_again_later(one):
     """Not each time: its first part would be done twice."""
     tries = []

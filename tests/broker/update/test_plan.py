@@ -209,7 +209,9 @@ def test_what_is_looked_up_is_what_oxigraph_finds(data, texts):
     read = READER.read(text)
     if read is not None:
         with suppress(SyntaxError):
-            UpdatePlan(store, *read, {"base_iri": BASE}, solving=Solving(asked_nothing)).delta()
+            UpdatePlan(
+                store, *read, {"base_iri": BASE}, solving=Solving(asked_nothing, asked_nothing)
+            ).delta()
 
 
 def test_functions_are_evaluated_once():

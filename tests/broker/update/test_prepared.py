@@ -119,6 +119,15 @@ def test_what_is_much_is_not_tried_each_time():
     assert any(queries.answer(ask("a"), store) is not None for _ in range(100))
 
 
+def test_a_join_that_finds_nothing_has_a_bound_too():
+    """Eight steps among forty who all know each other would keep the event loop for years."""
+    people = [NamedNode(f"urn:{number}") for number in range(40)]
+    store = store_of(Quad(one, NamedNode("urn:knows"), other) for one in people for other in people)
+    steps = " ".join(f"?p{number} <urn:knows> ?p{number + 1} ." for number in range(8))
+    text = f"SELECT ?mail {{ <urn:0> <urn:knows> ?p0 . {steps} ?p8 <urn:mail> ?mail }}"
+    assert PreparedQueries(SparqlConfig()).answer(text, store) is None
+
+
 FORMS = [
     "DELETE {{ {0} {1} ?o }} INSERT {{ {0} {1} {2} }} WHERE {{ OPTIONAL {{ {0} {1} ?o }} }}",
     "DELETE {{ {0} {1} ?o }} INSERT {{ {0} {1} {2} }} WHERE {{ {0} {1} ?o }}",
