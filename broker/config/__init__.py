@@ -21,7 +21,7 @@ from triplewire.broker.errors import ConfigError
 from triplewire.broker.wire.marked_text import decoded
 
 from .checks import check
-from .connectors import InputConfig, OutputConfig
+from .connectors import InputConfig, OutputConfig, ServerLogin
 from .jpar import endpoint_settings, engine_settings
 from .older_names import with_todays_names
 from .overlay import RelayConfig, TrackerConfig
@@ -153,7 +153,7 @@ class StoreConfig:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class JournalConfig:
+class JournalConfig(ServerLogin):
     """How safe, how large and how old; sizes and ages are of files that a snapshot has made dispensable.
 
     `fsync` says when what was appended is made safe from a loss of power: before each answer ("always"), every

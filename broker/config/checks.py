@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.errors import ConfigError
 
-from .connector_checks import check_connectors
+from .connector_checks import check_connectors, check_login
 from .stream_checks import check_streams
+from .topic_address import TopicAddress
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -113,6 +114,7 @@ def _check_shared(config: Config) -> None:
         raise ConfigError(
             f"journal.topic must be up to 200 letters, digits, '_', '-' and '.', not {journal.topic!r:.80}"
         )
+    check_login("journal", TopicAddress.of_journal(journal.kafka, journal.topic), journal)
     host = config.tls.host if config.tls.certificate else config.http.host
     if host in _ANY and not journal.url:
         raise ConfigError("journal.url must say where the other brokers reach this one")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ConfigError
 
-from .connectors import InputConfig, OutputConfig
+from .connectors import MECHANISMS, InputConfig, OutputConfig, ServerLogin
 from .stream_checks import check_subscription
 from .topic_address import SCHEMES, TopicAddress
 
@@ -57,7 +57,7 @@ def _check_output(path: str, output: OutputConfig) -> None:
         raise ConfigError(f"{path}.url has {_KEY}, which only topics of MQTT can have, and with {path}.key")
     if address.is_mqtt and re.search(r"[+#]", address.topic):
         raise ConfigError(f"{path}.url: + and # stand for several topics, and messages are sent to one")
-    _check_user(path, address, output)
+    check_login(path, address, output)
 
 
 def _check_input(path: str, input_: InputConfig) -> None:
@@ -65,7 +65,7 @@ def _check_input(path: str, input_: InputConfig) -> None:
         raise ConfigError(f"{path} needs jsap and id: which update its messages are made")
     if not input_.timeout_s:
         raise ConfigError(f"{path}.timeout_s must be more than 0")
-    _check_user(path, _topic(path, input_.url, SCHEMES), input_)
+    check_login(path, _topic(path, input_.url, SCHEMES), input_)
 
 
 def _topic(path: str, url: str, schemes: tuple[str, ...]) -> TopicAddress:
@@ -77,6 +77,9 @@ def _topic(path: str, url: str, schemes: tuple[str, ...]) -> TopicAddress:
         raise ConfigError(f"{path}.url {error}") from error
 
 
-def _check_user(path: str, address: TopicAddress, config: OutputConfig | InputConfig) -> None:
+def check_login(path: str, address: TopicAddress, config: ServerLogin) -> None:
+    """Raises ConfigError where nobody can log in so."""
+    if config.sasl not in MECHANISMS:
+        raise ConfigError(f"{path}.sasl must be one of {', '.join(MECHANISMS)}, not {config.sasl!r:.80}")
     if bool(address.user) != bool(config.secret):
-        raise ConfigError(f"{path}: a user in url and a file with the password, secret, belong together")
+        raise ConfigError(f"{path}: a user in the URL and a file with the password, secret, belong together")

@@ -4,9 +4,20 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OutputConfig:
+class ServerLogin:
+    """How the broker logs in at another server: files with a secret and with authorities, and Kafka's SASL mechanism."""
+
+    secret: str = ""
+    ca: str = ""
+    sasl: str = "PLAIN"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OutputConfig(ServerLogin):
     """The changes in the results of a query, sent to `url`; without one there is no output.
 
     `key` names the variable by whose values changes are sent apart.  `secret` is a file: of a webhook with what
@@ -21,8 +32,6 @@ class OutputConfig:
     default_graphs: tuple[str, ...] = ()
     named_graphs: tuple[str, ...] = ()
     key: str = ""
-    secret: str = ""
-    ca: str = ""
     directory: str = ""
     timeout_s: float = 30.0
     message_bytes: int = 512 * 1024
@@ -30,7 +39,7 @@ class OutputConfig:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class InputConfig:
+class InputConfig(ServerLogin):
     """Messages of a topic at `url`, each of which is made an update of the profile `jsap`; without one there is no input.
 
     `bindings` say where in a message the values of the update's forced bindings are.
@@ -40,7 +49,5 @@ class InputConfig:
     jsap: str = ""
     id: str = ""
     bindings: dict[str, str] = field(default_factory=dict)
-    secret: str = ""
-    ca: str = ""
     directory: str = ""
     timeout_s: float = 30.0

@@ -56,6 +56,21 @@ class TopicAddress(NamedTuple):
             raise ConfigError("has several hosts, and MQTT knows one")
         return cls(scheme, user, tuple(found), topic)
 
+    @classmethod
+    def of_journal(cls, servers: str, topic: str) -> TopicAddress:
+        """That of `journal.kafka` and `journal.topic`; without a scheme, `kafka://` is meant.
+
+        Raises:
+            ConfigError: it is none.
+        """
+        scheme, _, place = servers.replace(" ", "").removesuffix("/").rpartition("://")
+        if scheme not in {"", "kafka", "kafka+ssl"} or "/" in place:
+            raise ConfigError("journal.kafka must be like host:9092,other:9092 or kafka+ssl://user@host:9093")
+        try:
+            return cls.of(f"{scheme or 'kafka'}://{place}/{topic}")
+        except ConfigError as error:
+            raise ConfigError(f"journal.kafka {error}") from error
+
     @property
     def is_tls(self) -> bool:
         """Whether the connection is over TLS."""

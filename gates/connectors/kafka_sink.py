@@ -15,8 +15,9 @@ from aiokafka.admin import AIOKafkaAdminClient
 from aiokafka.errors import KafkaError
 from aiokafka.structs import OffsetAndMetadata
 
+from triplewire.clients.kafka.connection import connection_of, producer_ended
+
 from .events import MEDIA_TYPE
-from .kafka_client import connection_of, producer_ended
 from .sink import Undelivered
 
 if TYPE_CHECKING:
@@ -48,7 +49,7 @@ class KafkaSink:
         self._name = name
         self._timeout_s = config.timeout_s
         self._most = max(_LEAST_REQUEST, 2 * config.message_bytes)
-        self._connection = connection_of(path, config, address)
+        self._connection = connection_of(path, config, address, config.timeout_s)
         self._place = TopicPartition(address.topic, 0)
         self._producer: AIOKafkaProducer | None = None
         self._last = ""  # that was there when we connected

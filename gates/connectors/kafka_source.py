@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 from aiokafka import AIOKafkaConsumer, TopicPartition
 from aiokafka.errors import KafkaError
 
-from .kafka_client import connection_of, consumer_ended
+from triplewire.clients.kafka.connection import connection_of, consumer_ended
+
 from .messages import Away, Message
 
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ class KafkaSource:
         self._address = address
         self._group = group
         self._timeout_s = config.timeout_s
-        self._connection = connection_of(path, config, address)
+        self._connection = connection_of(path, config, address, config.timeout_s)
         self._consumer: AIOKafkaConsumer | None = None
         self.trouble = ""
 

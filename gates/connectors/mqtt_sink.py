@@ -15,9 +15,9 @@ import aiomqtt
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
+from triplewire.clients.auth.server_login import password_of, tls_of
 from triplewire.clients.protocol.finishing import finished
 
-from .credentials import password_of, tls_of
 from .events import MEDIA_TYPE
 from .sink import Undelivered
 

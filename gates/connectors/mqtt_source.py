@@ -6,11 +6,11 @@ import asyncio
 import hashlib
 from typing import TYPE_CHECKING
 
+from triplewire.clients.auth.server_login import password_of, tls_of
 from triplewire.clients.mqtt.link import MqttLink
 from triplewire.clients.mqtt.settings import MqttSettings, Tls
 from triplewire.clients.settings import ClientSettings
 
-from .credentials import password_of, tls_of
 from .messages import Away, Message
 
 if TYPE_CHECKING:

@@ -15,8 +15,8 @@ from urllib.parse import quote
 import httpx
 
 from triplewire.broker.errors import ConfigError
+from triplewire.clients.auth.server_login import tls_of
 
-from .credentials import tls_of
 from .events import MEDIA_TYPE
 from .sink import Undelivered
 

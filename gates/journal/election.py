@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from aiokafka import AIOKafkaConsumer
 from aiokafka.coordinator.protocol import ConsumerProtocolMemberAssignment, ConsumerProtocolMemberMetadata
 
-from triplewire.gates.connectors.kafka_client import within
+from triplewire.clients.kafka.connection import consumer_ended
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 _SESSION_MS = 6000
 _HEARTBEAT_MS = 500
 _FOREVER_MS = 10**12
-_END_S = 2.0
 
 
 class Election:
@@ -46,7 +45,7 @@ class Election:
         """Take part.  Raises KafkaError."""
         group = AIOKafkaConsumer(
             self._topic.name,
-            bootstrap_servers=self._topic.server,
+            **self._topic.connection,
             group_id=self._topic.name,
             partition_assignment_strategy=(self,),
             session_timeout_ms=_SESSION_MS,
@@ -65,7 +64,7 @@ class Election:
         """Let the others elect another one, at once."""
         group, self._group = self._group, None
         if group is not None:
-            await within(_END_S, group.stop())
+            await consumer_ended(group)
 
     def metadata(self, topics: Iterable[str]) -> Any:
         """What the others are told of this one."""

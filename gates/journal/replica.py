@@ -16,12 +16,13 @@ import time
 from collections import deque
 from typing import TYPE_CHECKING, Any
 
-import pyoxigraph
 from aiokafka.errors import KafkaError, OffsetOutOfRangeError
 
 from triplewire.broker.dataset.copying import bring_forward, difference
 from triplewire.broker.errors import BrokerError, OutcomeUnknown, StoreError
 from triplewire.broker.model import QuadDelta, Replay
+from triplewire.clients.kafka.connection import reason_of
+from triplewire.clients.kafka.journal import Head, JournalTopics, record_in
 
 from .arrivals import Arrivals
 from .election import Election
@@ -29,17 +30,17 @@ from .follower import Following
 from .forwarder import Forwarder
 from .leader import leader_auth
 from .shared_writes import SharedWrites
-from .topic import Topic, record_in
-from .topic_snapshots import TopicSnapshots, encode_head
+from .topic import Topic
+from .topic_snapshots import TopicSnapshots
 
 if TYPE_CHECKING:
+    import pyoxigraph
+
     from triplewire.broker.config import Config
     from triplewire.broker.engine.scheduler import Scheduler
     from triplewire.broker.journal.record import Record
     from triplewire.broker.model import Updated
     from triplewire.broker.store.embedded import EmbeddedStore
-
-    from .topic_snapshots import Head
 
 log = logging.getLogger("triplewire.gates.journal")
 
@@ -65,8 +66,9 @@ class Replica:
         self._outgoing = store.dataset.outgoing
         self._outgoing.send = self._send
         self._loop = asyncio.get_running_loop()
-        self._topic = Topic(journal.kafka, journal.topic)
-        self._snapshots = TopicSnapshots(journal.kafka, journal.topic)
+        topics = JournalTopics(journal)
+        self._topic = Topic(topics)
+        self._snapshots = TopicSnapshots(topics)
         self._election: Election | None = None
         forwarder = Forwarder(config.follow, config.paths, self)
         self.writes = SharedWrites(
@@ -91,17 +93,26 @@ class Replica:
                 await self._fill()
                 return
             except (KafkaError, OSError, TimeoutError) as error:
-                self._failed(f"waiting for it: {_told(error)}")
+                self._failed(f"waiting for it: {reason_of(error)}")
             await self._topic.close()
             await asyncio.sleep(wait_s)
             wait_s = min(2 * wait_s, longest_s)
 
     async def _fill(self) -> None:
-        found = await self._snapshots.newest()
-        store, sequence = pyoxigraph.Store(), 0
-        offset = await self._topic.first()
-        if found is not None:
-            head, store, _ = found
+        store, sequence, self._next = await self._rebuilt()
+        self._dataset.adopt(store, await asyncio.to_thread(len, store), sequence)
+        self._arrivals.leapt(sequence)
+        self.state.sequence = self.state.leader_sequence = sequence
+        log.info("= %s: begun with record %d", self._topic.server, sequence)
+
+    async def _rebuilt(self) -> tuple[pyoxigraph.Store, int, int]:
+        """The dataset of now, its last record, and the offset behind that.
+
+        A snapshot alone is the dataset of no known record: it may have some of those that follow its head.
+        """
+        head, store = await self._snapshots.newest()
+        sequence, offset = 0, await self._topic.first()
+        if head is not None:
             sequence, offset = head.sequence, head.offset
             self._repeats.learn(head.known)
             self.state.snapshots += 1
@@ -117,11 +128,7 @@ class Replica:
                     raise StoreError(f"the topic {self._topic.name} has no record {sequence + 1}")
                 sequence = max(sequence, record.sequence)
             await asyncio.to_thread(bring_forward, store, map(_delta, records))
-        self._next = end
-        self._dataset.adopt(store, await asyncio.to_thread(len, store), sequence)
-        self._arrivals.leapt(sequence)
-        self.state.sequence = self.state.leader_sequence = sequence
-        log.info("= %s: begun with record %d", self._topic.server, sequence)
+        return store, sequence, await self._topic.position()
 
     def _note(self, record: Record) -> None:
         self.state.time_ms = record.time_ms
@@ -141,14 +148,14 @@ class Replica:
                     joined = asyncio.create_task(self._join(self._election))
                 try:
                     await self._beat()
-                    await self._step(scheduler)
+                    try:
+                        await self._step(scheduler)
+                    except OffsetOutOfRangeError:
+                        await self._leap(scheduler)
                     wait_s = _RETRY_S[0]
                     continue
-                except OffsetOutOfRangeError:
-                    self._failed("the topic has forgotten what comes next")
-                    await self._leap(scheduler)
                 except (KafkaError, BrokerError, TimeoutError, OSError) as error:
-                    self._failed(_told(error))
+                    self._failed(reason_of(error))
                 except Exception as error:  # an error of ours must not end it without a word
                     self._failed(repr(error))
                     log.exception("! %s can't be followed", self._topic.server)
@@ -266,19 +273,18 @@ class Replica:
         log.warning("= this broker writes no more; %d updates were taken back", len(changes))
 
     async def _leap(self, scheduler: Scheduler) -> None:
-        """From whatever is here to the newest snapshot."""
-        found = await self._snapshots.newest()
-        if found is None:
-            raise StoreError("no snapshot has what the topic has forgotten")
-        head, store, _ = found
-        delta = await asyncio.to_thread(difference, self._dataset.store, store)
-        await scheduler.replay(Replay(delta, head.sequence, leap=True))
-        self._repeats.learn(head.known)
-        self._next = head.offset
-        self._topic.go_to(head.offset)
-        self.state.sequence = head.sequence
-        self.state.snapshots += 1
-        self._arrivals.leapt(head.sequence)
+        """From whatever is here to the dataset of now, as one change."""
+        self._failed("the topic has forgotten what comes next")
+        try:
+            store, sequence, offset = await self._rebuilt()
+            if sequence < self.state.sequence:
+                raise StoreError(f"the topic ends with record {sequence}, before this broker's dataset")
+            delta = await asyncio.to_thread(difference, self._dataset.store, store)
+            await scheduler.replay(Replay(delta, sequence, leap=True))
+            self._next, self.state.sequence = offset, sequence
+            self._arrivals.leapt(sequence)
+        finally:
+            self._topic.go_to(self._next)
 
     async def _make_snapshot(self) -> None:
         """For those who come later; only who may write can publish it."""
@@ -316,7 +322,7 @@ class Replica:
             changes = self._outgoing.take()
             count = len(changes)
             records = [change.data for change in changes]
-            beside = None if head is None else (self._snapshots.heads, encode_head(head))
+            beside = None if head is None else (self._snapshots.heads, head.encode())
             if not records and beside is None:
                 return 0
             try:
@@ -324,9 +330,9 @@ class Replica:
                     offsets = await self._topic.commit(records, beside)
             except BaseException as error:
                 self._outgoing.lose()
-                self._failed(f"it did not take an update: {_told(error)}")
+                self._failed(f"it did not take an update: {reason_of(error)}")
                 raise OutcomeUnknown(
-                    f"Kafka did not confirm it: {_told(error)}; it may be carried out, or not"
+                    f"Kafka did not confirm it: {reason_of(error)}; it may be carried out, or not"
                 ) from error
             if count:
                 self._next = offsets[count - 1] + 1
@@ -356,10 +362,6 @@ class Replica:
         if self._election is not None:
             await self._election.leave()
         await self._topic.close()
-
-
-def _told(error: BaseException) -> str:
-    return "no answer in time" if isinstance(error, TimeoutError) else f"{error!r:.200}"
 
 
 def _delta(record: Record) -> QuadDelta:

@@ -7,25 +7,21 @@ one that began.  Readers see what was committed.  Beside it is a topic for snaps
 from __future__ import annotations
 
 import asyncio
-import logging
 from typing import TYPE_CHECKING, Any
 
-from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
+from aiokafka import AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic, RecordsToDelete
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import KafkaError, TopicAlreadyExistsError, for_code
 
 from triplewire.broker.dataset.outgoing import MOST_BYTES
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.feed import FeedParser, record_of
 from triplewire.broker.journal.quad_lines import WRITER
-from triplewire.gates.connectors.kafka_client import within
+from triplewire.clients.kafka.connection import consumer_ended, producer_ended
 
 if TYPE_CHECKING:
-    from triplewire.broker.journal.record import Record
+    from triplewire.clients.kafka.journal import JournalTopics
 
-# It tells of each step, and of a Kafka that is away every second
-logging.getLogger("aiokafka").setLevel(logging.CRITICAL)
 # With room for what a message has besides its record
 MESSAGE_BYTES = MOST_BYTES + 64 * 1024
 _WRITTEN_BY = [("writer", WRITER.encode())]  # which version of Oxigraph
@@ -33,16 +29,17 @@ _KEPT = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-
 _BATCH_BYTES = 512 * 1024
 _TRANSACTION_MS = 30_000
 _AT_ONCE = 1000
-_END_S = 2.0
 
 
 class Topic:
     """One broker's connections to it; for one event loop."""
 
-    def __init__(self, server: str, name: str) -> None:
-        self.server = server
-        self.name = name
-        self.partition = TopicPartition(name, 0)
+    def __init__(self, topics: JournalTopics) -> None:
+        self.server = topics.address.shown
+        self.name: str = topics.records.topic
+        self.partition = topics.records
+        self.connection = topics.connection
+        self._topics = topics
         self._reader: Any = None
         self._writer: Any = None
 
@@ -53,14 +50,8 @@ class Topic:
             KafkaError: Kafka is not there.
             StoreError: the topic is not one that could keep a dataset.
         """
-        await made(self.server, self.name, partitions=1)
-        reader = AIOKafkaConsumer(
-            bootstrap_servers=self.server,
-            isolation_level="read_committed",
-            auto_offset_reset="none",
-            enable_auto_commit=False,
-        )
-        await _begun(reader)
+        await made(self.connection, self.name, partitions=1)
+        reader = await self._topics.reader()
         reader.assign([self.partition])
         self._reader = reader
 
@@ -102,13 +93,17 @@ class Topic:
         """Be the one who writes: whoever did before can't from here on.  Raises KafkaError."""
         await self.stop_writing()
         writer = AIOKafkaProducer(
-            bootstrap_servers=self.server,
+            **self.connection,
             transactional_id=self.name,
             transaction_timeout_ms=_TRANSACTION_MS,
             max_batch_size=_BATCH_BYTES,
             max_request_size=MESSAGE_BYTES,
         )
-        await _begun(writer)
+        try:
+            await writer.start()
+        except BaseException:
+            await producer_ended(writer)
+            raise
         self._writer = writer
 
     async def commit(
@@ -138,43 +133,28 @@ class Topic:
         """Another one may write."""
         writer, self._writer = self._writer, None
         if writer is not None:
-            await _ended(writer)
+            await producer_ended(writer)
 
     async def forget_before(self, offset: int) -> None:
         """Let go of older records.  Raises KafkaError."""
-        await forget(self.server, self.partition, offset)
+        await forget(self.connection, self.partition, offset)
 
     async def close(self) -> None:
         """Let go of all connections."""
         await self.stop_writing()
         reader, self._reader = self._reader, None
         if reader is not None:
-            await _ended(reader)
+            await consumer_ended(reader)
 
 
-def record_in(message: Any) -> Record:
-    """The record in a message.
-
-    Raises:
-        StoreError: there is none.
-    """
-    try:
-        (frame,) = FeedParser(MESSAGE_BYTES).feed(message.value)
-        return record_of(frame, dict(message.headers).get("writer", b"").decode())  # type: ignore[arg-type]
-    except (ValueError, SyntaxError, TypeError) as error:
-        raise StoreError(
-            f"message {message.offset} of the topic {message.topic} is no record: {error}"
-        ) from error
-
-
-async def made(server: str, name: str, partitions: int) -> None:
+async def made(connection: dict[str, Any], name: str, partitions: int) -> None:
     """Make a topic that keeps everything, if there is none of that name.
 
     Raises:
         KafkaError: Kafka is not there, or refuses.
         StoreError: it is there, and forgets.
     """
-    admin = AIOKafkaAdminClient(bootstrap_servers=server)
+    admin = AIOKafkaAdminClient(**connection)
     try:
         await admin.start()
         settings = {**_KEPT, "max.message.bytes": str(MESSAGE_BYTES)}
@@ -196,28 +176,11 @@ async def made(server: str, name: str, partitions: int) -> None:
         await admin.close()
 
 
-async def forget(server: str, partition: TopicPartition, offset: int) -> None:
+async def forget(connection: dict[str, Any], partition: TopicPartition, offset: int) -> None:
     """Let go of a partition's messages before `offset`.  Raises KafkaError."""
-    admin = AIOKafkaAdminClient(bootstrap_servers=server)
+    admin = AIOKafkaAdminClient(**connection)
     try:
         await admin.start()
         await admin.delete_records({partition: RecordsToDelete(before_offset=offset)})
     finally:
         await admin.close()
-
-
-async def _begun(client: Any) -> None:
-    try:
-        await client.start()
-    except BaseException:
-        await _ended(client)
-        raise
-
-
-async def _ended(client: Any) -> None:
-    """It is told goodbye, but not waited for: a producer would try again for as long as Kafka is away."""
-    await within(_END_S, client.stop())
-    sender = getattr(getattr(client, "_sender", None), "sender_task", None)
-    if sender is not None and not sender.done():
-        sender.cancel()
-        await within(_END_S, client.client.close())

@@ -11,11 +11,15 @@ import subprocess
 import time
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from foreign.installs import environment, missing, program, run
 
 from triplewire.clients.historic.errors import NoJava
 from triplewire.clients.historic.spark.java import java_home
+
+if TYPE_CHECKING:
+    from .certificates import LocalAuthority
 
 VERSION = "4.4.0"
 START_S = 240
@@ -45,6 +49,19 @@ share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
 log.cleaner.dedupe.buffer.size=4194304
 """
+USER, PASSWORD = "broker", "only-for-tests"
+_SECURE = """
+inter.broker.listener.name=SASL_SSL
+sasl.mechanism.inter.broker.protocol=PLAIN
+sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512
+listener.name.sasl_ssl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+username="{user}" password="{password}" user_{user}="{password}";
+listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
+ssl.keystore.type=PEM
+ssl.keystore.location={keys}
+ssl.truststore.type=PEM
+ssl.truststore.location={ca}
+"""
 _API_VERSIONS = b"\0\0\0\x0a\0\x12\0\0\0\0\0\x01\xff\xff"
 
 
@@ -73,17 +90,26 @@ class RunningKafka:
     process: subprocess.Popen[bytes]
 
     @classmethod
-    def start(cls, folder: Path) -> RunningKafka:
-        """A new one, with its data and its log in `folder`."""
+    def start(cls, folder: Path, authority: LocalAuthority | None = None) -> RunningKafka:
+        """A new one, with its data and its log in `folder`; with an `authority` over TLS, and for USER only."""
         folder.mkdir(parents=True, exist_ok=True)
         with socket.socket() as one, socket.socket() as other:
             for probe in (one, other):
                 probe.bind(("127.0.0.1", 0))
             port, controller = one.getsockname()[1], other.getsockname()[1]
         settings = _SETTINGS.format(port=port, controller=controller, data=folder / "data")
+        if authority is not None:
+            keys = folder / "keys.pem"
+            keys.write_text(authority.key.read_text() + authority.certificate.read_text())
+            settings = settings.replace("PLAINTEXT:PLAINTEXT", "SASL_SSL:SASL_SSL").replace(
+                "PLAINTEXT://", "SASL_SSL://"
+            )
+            settings += _SECURE.format(keys=keys, ca=authority.ca, user=USER, password=PASSWORD)
         (folder / "server.properties").write_text(settings)
         name = "AAAAAAAAAAAAAAAAAAAAAQ"
         command = [*_java(), "kafka.tools.StorageTool", "format", "--standalone", "-t", name]
+        if authority is not None:
+            command += ["--add-scram", f"SCRAM-SHA-512=[name={USER},password={PASSWORD}]"]
         run([*command, "-c", str(folder / "server.properties")])
         return cls(folder, f"127.0.0.1:{port}", _started(folder, port))
 

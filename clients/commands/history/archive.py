@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from triplewire.broker.config.connectors import MECHANISMS
 from triplewire.clients.commands.common import access_options, url_option
 from triplewire.clients.commands.help import example
 from triplewire.clients.historic.part_files import is_local
@@ -53,6 +54,17 @@ _archive_option = click.option(
     type=click.Path(exists=True, file_okay=False, path_type=Path),
     help="Read a broker's data directory on this machine, running or not, instead of --url.",
 )
+@click.option(
+    "--kafka",
+    metavar="URL",
+    help="Read the topic of brokers that share a dataset instead, as kafka://host:9092/triplewire.",
+)
+@click.option(
+    "--secret",
+    type=click.Path(exists=True, dir_okay=False, resolve_path=True),
+    help="With --kafka: file with the password of its user.",
+)
+@click.option("--sasl", type=click.Choice(MECHANISMS), help="With --kafka: how its user logs in.  [PLAIN]")
 @click.option("--out", metavar="ARCHIVE", required=True, help="Write to this folder, or any path of Spark's.")
 @click.option("--once", is_flag=True, help="Archive what there is now, and end.")
 @click.option(
@@ -71,6 +83,9 @@ _archive_option = click.option(
 def archive(  # noqa: PLR0913, PLR0917 - one for each option
     url: str,
     data: Path | None,
+    kafka: str | None,
+    secret: str | None,
+    sasl: str | None,
     out: str,
     once: bool,
     every: timedelta,
@@ -83,6 +98,8 @@ def archive(  # noqa: PLR0913, PLR0917 - one for each option
 
     Started again, it continues where it was.  The first run archives the whole dataset, too.
     """
+    if data is not None and kafka is not None:
+        raise click.UsageError("give --data or --kafka, one of the two")
     # Here, so that other commands need no Spark.
     from triplewire.clients.historic.journal.options import JournalOptions  # noqa: PLC0415
 
@@ -92,6 +109,9 @@ def archive(  # noqa: PLR0913, PLR0917 - one for each option
 
     if data is not None:
         options = JournalOptions(data=str(data.resolve()))
+    elif kafka is not None:
+        topic = kafka if "://" in kafka else f"kafka://{kafka}"
+        options = JournalOptions(url=topic, secret=secret or "", sasl=sasl or "", ca=access.ca_file or "")
     else:
         options = JournalOptions(
             url=url,

@@ -120,9 +120,7 @@ class Archiving:
         folder = self._archive.files.at(live_folder(manifest.generation))
         rows = self._archive.spark.readStream.format(JOURNAL).options(**told).load()
         writer = rows.withColumn("day", F.to_date("time")).writeStream.format("parquet").partitionBy("day")
-        writer = writer.option("checkpointLocation", f"{folder}/checkpoint").queryName(
-            None or _name(manifest)
-        )
+        writer = writer.option("checkpointLocation", f"{folder}/checkpoint").queryName(_name(manifest))
         if every_s is None:
             writer = writer.trigger(availableNow=True)
         else:

@@ -111,12 +111,7 @@ class JournalBroker:
                 raise JournalGap(
                     f"{self._base}: snapshot {snapshot} has been replaced by {head.sequence}: try again"
                 )
-            quads = 0
-            for text in texts:
-                yield text if head.writer == WRITER else rewritten(text)
-                quads += text.count(b"\n")
-            if quads != head.quads:
-                raise OriginError(f"{self._base}: {quads} quads came of {head.quads} of the snapshot")
+            yield from texts
 
     def _head(self) -> SnapshotHead:
         with self._snapshot() as (head, _):
@@ -125,13 +120,7 @@ class JournalBroker:
     @contextlib.contextmanager
     def _snapshot(self) -> Iterator[tuple[SnapshotHead, Iterator[bytes]]]:
         with self._answer("/journal/snapshot", {}) as response:
-            texts = _whole_lines(response.iter_raw())
-            try:
-                content = json.loads(next(texts))
-                head = SnapshotHead(**{**content, "graphs": tuple(content["graphs"])})
-            except (StopIteration, ValueError, KeyError, TypeError) as error:
-                raise OriginError(f"{self._base}: what came is no snapshot: {error!r:.200}") from error
-            yield head, texts
+            yield snapshot_in(response.iter_raw(), self._base)
 
     def _items(self, after: Place) -> Iterator[Item]:
         with self._stream(after) as (_, items):
@@ -205,6 +194,30 @@ def _reason(response: httpx.Response) -> str:
         return str(json.loads(body)["error_description"])
     except (ValueError, KeyError, TypeError):
         return body.decode("utf-8", "replace")
+
+
+def snapshot_in(chunks: Iterator[bytes], origin: str) -> tuple[SnapshotHead, Iterator[bytes]]:
+    """The head and the N-Quads in the bytes of a snapshot.
+
+    Raises:
+        OriginError: they are none; also from the N-Quads, where they are not all.
+    """
+    texts = _whole_lines(chunks)
+    try:
+        content = json.loads(next(texts))
+        head = SnapshotHead(**{**content, "graphs": tuple(content["graphs"])})
+    except (StopIteration, ValueError, KeyError, TypeError) as error:
+        raise OriginError(f"{origin}: what came is no snapshot: {error!r:.200}") from error
+
+    def counted() -> Iterator[bytes]:
+        quads = 0
+        for text in texts:
+            yield text if head.writer == WRITER else rewritten(text)
+            quads += text.count(b"\n")
+        if quads != head.quads:
+            raise OriginError(f"{origin}: {quads} quads came of {head.quads} of the snapshot")
+
+    return head, counted()
 
 
 def _whole_lines(chunks: Iterator[bytes]) -> Iterator[bytes]:

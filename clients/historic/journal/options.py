@@ -1,7 +1,8 @@
 """Where a journal is, as the options of a Spark source: texts, as Spark has no other.
 
 `data` is a broker's directory; or `url` is a running broker, with `token`, `token_file` (read anew each time) or
-`identity` (registered at first, kept in `credentials`) where it is secure, `ca`, and `insecure`.
+`identity` (registered at first, kept in `credentials`) where it is secure, `ca`, and `insecure`; or `url` is the topic of
+brokers that share a dataset, as `kafka://host:9092/triplewire`, with `secret`, `ca` and `sasl` as in their settings.
 """
 
 from __future__ import annotations
@@ -9,7 +10,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
 
+from triplewire.broker.config import JournalConfig
 from triplewire.clients.client_credentials import ClientCredentials
 from triplewire.clients.protocol.addresses import Addresses
 from triplewire.clients.protocol.authorization import source_of
@@ -26,7 +29,9 @@ if TYPE_CHECKING:
 
     from .place import Origin
 
-_NAMES: Final = frozenset({"data", "url", "token", "token_file", "identity", "credentials", "ca", "insecure"})
+_NAMES: Final = frozenset(
+    {"data", "url", "token", "token_file", "identity", "credentials", "ca", "insecure", "secret", "sasl"}
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +46,8 @@ class JournalOptions:
     credentials: str = ""
     ca: str = ""
     insecure: bool = False
+    secret: str = ""
+    sasl: str = ""
 
     @classmethod
     def of(cls, options: Mapping[str, str]) -> JournalOptions:
@@ -67,8 +74,22 @@ class JournalOptions:
         """The journal itself."""
         if self.data:
             return JournalDirectory(Path(self.data))
+        if self.url.startswith(("kafka://", "kafka+ssl://")):
+            return self._topic()
         settings = ClientSettings(ca_file=self.ca or None, verify=not self.insecure)
         return JournalBroker(self.url, source_of(self._authorization(settings)), settings)
+
+    def _topic(self) -> Origin:
+        try:
+            from .kafka import JournalTopic  # noqa: PLC0415 - it needs an extra
+        except ModuleNotFoundError as error:
+            raise OriginError(f"{error.name} is missing: pip install 'triplewire[kafka]'") from error
+        url, usual = urlsplit(self.url), JournalConfig()
+        topic, sasl = url.path.strip("/") or usual.topic, self.sasl or usual.sasl
+        servers = f"{url.scheme}://{url.netloc}"
+        return JournalTopic(
+            JournalConfig(kafka=servers, topic=topic, secret=self.secret, ca=self.ca, sasl=sasl)
+        )
 
     def _authorization(self, settings: ClientSettings) -> Authorization | None:
         if self.token_file:

@@ -43,7 +43,7 @@ def test_outputs_of_all_kinds(url, more):
         ({"url": "mqtt://a.example"}, "outputs.a.url must be like mqtt://host/topic"),
         ({"url": "mqtt://a.example/t/#"}, "outputs.a.url: + and #"),
         ({"url": "mqtt://a.example/{key}"}, "outputs.a.url has {key}"),
-        ({"url": "mqtt://me@a.example/t"}, "outputs.a: a user in url"),
+        ({"url": "mqtt://me@a.example/t"}, "outputs.a: a user in the URL"),
         ({"url": "mqtt://me:pw@a.example/t"}, "outputs.a.url must have no password"),
         ({"url": "kafka://a:99999/t"}, "outputs.a.url has 'a:99999'"),
         ({"waiting_bytes": "0"}, "outputs.a: message_bytes, waiting_bytes"),
@@ -61,7 +61,7 @@ def test_an_output_that_can_not_be(settings, expected):
         ({"url": ""}, "inputs.a needs url"),
         ({"id": ""}, "inputs.a needs jsap and id"),
         ({"url": "https://a.example/t"}, "inputs.a.url must begin with one of mqtt://"),
-        ({"secret": "s"}, "inputs.a: a user in url"),
+        ({"secret": "s"}, "inputs.a: a user in the URL"),
     ],
 )
 def test_an_input_that_can_not_be(settings, expected):

@@ -11,12 +11,18 @@ import time
 import httpx
 import pytest
 from aiokafka import AIOKafkaConsumer, TopicPartition
+from support.certificates import LocalAuthority
 from support.following import PREFIX, dataset, following, rows, update
-from support.kafka import RunningKafka
+from support.kafka import PASSWORD, USER, RunningKafka
 from support.sharing import Client, Folded, Sharing
+from support.subscriber import Subscriber, values
+
+from triplewire.clients.historic.journal.options import JournalOptions
+from triplewire.clients.historic.journal.place import OriginError, Place
 
 # 50 take a quarter of an hour.
 TAKEOVERS = int(os.environ.get("TRIPLEWIRE_TAKEOVERS", "3"))
+AWAY_S = float(os.environ.get("TRIPLEWIRE_AWAY_S", "1"))
 # On a busy machine, Kafka takes a minute to start
 pytestmark = pytest.mark.timeout(600)
 SEED = int(os.environ.get("TRIPLEWIRE_SEED", "1"))
@@ -158,6 +164,80 @@ def test_a_newcomer_begins_with_a_snapshot(kafka):
         sharing.stop()
 
 
+def test_a_broker_that_slept_catches_up_by_one_change(kafka):
+    """The topic has forgotten what it missed, and the snapshot was made while updates went on: no row is told twice."""
+    sharing = Sharing(kafka, "journal.snapshot_bytes=20000", "journal.keep_s=0")
+    try:
+        writer, names = sharing.start(), [f"c{number}" for number in range(4)]
+        update(writer, f"INSERT DATA {{ {' '.join(f':{name} :n 0 .' for name in names)} }}")
+        sleeper = sharing.start()
+        with Subscriber(sleeper.ws) as subscriber:
+            notified = subscriber.subscribe(PREFIX + "SELECT ?s ?n { ?s :n ?n }")
+            sleeper.process.send_signal(signal.SIGSTOP)
+            sharing.brokers.remove(sleeper)
+            done = threading.Event()
+            clients = [Client(sharing, name, random.Random(SEED), done) for name in names]
+            try:
+                for client in clients:
+                    client.start()
+                while following(writer)["snapshots"] < 2:
+                    made(clients, 1)
+                done.set()
+                for client in clients:
+                    client.join(60)
+            finally:
+                sharing.brokers.append(sleeper)
+                sleeper.process.send_signal(signal.SIGCONT)
+            same(sharing.brokers)
+            assert following(sleeper)["snapshots"] >= 1
+            update(writer, "INSERT DATA { :last :n -1 }")
+            held = values(notified["addedResults"])
+            while "-1" not in [row["n"] for row in held]:
+                notified = subscriber.notification()
+                for row in values(notified["removedResults"]):
+                    held.remove(row)
+                held += values(notified["addedResults"])
+        assert sorted(int(row["n"]) for row in held) == sorted([-1, *(client.made for client in clients)])
+    finally:
+        sharing.stop()
+
+
+def test_brokers_log_in_over_tls(tmp_path):
+    """By either mechanism, for records, the election and snapshots; a wrong password is named as a possible cause."""
+    authority, secret = LocalAuthority(tmp_path), tmp_path / "secret"
+    secret.write_text(f"{PASSWORD}\r\n", encoding="utf-8-sig")
+    kafka = RunningKafka.start(tmp_path / "kafka", authority)
+    url = f"kafka+ssl://{USER}@{kafka.address}"
+    sharing = Sharing(
+        kafka,
+        f"journal.kafka={url}",
+        f"journal.secret={secret}",
+        f"journal.ca={authority.ca}",
+        "journal.snapshot_bytes=1",
+    )
+    try:
+        first = sharing.start()
+        update(first, "INSERT DATA { :a :p 1 }")
+        until = time.monotonic() + 60
+        while following(first)["snapshots"] < 1:
+            assert time.monotonic() < until, first.log
+            time.sleep(0.1)
+        sharing.settings.append("--set=journal.sasl=SCRAM-SHA-512")
+        second = sharing.start()
+        assert first.stop() == 0
+        update(second, "INSERT DATA { :a :p 2 }")
+        assert rows(second, "SELECT ?o { :a :p ?o }") == ["1", "2"]
+        assert PASSWORD not in first.log + second.log
+        options = JournalOptions(url=f"{url}/{sharing.topic}", secret=str(secret), ca=str(authority.ca))
+        assert options.origin().end(Place(0, ""), 1 << 30).sequence == 2
+        secret.write_text("wrong")
+        with pytest.raises(OriginError, match=r"login|Authentication"):
+            options.origin().beginning()
+    finally:
+        sharing.stop()
+        kafka.kill()
+
+
 def kept_from(kafka, topic):
     """The first offset that is there."""
     import asyncio
@@ -185,6 +265,10 @@ def test_kafka_goes_and_comes_back(kafka):
             assert refused.status_code == 503, refused.text
             assert refused.headers["Retry-After"]
             assert rows(broker, "SELECT ?o { :a :p ?o }") == ["1"]
+        until = time.monotonic() + AWAY_S
+        while time.monotonic() < until:
+            assert [rows(broker, "SELECT ?o { :a :p ?o }") for broker in sharing.brokers] == [["1"], ["1"]]
+            time.sleep(0.5)
         kafka.go_on()
         until = time.monotonic() + 90
         while (

@@ -1,4 +1,4 @@
-"""The files that the settings of outputs and inputs name: a password, and authorities for certificates."""
+"""The files that settings name for a login at another server: a password, and authorities for certificates."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from triplewire.clients.settings import ClientSettings
 if TYPE_CHECKING:
     import ssl
 
-    from triplewire.broker.config.connectors import InputConfig, OutputConfig
+    from triplewire.broker.config.connectors import ServerLogin
 
 
-def password_of(path: str, config: InputConfig | OutputConfig) -> str | None:
+def password_of(path: str, config: ServerLogin) -> str | None:
     """The first line of `secret`; None where there is none.
 
     Raises:
@@ -24,12 +24,12 @@ def password_of(path: str, config: InputConfig | OutputConfig) -> str | None:
     if not config.secret:
         return None
     try:
-        return Path(config.secret).read_text(encoding="utf-8").partition("\n")[0].rstrip("\r")
+        return Path(config.secret).read_text(encoding="utf-8-sig").partition("\n")[0].rstrip("\r")
     except (OSError, UnicodeDecodeError) as error:
         raise ConfigError(f"{path}.secret = {config.secret!r}: {error}") from error
 
 
-def tls_of(path: str, config: InputConfig | OutputConfig) -> ssl.SSLContext:
+def tls_of(path: str, config: ServerLogin) -> ssl.SSLContext:
     """What connections over TLS are made with.
 
     Raises:

@@ -3,25 +3,29 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
+import logging
 from typing import TYPE_CHECKING, Any
 
-from aiokafka.errors import KafkaError
+from aiokafka.errors import KafkaConnectionError, KafkaError
 
-from .credentials import password_of, tls_of
+from triplewire.clients.auth.server_login import password_of, tls_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
-    from triplewire.broker.config.connectors import InputConfig, OutputConfig
+    from triplewire.broker.config.connectors import ServerLogin
     from triplewire.broker.config.topic_address import TopicAddress
 
+# It tells of each step, and of a Kafka that is away every second
+logging.getLogger("aiokafka").setLevel(logging.CRITICAL)
 _END_S = 2.0
 _TRIES = 10
 
 
-def connection_of(path: str, config: InputConfig | OutputConfig, address: TopicAddress) -> dict[str, Any]:
-    """The arguments that all clients of aiokafka have.
+def connection_of(
+    path: str, config: ServerLogin, address: TopicAddress, timeout_s: float = 120.0
+) -> dict[str, Any]:
+    """The arguments that all clients of aiokafka have; the caller waits `timeout_s` for one at most.
 
     Raises:
         ConfigError: a file that the settings name can't be used.
@@ -30,18 +34,27 @@ def connection_of(path: str, config: InputConfig | OutputConfig, address: TopicA
         "bootstrap_servers": [f"{host}:{port}" for host, port in address.hosts],
         "client_id": "triplewire",
         # Cancelled while it connects, aiokafka would leave a socket behind: so that ends by itself, before we lose patience
-        "request_timeout_ms": max(1000, int(config.timeout_s * 1000 / 3)),
+        "request_timeout_ms": max(1000, int(timeout_s * 1000 / 3)),
     }
     if address.is_tls:
         found["ssl_context"] = tls_of(path, config)
     if address.user:
         found |= {
-            "sasl_mechanism": "PLAIN",
+            "sasl_mechanism": config.sasl,
             "sasl_plain_username": address.user,
             "sasl_plain_password": password_of(path, config),
         }
     kind = "SASL_" if address.user else ""
     return {**found, "security_protocol": f"{kind}{'SSL' if address.is_tls else 'PLAINTEXT'}"}
+
+
+def reason_of(error: BaseException) -> str:
+    """What went wrong with Kafka, for operators."""
+    if isinstance(error, TimeoutError):
+        return "no answer in time"
+    if isinstance(error, KafkaConnectionError) and "bootstrap" in str(error):  # aiokafka drops the cause
+        return "no connection: Kafka is away, refuses the login, or its TLS is not as the settings say"
+    return f"{error!r:.200}"
 
 
 async def consumer_ended(consumer: Any) -> None:
@@ -67,6 +80,15 @@ async def producer_ended(producer: Any) -> None:
 
 async def within(seconds: float, closing: Awaitable[object]) -> None:
     """Close something, if that does not take longer; nobody minds its errors."""
-    with contextlib.suppress(KafkaError, TimeoutError, OSError):
+    task = asyncio.current_task()
+    assert task is not None
+    cancelling = task.cancelling()
+    try:
         async with asyncio.timeout(seconds):
             await closing
+    except (KafkaError, OSError):
+        pass
+    except asyncio.CancelledError:
+        # aiokafka awaits tasks that it has cancelled, and lets their CancelledError out
+        if task.cancelling() > cancelling:
+            raise

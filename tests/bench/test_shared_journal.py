@@ -1,0 +1,57 @@
+"""Requests a second of one, two and three brokers on one Kafka, by a wrk for each; prints figures."""
+
+from __future__ import annotations
+
+import itertools
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from support.following import rows, update
+from support.kafka import RunningKafka
+from support.sharing import Sharing
+from support.wrk import load
+
+CONNECTIONS = 48
+REPLACE = (
+    'local s = "<urn:s" .. math.random(0, 999) .. "> <urn:v> "; '
+    'return "DELETE { " .. s .. "?o } INSERT { " .. s .. math.random(1000000) .. " } WHERE { " .. s .. "?o }"'
+)
+POINT = 'return "SELECT ?v { <urn:s" .. math.random(0, 999) .. "> <urn:v> ?v }"'
+SEEDS = itertools.count(1)
+
+
+def rate(brokers, form, text):
+    """Of all together, the best of three."""
+
+    def one(broker):
+        return load(broker.http, form, text, CONNECTIONS // len(brokers), next(SEEDS)).rate
+
+    with ThreadPoolExecutor(len(brokers)) as pool:
+        return max(sum(pool.map(one, brokers)) for _ in range(3))
+
+
+@pytest.mark.timeout(600)
+def test_requests_by_brokers(tmp_path):
+    """Each sensor has one value in the end, at each broker."""
+    kafka = RunningKafka.start(tmp_path)
+    sharing = Sharing(kafka, "log.level=WARNING")
+    try:
+        writer, alone = sharing.start(), None
+        update(writer, f"INSERT DATA {{ {' '.join(f'<urn:s{n}> <urn:v> 0 .' for n in range(1000))} }}")
+        for count in (1, 2, 3):
+            sharing.start(count - len(sharing.brokers))
+            found = {
+                "updates at the writer": rate([writer], "update", REPLACE),
+                "updates at all": rate(sharing.brokers, "update", REPLACE),
+                "queries": rate(sharing.brokers, "query", POINT),
+            }
+            alone = alone or found
+            print(
+                f"\n{count}:",
+                "; ".join(f"{name} {n:.0f}/s ({n / alone[name]:.2f})" for name, n in found.items()),
+            )
+        for broker in sharing.brokers:
+            assert rows(broker, "SELECT (COUNT(*) AS ?n) { ?s <urn:v> ?v }") == ["1000"]
+    finally:
+        sharing.stop()
+        kafka.kill()
