@@ -212,13 +212,7 @@ class Scheduler:
             DeadlineExceeded: it waited scheduler.timeout_s without its turn coming, and was not carried out.
             BrokerError: what the core says of it.
         """
-        if self._closing:
-            raise ShuttingDown("the broker is shutting down")
-        # What is worked out beside the core for subscribers keeps nobody else from it
-        pending = self._admitted - (0 if isinstance(request, Subscribe) else len(self._later))
-        if pending >= self._config.queue_size:
-            self.statistics.refused += 1
-            raise TooManyRequests(f"Too many pending requests: {pending} (scheduler.queue_size)")
+        self._admit(request)
         if isinstance(request, Subscribe) and request.resume is not None:
             return await self._return(request, request.resume)
         if isinstance(request, Update) and not bulk:
@@ -226,6 +220,20 @@ class Scheduler:
             if updated is not None:
                 return updated
         return await self._enqueue(request, bulk=bulk)
+
+    def queue(self, update: Update) -> asyncio.Future[Updated | None]:
+        """`submit` without a task, for an update that was not carried out `at_once`; it and its future raise the same."""
+        self._admit(update)
+        return self._enqueue(update)
+
+    def _admit(self, request: Request) -> None:
+        if self._closing:
+            raise ShuttingDown("the broker is shutting down")
+        # What is worked out beside the core for subscribers keeps nobody else from it
+        pending = self._admitted - (0 if isinstance(request, Subscribe) else len(self._later))
+        if pending >= self._config.queue_size:
+            self.statistics.refused += 1
+            raise TooManyRequests(f"Too many pending requests: {pending} (scheduler.queue_size)")
 
     def at_once(self, update: Update) -> Updated | None:
         """Carry out an update here, while nobody else wants the core; None where it is not surely short.

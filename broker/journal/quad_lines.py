@@ -6,11 +6,12 @@ version of Oxigraph wrote it; lines of another version are read and written anew
 
 from __future__ import annotations
 
+import re
 from itertools import islice
 from typing import TYPE_CHECKING
 
 import pyoxigraph
-from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat
+from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.errors import MalformedRequest
 
@@ -19,6 +20,10 @@ if TYPE_CHECKING:
 
 WRITER = pyoxigraph.__version__
 _AT_ONCE = 10_000
+# A line whose terms can be counted without a reader; its group is the graph.
+_IRI = rb'<[^<>"\\\x00-\x20]*+>'
+_PLAIN = re.compile(rb'^%b %b (?:%b|"[^<>"\\\r\n]*+"(?:\^\^%b)?+)( %b)?+ \.$' % ((_IRI,) * 5), re.MULTILINE)
+_FEW_BYTES = 2048
 
 
 def lines(quads: Collection[Quad]) -> bytes:
@@ -39,7 +44,9 @@ def lines(quads: Collection[Quad]) -> bytes:
     text = pyoxigraph.serialize(listed, format=RdfFormat.N_QUADS)
     assert text is not None
     try:
-        same = list(read_lines(text)) == listed and text.count(b"\n") == len(listed)
+        same = text.count(b"\n") == len(listed) and (
+            _is_plain(text, listed) or list(read_lines(text)) == listed
+        )
     except SyntaxError:
         same = False
     if not same:
@@ -47,6 +54,15 @@ def lines(quads: Collection[Quad]) -> bytes:
             "a term of the change can't be written as N-Quads: an IRI has a character it must not"
         )
     return text
+
+
+def _is_plain(text: bytes, quads: list[Quad]) -> bool:
+    """Whether each of a few lines surely has as many terms as its quad: to start a reader takes longer."""
+    if len(text) > _FEW_BYTES:
+        return False
+    return list(map(bool, _PLAIN.findall(text))) == [
+        type(quad.graph_name) is not DefaultGraph for quad in quads
+    ]
 
 
 def read_lines(text: bytes) -> Iterator[Quad]:

@@ -29,6 +29,8 @@ class FairLock:
 
     def acquire(self, timeout: float = -1) -> bool:
         """Wait for it, `timeout` seconds at most where that is not negative; whether it was got."""
+        if not timeout:
+            return not self._next.locked() and self._held.acquire(blocking=False)
         began = time.monotonic()
         if not self._next.acquire(timeout=timeout):
             return False

@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 import re
 from dataclasses import replace
-from functools import partial
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
 
 import pyoxigraph
@@ -79,7 +79,7 @@ class Planner:
         """What an update will change, where one like it was read before and that takes a look at most; else None."""
         if (
             "DATA" in update.sparql
-            or update.rights != ALL
+            or (update.rights is not ALL and update.rights != ALL)
             or update.using_graphs
             or update.using_named_graphs
         ):
@@ -217,13 +217,20 @@ def plain_data_quads(sparql: str, declared: str, base_iri: str) -> tuple[bool, l
     if match is None or body is None:
         return None
     try:
-        quads = read_quads(body, f"{declared} {match['prologue']}", base_iri)
+        # To read the declarations takes as long as two triples do
+        is_used = any(map(body.__contains__, _names(declared)))
+        quads = read_quads(body, f"{declared if is_used else ''} {match['prologue']}", base_iri)
     except SparqlSyntaxError:
         return None
     insert = match["kind"].upper() == "INSERT"
     if not insert and any(_has_blank(quad) for quad in quads):
         return None
     return insert, quads
+
+
+@lru_cache(maxsize=8)
+def _names(declared: str) -> tuple[str, ...]:
+    return tuple(token.text for token in tokens(declared) if token.kind == "pname")
 
 
 def _check_short(operations: Iterable[Operation]) -> None:

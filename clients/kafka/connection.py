@@ -60,7 +60,9 @@ def reason_of(error: BaseException) -> str:
 async def consumer_ended(consumer: Any) -> None:
     """Close it; nobody minds its errors."""
     await within(_END_S, consumer.stop())
-    await within(_END_S, consumer._client.close())  # noqa: SLF001 - `stop` does so last, and may not get there
+    for part in (consumer._fetcher, consumer._client):  # noqa: SLF001 - `stop` closes them last, and may not get there
+        if part is not None:
+            await within(_END_S, part.close())
 
 
 async def producer_ended(producer: Any) -> None:

@@ -7,17 +7,18 @@ import logging
 import socket
 import struct
 from dataclasses import dataclass, field
-from functools import lru_cache, partial
+from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple, Protocol
 
 import httptools
-from uvicorn.protocols.http.httptools_impl import HEADER_VALUE_RE, STATUS_LINE, HttpToolsProtocol
+from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
 from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure
 
-from .request import HEAD, ClientGone, Head
+from .request import HEAD, MAY_WAIT, ClientGone, Head
+from .response import Later
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -43,7 +44,7 @@ _NO_LINGER = struct.pack("ii", 1, 0)  # on, 0 s: what is not sent is dropped, an
 class Quick(Protocol):
     """An ASGI application that can answer some requests without being called."""
 
-    def at_once(self, scope: Scope, body: bytes) -> Written | None:
+    def at_once(self, scope: Scope, body: bytes) -> Written | Later[Written] | None:
         """The response to a request with this whole body; None where that takes a call."""
         ...
 
@@ -110,7 +111,7 @@ class Connection(HttpToolsProtocol):
     bodies: ClassVar[Bodies]
     quotas: ClassVar[Quotas | None]
     quick: ClassVar[Quick | None] = None
-    # Of requests that were answered at once: their clients send them again
+    # Of requests that may be answered without a call: their clients send them again
     heads: ClassVar[dict[bytes, _Known]]
     _header_timer: asyncio.TimerHandle | None = None
     _in_head = False
@@ -120,6 +121,8 @@ class Connection(HttpToolsProtocol):
     _answered_at = 0.0
     _chunk = b""  # what came last, where a request began with it
     _tried: dict[str, Any] | None = None  # the scope of a request that could not be answered at once
+    _early: bytes | None = None  # while a response comes later: what the client has sent meanwhile
+    _is_last = False
     _refused = False
     _counted = False
     _lost = False
@@ -184,6 +187,10 @@ class Connection(HttpToolsProtocol):
     def data_received(self, data: bytes) -> None:
         """Some bytes of the client."""
         if self._refused:
+            return
+        if self._early is not None:
+            self._early += data
+            self.flow.pause_reading()
             return
         is_new = not (self._in_head or self._in_body)
         if is_new and self._answer_again(data):
@@ -311,11 +318,35 @@ class Connection(HttpToolsProtocol):
             self._tried = scope
             return False
         self._headers_came()
-        self._send(found)
+        if isinstance(found, Later):
+            self._early = b""
+            found.done.add_done_callback(partial(self._send_later, found))
+        else:
+            self._send(found)
         return True
 
+    def _send_later(self, later: Later[Written], _: object) -> None:
+        early, self._early = self._early, None
+        found = later.result()
+        if self.transport.is_closing():
+            return
+        if self._is_last:
+            self._send(found._replace(fields=found.fields + b"connection: close\r\n"))
+            self.transport.close()
+            return
+        self._send(found)
+        if early:
+            self.flow.resume_reading()
+            self.data_received(early)
+
+    def shutdown(self) -> None:
+        """The server ends; a response that is due goes out first."""
+        if self._early is None:
+            super().shutdown()
+        self._is_last = True
+
     def _know(self, length: int) -> None:
-        """Keep the head of a request that was answered, if all of it came at once."""
+        """Keep the head of a request, if all of it came at once."""
         end = self._chunk.find(b"\r\n\r\n") + 4
         if not length or len(self._chunk) != end + length or end > _KNOWN_BYTES:
             return
@@ -324,7 +355,7 @@ class Connection(HttpToolsProtocol):
         parts = ("type", "http_version", "method", "path", "query_string")
         scope: dict[str, Any] = {part: self.scope[part] for part in parts}  # type: ignore[literal-required]
         scope["headers"] = self.headers
-        scope[HEAD] = Head(scope)
+        scope[HEAD], scope[MAY_WAIT] = Head(scope), True
         self.heads[self._chunk[:end]] = _Known(scope, length)
 
     def _answer(self, body: bytes) -> bool:
@@ -343,9 +374,11 @@ class Connection(HttpToolsProtocol):
         scope["method"] = parser.get_method().decode("ascii")
         scope["path"], scope["query_string"] = path.decode("ascii"), query
         found = quick.at_once(scope, body)  # type: ignore[arg-type]  # a TypedDict is a mapping
+        if HEAD in scope:  # a gate has looked at it
+            self._know(len(body))
         if found is None:
             return False
-        self._know(len(body))
+        assert not isinstance(found, Later), "the parser may have read the next request"
         self._send(found)
         return True
 
@@ -362,7 +395,9 @@ class Connection(HttpToolsProtocol):
     def timeout_keep_alive_handler(self) -> None:
         """Nothing more has come, unless requests were answered at once: for them no timer was set anew."""
         left = self._answered_at + self.timeout_keep_alive - self.loop.time()
-        if left > 0:
+        if self._early is not None:
+            self.timeout_keep_alive_task = None  # the response sets the next
+        elif left > 0:
             self._wait_for_more(left)
         else:
             super().timeout_keep_alive_handler()
@@ -424,16 +459,10 @@ def _whole(cycle: RequestResponseCycle, found: Written) -> bool:
 
 
 def _response(found: Written, more: Iterable[tuple[bytes, bytes]]) -> bytes:
-    """Its bytes; `more` are headers, too.  Raises RuntimeError where one could end before its end."""
-    lines = [_line(field) for field in (*more, *found.fields)]
-    return b"".join([STATUS_LINE[found.status], *lines, b"\r\n", found.body])
-
-
-@lru_cache(maxsize=1024)
-def _line(field: tuple[bytes, bytes]) -> bytes:
-    if HEADER_VALUE_RE.search(field[1]):
-        raise RuntimeError("Invalid HTTP header value.")
-    return b"%s: %s\r\n" % field
+    """Its bytes; `more` are the server's own headers."""
+    return b"".join(
+        (STATUS_LINE[found.status], *map(b"%s: %s\r\n".__mod__, more), found.fields, b"\r\n", found.body)
+    )
 
 
 def _unframed(cycle: RequestResponseCycle, size: int) -> None:

@@ -17,7 +17,7 @@ from .request import HEAD
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from .response import Written
+    from .response import Later, Written
     from .router import Router
 
 _QUOTED = r'"(?:[^"\\]|\\.)*"'
@@ -40,7 +40,7 @@ class Forwarded:
         self._find_client(scope)
         await self._application(scope, receive, send)
 
-    def at_once(self, scope: Any, body: bytes) -> Written | None:
+    def at_once(self, scope: Any, body: bytes) -> Written | Later[Written] | None:
         """See `Router.at_once`."""
         self._find_client(scope)
         return self._application.at_once(scope, body)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeAlias
 from urllib.parse import parse_qsl
@@ -45,6 +45,7 @@ class ClientGone(Exception):
 
 
 HEAD = "triplewire.head"  # where a request's scope has its `Head`
+MAY_WAIT = "triplewire.may_wait"  # in the scope where its connection takes a response `Later`
 
 
 class Head:
@@ -104,16 +105,10 @@ class HttpRequest:
     size: int = 0  # and what they inflate to
     expects_query: bool = False  # then no body of the size of an update is read
     is_counted: bool = False  # by the quotas
-    _head: Head | None = None  # once something of it was asked for
+    head: Head = field(init=False)
 
-    @property
-    def head(self) -> Head:
-        """What its headers and its URL say."""
-        if self._head is None:
-            self._head = self.scope.get(HEAD)
-            if self._head is None:
-                self._head = self.scope[HEAD] = Head(self.scope)
-        return self._head
+    def __post_init__(self) -> None:
+        self.head = self.scope.get(HEAD) or self.scope.setdefault(HEAD, Head(self.scope))
 
     @property
     def most_bytes(self) -> int:
@@ -366,7 +361,7 @@ class Parameters:
             raise _too_many(where)
         pairs = []
         try:
-            for name, _, value in (field.partition(b"=") for field in fields if field):
+            for name, _, value in (one.partition(b"=") for one in fields if one):
                 pairs.append(((await unescaped(name)).decode(), (await unescaped(value)).decode()))
         except UnicodeDecodeError as error:
             raise MalformedRequest(f"the parameters of {where} are not UTF-8") from error
@@ -374,7 +369,7 @@ class Parameters:
 
     def all(self, name: str) -> tuple[str, ...]:
         """Every value of a parameter."""
-        return tuple(value for key, value in self.pairs if key == name)
+        return tuple(value for key, value in self.pairs if key == name) if self.pairs else ()
 
     def one(self, name: str) -> str | None:
         """The value of a parameter that may be there once.
@@ -388,7 +383,7 @@ class Parameters:
         return found[0] if found else None
 
     def __contains__(self, name: str) -> bool:
-        return any(key == name for key, _ in self.pairs)
+        return bool(self.all(name))
 
 
 _NO_PARAMETERS = Parameters(())

@@ -6,14 +6,14 @@ import asyncio
 import gzip
 import re
 from functools import lru_cache
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
 from triplewire.broker.errors import BrokerError, Forbidden, MethodNotAllowed, Overloaded, Unauthorized
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure, utf8
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from .request import HttpRequest
 
@@ -23,6 +23,8 @@ SEQUENCE = "Triplewire-Sequence"  # the number of an update's record in the jour
 _EXPOSED = f"Location, Retry-After, Content-Encoding, WWW-Authenticate, {SEQUENCE}"
 JSON_TYPE = "application/json; charset=utf-8"
 _GZIP = re.compile(r"(?:^|,)\s*(?:x-)?(gzip|\*)\s*(?:;\s*q\s*=\s*([0-9.]+))?\s*(?=,|$)", re.IGNORECASE)
+_CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
+_T = TypeVar("_T")
 _GZIP_LEVEL = 4
 _INLINE_BYTES = 256 * 1024  # longer ones are compressed on a thread
 
@@ -46,38 +48,45 @@ class Reply(NamedTuple):
 
 
 class Written(NamedTuple):
-    """A whole response as it is sent."""
+    """A whole response as it is sent; `fields` are the lines of its headers."""
 
     status: int
-    fields: list[tuple[bytes, bytes]]
+    fields: bytes
     body: bytes
+
+
+class Later(NamedTuple, Generic[_T]):
+    """What `result` returns, or raises, once `done` is."""
+
+    done: asyncio.Future[Any]
+    result: Callable[[], _T]
 
 
 def written(request: HttpRequest, reply: Reply) -> Written:
     """With its length and what all responses have; larger bodies are compressed for those who take it."""
     status, content_type, body, headers = reply
-    extra = list(headers)
+    fields = _fields(request, content_type, headers)
     if len(body) >= request.http.gzip_bytes:
-        extra.append(("Vary", "Accept-Encoding"))
+        fields += b"vary: Accept-Encoding\r\n"
         if accepts_gzip(request):
             body = gzip.compress(body, _GZIP_LEVEL, mtime=0)
-            extra.append(("Content-Encoding", "gzip"))
+            fields += b"content-encoding: gzip\r\n"
     if status not in {204, 304}:
-        extra.append(("Content-Length", str(len(body))))
-    return Written(status, _fields(request, content_type, extra), b"" if request.method == "HEAD" else body)
+        fields += b"content-length: %d\r\n" % len(body)
+    return Written(status, fields, b"" if request.method == "HEAD" else body)
 
 
-def _fields(
-    request: HttpRequest, content_type: str | None, headers: Iterable[tuple[str, str]]
-) -> list[tuple[bytes, bytes]]:
-    fields = [("Content-Type", content_type)] if content_type else []
-    fields += [*headers, NO_SNIFFING, *cors(request)]
-    return [_encoded(field) for field in fields]
+def _fields(request: HttpRequest, content_type: str | None, headers: Iterable[tuple[str, str]]) -> bytes:
+    """Raises RuntimeError where a header could end before its end."""
+    typed = _line(("Content-Type", content_type)) if content_type else b""
+    return typed + b"".join(map(_line, (*headers, NO_SNIFFING, *cors(request))))
 
 
 @lru_cache(maxsize=1024)
-def _encoded(field: tuple[str, str]) -> tuple[bytes, bytes]:
-    return field[0].lower().encode(), field[1].encode("latin-1", "replace")
+def _line(field: tuple[str, str]) -> bytes:
+    if _CONTROL.search(field[1]):
+        raise RuntimeError("Invalid HTTP header value.")
+    return f"{field[0].lower()}: {field[1]}\r\n".encode("latin-1", "replace")
 
 
 class HttpResponse:
@@ -113,10 +122,11 @@ class HttpResponse:
         """Status and headers; the body follows by `chunk` and `end`."""
         await self._start(status, _fields(self._request, content_type, headers))
 
-    async def _start(self, status: int, fields: list[tuple[bytes, bytes]]) -> None:
+    async def _start(self, status: int, fields: bytes) -> None:
+        headers = [tuple(line.split(b": ", 1)) for line in fields.splitlines()]
         self.started = True
         self._unframed(0)
-        await self._request.send({"type": "http.response.start", "status": status, "headers": fields})
+        await self._request.send({"type": "http.response.start", "status": status, "headers": headers})
 
     async def chunk(self, data: bytes) -> None:
         """Some of the body; waits while the client is slow."""

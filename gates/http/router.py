@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from triplewire.broker.errors import BrokerError, EngineError, StoreError
@@ -19,7 +20,7 @@ from triplewire.broker.telemetry import metrics
 from triplewire.gates.quotas import Quotas
 
 from .request import ClientGone, HttpRequest
-from .response import NO_SNIFFING, HttpResponse, Reply, Written, cors, error_reply, preflight, written
+from .response import NO_SNIFFING, HttpResponse, Later, Reply, Written, cors, error_reply, preflight, written
 
 if TYPE_CHECKING:
     from collections.abc import Callable, MutableMapping
@@ -49,8 +50,10 @@ class Gate(Protocol):
 class QuickGate(Gate, Protocol):
     """One that can answer some requests without waiting for anybody."""
 
-    def at_once(self, request: HttpRequest, body: bytes) -> Reply | None:
+    def at_once(self, request: HttpRequest, body: bytes) -> Reply | Later[Reply] | None:
         """The answer to a request with this whole body; None where it takes `serve`, and nothing has changed.
+
+        It may come `Later` where the request's scope has MAY_WAIT.
 
         Raises:
             BrokerError: what the sender is told.
@@ -62,7 +65,7 @@ class _Route(NamedTuple):
     gate: Gate
     methods: tuple[str, ...]
     scope: Scope | None
-    at_once: Callable[[HttpRequest, bytes], Reply | None] | None
+    at_once: Callable[[HttpRequest, bytes], Reply | Later[Reply] | None] | None
 
 
 class Router:
@@ -98,7 +101,7 @@ class Router:
         if below:
             self._below.append((f"{path}/", route))
 
-    def at_once(self, scope: Asked, body: bytes) -> Written | None:
+    def at_once(self, scope: Asked, body: bytes) -> Written | Later[Written] | None:
         """Answer a request that is whole, on the spot; None where that can't be, and it has to be called."""
         route = self._gates.get(scope["path"])
         if route is None or route.at_once is None:
@@ -112,20 +115,21 @@ class Router:
             if access is None or request.header("content-encoding") is not None:
                 return None
             request.access = access
-            self._quotas.request("", request.address)
-            self._quotas.request(access.client, None)
+            if self._quotas.are_set:
+                self._quotas.request("", request.address)
+                self._quotas.request(access.client, None)
             scope[_COUNTED] = True
             if route.scope is not None:
                 access.need(route.scope)
             reply = route.at_once(request, body)
             if reply is None:
                 return None
-        except BrokerError as error:
-            reply = _refusal(request, error)
-        except Exception:
-            log.exception("! %s %s", request.method, request.path)
-            reply = _failure(EngineError("internal error"))
-        self._quotas.received(request.access.client, request.address, len(body))
+        except Exception as error:  # noqa: BLE001 - it is told, and logged
+            reply = _error_reply(request, error)
+        if self._quotas.are_set:
+            self._quotas.received(request.access.client, request.address, len(body))
+        if isinstance(reply, Later):
+            return Later(reply.done, partial(_finished, request, reply))
         return written(request, reply)
 
     async def __call__(self, scope: Asked, receive: Receive, send: Send) -> None:
@@ -237,6 +241,21 @@ async def _serve(gate: Gate, request: HttpRequest) -> None:
     except Exception:
         log.exception("! %s %s", request.method, request.path)
         await _fail(request, response, EngineError("internal error"))
+
+
+def _finished(request: HttpRequest, later: Later[Reply]) -> Written:
+    try:
+        reply = later.result()
+    except Exception as error:  # noqa: BLE001 - it is told, and logged
+        reply = _error_reply(request, error)
+    return written(request, reply)
+
+
+def _error_reply(request: HttpRequest, error: Exception) -> Reply:
+    if isinstance(error, BrokerError):
+        return _refusal(request, error)
+    log.error("! %s %s", request.method, request.path, exc_info=error)
+    return _failure(EngineError("internal error"))
 
 
 async def _nothing_more(*_: object) -> Any:

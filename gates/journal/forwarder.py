@@ -59,10 +59,6 @@ class Forwarder:
         self._update = f"{base}{paths.journal}/update" if shared else f"{base}{paths.update}"
         self._graph_store = f"{base}{paths.journal}/graphs" if shared else f"{base}{paths.graph_store}"
 
-    def at_once(self, update: Update) -> Updated | None:  # noqa: ARG002 - the leader has to be asked
-        """See `Writes`."""
-        return None
-
     async def submit(self, request: Request, *, bulk: bool = False) -> Updated | None:
         """Have a write carried out by the leader, and wait until it is here.
 

@@ -59,10 +59,6 @@ class SharedWrites:
         self._caught_up = caught_up
         self._lanes: list[_Lane] = []
 
-    def at_once(self, update: Update) -> Updated | None:  # noqa: ARG002 - the others have to hear of it
-        """See `Writes`."""
-        return None
-
     async def submit(self, request: Request, *, bulk: bool = False) -> Updated | None:
         """Have a write carried out by the broker that writes; while there is none, that is waited for.
 

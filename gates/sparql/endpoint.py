@@ -14,7 +14,7 @@ from .update import SPARQL_UPDATE, UpdateGate
 
 if TYPE_CHECKING:
     from triplewire.gates.http.request import HttpRequest
-    from triplewire.gates.http.response import HttpResponse, Reply
+    from triplewire.gates.http.response import HttpResponse, Later, Reply
 
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
 
@@ -44,7 +44,7 @@ class EndpointGate:
         else:
             await self._query.serve(request, response)
 
-    def at_once(self, request: HttpRequest, body: bytes) -> Reply | None:
+    def at_once(self, request: HttpRequest, body: bytes) -> Reply | Later[Reply] | None:
         """See `QuickGate`."""
         if request.method == "POST" and request.media_type == SPARQL_UPDATE:
             return self._update.at_once(request, body)

@@ -8,14 +8,15 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Protocol
 
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MalformedRequest, MethodNotAllowed, UnsupportedMediaType
 from triplewire.broker.model import Update
 from triplewire.broker.rights import Scope
 from triplewire.broker.telemetry.logs import tell
 from triplewire.broker.wire.marked_text import MARK
 from triplewire.broker.wire.quads import count_quads, encode_quad_delta
-from triplewire.gates.http.request import FORM
-from triplewire.gates.http.response import JSON_TYPE, SEQUENCE, Reply
+from triplewire.gates.http.request import FORM, MAY_WAIT
+from triplewire.gates.http.response import JSON_TYPE, SEQUENCE, Later, Reply
 
 if TYPE_CHECKING:
     from triplewire.broker.model import Request, Updated
@@ -36,10 +37,6 @@ class Writes(Protocol):
 
     async def submit(self, request: Request, *, bulk: bool = False) -> Updated | None:
         """Carry it out; raises BrokerError, and then nothing has changed."""
-        ...
-
-    def at_once(self, update: Update) -> Updated | None:
-        """The same without waiting, where that can be; None where it can't, and nothing has changed."""
         ...
 
 
@@ -63,30 +60,42 @@ class UpdateGate:
         """Carry out the update that a form names; see `serve`."""
         await self._carry_out(update_of(form, request.access), request, response)
 
-    def at_once(self, request: HttpRequest, body: bytes) -> Reply | None:
+    def at_once(self, request: HttpRequest, body: bytes) -> Reply | Later[Reply] | None:
         """See `QuickGate`."""
-        if request.method != "POST" or request.media_type not in {SPARQL_UPDATE, FORM} or request.is_bulk:
+        scheduler, head = self._writes, request.head
+        if request.method != "POST" or head.is_bulk or not isinstance(scheduler, Scheduler):
             return None
-        update = self._keyed(_update_in(request, body), request)
+        if head.media_type == SPARQL_UPDATE:
+            update = _dataset(request.decoded(body), head.parameters, request.access)
+        elif head.media_type == FORM:
+            update = update_of(request.form_in(body), request.access)
+        else:
+            return None
+        update = self._keyed(update, request)
         request.access.need(Scope.UPDATE)
         started = time.perf_counter()
-        updated = self._writes.at_once(update)
-        return None if updated is None else _told(request, updated, started)
+        updated = scheduler.at_once(update)
+        if updated is not None:
+            return _told(request, updated, started)
+        if MAY_WAIT not in request.scope:
+            return None
+        done = scheduler.queue(update)
+        return Later(done, lambda: _told(request, done.result(), started))
 
     async def _carry_out(self, update: Update, request: HttpRequest, response: HttpResponse) -> None:
         request.access.need(Scope.UPDATE)
         update = self._keyed(update, request)
         started = time.perf_counter()
         updated = await self._writes.submit(update, bulk=request.is_bulk)
-        assert updated is not None
         await response.send(*_told(request, updated, started))
 
     def _keyed(self, update: Update, request: HttpRequest) -> Update:
         return _keyed(update, request, "" if self._for_others else request.access.client)
 
 
-def _told(request: HttpRequest, updated: Updated, started: float) -> Reply:
+def _told(request: HttpRequest, updated: Updated | None, started: float) -> Reply:
     """What the sender of an update is told."""
+    assert updated is not None, "an update has a reply"
     delta = updated.delta
     tell(
         log,
@@ -162,13 +171,6 @@ async def read_update(request: HttpRequest) -> Update:
     raise UnsupportedMediaType(
         f"an update is posted as {SPARQL_UPDATE} or {FORM}, not as {request.media_type or 'nothing'!s:.100}"
     )
-
-
-def _update_in(request: HttpRequest, body: bytes) -> Update:
-    """The update of a short body of one of the two types."""
-    if request.media_type == SPARQL_UPDATE:
-        return _dataset(request.decoded(body), request.parameters(), request.access)
-    return update_of(request.form_in(body), request.access)
 
 
 def update_of(form: Parameters, access: Access) -> Update:

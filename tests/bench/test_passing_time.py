@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import time
 from datetime import UTC, datetime, timedelta
 from statistics import median
 
@@ -17,11 +16,13 @@ import pytest
 import websockets
 from support.benchmarks import Table, quantile
 from support.running import RunningBroker
+from support.wrk import load
 
 SENSORS = int(os.environ.get("TRIPLEWIRE_SENSORS", "10000"))
 WITHIN_S = float(os.environ.get("TRIPLEWIRE_WITHIN_S", "60"))
 LEAD_S = 15.0
-MANY, UPDATES = 100_000, 1000
+MANY = 100_000
+OTHER = 'return string.format("INSERT DATA { <urn:other%d> <urn:value> 1 }", math.random(1, 1e15))'
 SEEN = "http://example.org/seen"
 SILENT = "FILTER(?t < NOW() - 'PT5M'^^xsd:duration)"
 pytestmark = pytest.mark.timeout(900)
@@ -93,18 +94,13 @@ async def test_updates_of_other_things():
     took = {True: [], False: []}
     try:
         insert(broker, [datetime.now(UTC) + timedelta(seconds=3600 + number / 100) for number in range(MANY)])
-        async with httpx.AsyncClient(base_url=broker.http) as client:
-            for held in [False, True] * 5:
-                async with websockets.connect(broker.ws, compression=None, max_size=None) as socket:
-                    if held:
-                        query = f"SELECT ?s {{ ?s <{SEEN}> ?t {SILENT} }}"
-                        await socket.send(json.dumps({"subscribe": {"sparql": query}}))
-                        await socket.recv()
-                    for number in range(UPDATES // 5):
-                        text = f"INSERT DATA {{ <urn:other{number}> <urn:value> {number} }}"
-                        began = time.perf_counter()
-                        (await client.post("/update", data={"update": text})).raise_for_status()
-                        took[held].append(time.perf_counter() - began)
+        for seed, held in enumerate([False, True] * 5):
+            async with websockets.connect(broker.ws, compression=None, max_size=None) as socket:
+                if held:
+                    query = f"SELECT ?s {{ ?s <{SEEN}> ?t {SILENT} }}"
+                    await socket.send(json.dumps({"subscribe": {"sparql": query}}))
+                    await socket.recv()
+                took[held].append(load(broker.http, "update", OTHER, 1, seed).median_us / 1e6)
     finally:
         broker.stop()
     with_it, without = (median(took[held]) * 1e3 for held in (True, False))

@@ -5,19 +5,25 @@ Prints ratios; asserts only that what was measured was right.  Requests are sent
 
 from __future__ import annotations
 
-import asyncio
 import json
+import socket
+import subprocess
+import sys
 import time
 
-import httpx
 import pytest
-import websockets
+from support.benchmarks import quantile
 from support.running import RunningBroker, RunningOxigraph
 from support.sparql import Sparql
 from support.wrk import load
+from websockets.client import ClientProtocol
+from websockets.uri import parse_uri
 
 NOTIFIED = 1000
-HEADERS = {"Content-Type": "application/sparql-update"}
+POST = b"POST /update HTTP/1.1\r\nHost: x\r\nContent-Type: application/sparql-update\r\nContent-Length: %d\r\n\r\n%b"
+REPLACE = (
+    b"DELETE { <urn:s> <urn:p> ?o } INSERT { <urn:s> <urn:p> %d } WHERE { OPTIONAL { <urn:s> <urn:p> ?o } }"
+)
 SENSORS = " ".join(
     f"<http://e/s{number}> a <http://e/Sensor> ; <http://e/value> {number} ; <http://e/in> <http://e/r{number % 100}> ."
     for number in range(1000)
@@ -69,7 +75,7 @@ def test_small_requests(mode, tmp_path):
                 best = {}
                 for seed in range(6):  # in turn
                     url = (ours.http, theirs.url)[seed % 2]
-                    found = load(url, form, text, connections, seed)
+                    found = load(url, form, text, connections, 10 * connections + seed)
                     best[url] = max(best.get(url, found), found)
                 we, they = best[ours.http], best[theirs.url]
                 print(
@@ -82,29 +88,46 @@ def test_small_requests(mode, tmp_path):
         theirs.stop()
 
 
-async def test_notification_latency():
-    """From sending an update to having its notification, one subscriber on loopback."""
-    ours = RunningBroker.start("--set", "log.level=WARNING")
+@pytest.mark.parametrize("busy", [0, 2])
+@pytest.mark.parametrize("mode", ["in memory", "kept"])
+def test_notification_latency(mode, busy, tmp_path):
+    """From sending an update to having its notification, beside `busy` processes: a bare send and a bare recv."""
+    arguments = [argument.format(data=tmp_path) for argument in MODES[mode]]
+    ours = RunningBroker.start(*arguments, memory=not arguments)
+    others = [subprocess.Popen([sys.executable, "-c", "for _ in range(10**10): pass"]) for _ in range(busy)]
+    protocol, delays = ClientProtocol(parse_uri(ours.ws)), []
     try:
-        async with websockets.connect(ours.ws) as socket, httpx.AsyncClient() as client:
-            query = "SELECT ?o { <http://example.org/s> <http://example.org/p> ?o }"
-            await socket.send(json.dumps({"subscribe": {"sparql": query}}))
-            await socket.recv()
-            delays = []
+        with (
+            socket.create_connection(("127.0.0.1", protocol.uri.port), 10) as subscriber,
+            socket.create_connection(("127.0.0.1", int(ours.http.rpartition(":")[2])), 10) as publisher,
+        ):
+
+            def exchange():
+                subscriber.sendall(b"".join(protocol.data_to_send()))
+                protocol.receive_data(subscriber.recv(65536))
+                assert protocol.events_received()
+
+            protocol.send_request(protocol.connect())
+            exchange()
+            protocol.send_text(
+                json.dumps({"subscribe": {"sparql": "SELECT ?o { <urn:s> <urn:p> ?o }"}}).encode()
+            )
+            exchange()
             for number in range(NOTIFIED):
-                text = f"INSERT DATA {{ <http://example.org/s> <http://example.org/p> {number} }} ; DELETE DATA {{ <http://example.org/s> <http://example.org/p> {number - 1} }}"
+                request = POST % (len(REPLACE % number), REPLACE % number)
                 started = time.perf_counter()
-                sending = asyncio.create_task(
-                    client.post(f"{ours.http}/update", content=text, headers=HEADERS)
-                )
-                told = json.loads(await socket.recv())["notification"]
-                delays.append(time.perf_counter() - started)
-                assert told["sequence"] == number + 1
-                await sending
-        delays.sort()
+                publisher.sendall(request)
+                data = subscriber.recv(65536)
+                delays.append((time.perf_counter() - started) * 1e3)
+                protocol.receive_data(data)
+                (frame,) = protocol.events_received()
+                assert json.loads(frame.data)["notification"]["sequence"] == number + 1
+                assert publisher.recv(65536).startswith(b"HTTP/1.1 200")
         print(
-            f"\nupdate -> notification: p50 {delays[NOTIFIED // 2] * 1e3:.2f} ms, "
-            f"p99 {delays[NOTIFIED * 99 // 100] * 1e3:.2f} ms"
+            f"\n{mode}, {busy} busy: p50 {quantile(delays, 0.5):.2f} ms, p99 {quantile(delays, 0.99):.2f} ms"
         )
     finally:
+        for other in others:
+            other.kill()
+            other.wait()
         ours.stop()

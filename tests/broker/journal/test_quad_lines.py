@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import pyoxigraph
 import pytest
 from hypothesis import given
@@ -89,6 +91,20 @@ def test_a_forged_graph_is_refused():
     (quad,) = pyoxigraph.parse(text, format=RdfFormat.N_QUADS, lenient=True)
     with pytest.raises(MalformedRequest):
         lines([quad])
+
+
+FORGED = st.lists(st.sampled_from(["x", "> <", '> "', '"^^<', "> .\n<", " ", "\\"]), max_size=2).map(
+    lambda parts: "<a:{}>".format("".join(f"\\u{ord(each):04X}" for each in "".join(parts)))
+)
+
+
+@given(FORGED, FORGED, FORGED | FORGED.map('"x"^^{}'.format), FORGED | st.just(""))
+@examples()
+def test_lines_that_are_not_read_back_would_come_back(subject, predicate, object_, graph):
+    """Whatever several IRIs of a quad make up together."""
+    (quad,) = read_lines(f"{subject} {predicate} {object_} {graph} .".encode())
+    with suppress(MalformedRequest):
+        assert list(read_lines(lines([quad]))) == [quad]
 
 
 @given(graphs | blanks)

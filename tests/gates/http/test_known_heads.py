@@ -7,13 +7,25 @@ import time
 
 import pytest
 from support.raw import Raw
+from support.running import RunningBroker
 
 QUERY = "SELECT ?v { <urn:s> <urn:p> ?v }"
 
 
+@pytest.fixture(params=["in memory", "kept"])
+def running(request, tmp_path):
+    """With a journal, updates are answered later: the core thread writes it."""
+    kept = ["--data", str(tmp_path)] if request.param == "kept" else []
+    found = RunningBroker.start(*kept, "--set=limits.update_s=0.5", memory=not kept)
+    yield found
+    if found.alive:
+        assert "Traceback" not in found.log
+        assert found.stop() == 0
+
+
 @pytest.fixture
-def raw(fresh_broker):
-    with Raw(fresh_broker.http) as opened:
+def raw(running):
+    with Raw(running.http) as opened:
         yield opened
 
 
@@ -75,3 +87,45 @@ def test_errors_and_origins_are_those_of_each_request(raw):
         raw.send(posted("/update", "INSERT DATA { <urn:s> <urn:p> 3 }", "Origin: http://a.example"))
         status, fields, _ = raw.response()
         assert (status, fields["Access-Control-Allow-Origin"]) == (200, "http://a.example")
+
+
+def begin_slow(raw: Raw) -> None:
+    """Send an update that takes until its limit, behind a head that is known."""
+    data = f"INSERT DATA {{ <urn:a> <urn:b> {','.join(map(str, range(200)))} }}"
+    product = " ".join(f"?s{n} ?p{n} ?o{n} ." for n in range(5))
+    raw.send(posted("/update", data))
+    assert raw.response()[0] == 200
+    raw.send(
+        posted(
+            "/update",
+            f"INSERT {{ <urn:s> <urn:p> ?n }} WHERE {{ SELECT (COUNT(*) AS ?n) {{ {product} }} }}".ljust(
+                len(data)
+            ),
+        )
+    )
+    time.sleep(0.1)
+
+
+def test_requests_that_come_early_wait_for_the_response_before(raw):
+    begin_slow(raw)
+    for number in range(3):
+        raw.send(posted("/update", f"INSERT DATA {{ <urn:s> <urn:p> {number} }}"))
+        time.sleep(0.02)
+    assert [raw.response()[0] for _ in range(4)] == [504, 200, 200, 200]
+    assert values(raw) == ["0", "1", "2"]
+
+
+def test_who_hangs_up_while_waiting_disturbs_nobody(running, raw):
+    with Raw(running.http) as other:
+        begin_slow(other)
+    raw.send(posted("/update", "INSERT DATA { <urn:s> <urn:p> 1 }"))
+    assert raw.response()[0] == 200
+
+
+def test_a_response_that_is_due_outlasts_keep_alive_and_sigterm():
+    running = RunningBroker.start("--set=limits.update_s=2", "--set=http.keep_alive_s=1")
+    with Raw(running.http) as raw:
+        begin_slow(raw)
+        time.sleep(1.2)
+        assert running.stop() == 0
+        assert raw.response()[0] == 504

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gzip
+from dataclasses import replace
 from urllib.parse import quote, urlencode
 
 import pytest
@@ -224,7 +225,7 @@ async def test_the_text_is_utf_8(charset):
 def test_headers_of_one_name_are_one_list():
     """RFC 9110, 5.3."""
     request = request_of(accept="text/csv")
-    request.scope["headers"].append((b"accept", b"text/turtle"))
+    request = replace(request, scope={"headers": [*request.scope["headers"], (b"accept", b"text/turtle")]})
 
     assert request.header("accept") == "text/csv, text/turtle"
     assert request.header("origin") is None
