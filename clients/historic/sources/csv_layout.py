@@ -54,17 +54,17 @@ class _Record:
 
 def layout_of(text: str, source: Source, wanted: Wanted = Wanted()) -> Layout:
     """Of the start of a file, which ends with a whole line; without a header the columns are the source's."""
-    lines = text.split("\n")[:_MOST_LINES]
+    lines = re.split(r"\r\n?|\n", text, maxsplit=_MOST_LINES)[:_MOST_LINES]
     found = []
     for delimiter in dict.fromkeys((source.delimiter, *DELIMITERS)):
         records = list(_records(lines, delimiter, source.quote))
-        best = max(records, key=lambda record: len(_named(record.cells, wanted.names)), default=None)
+        best = max(records, key=lambda record: _matches(record.cells, wanted.names), default=None)
         if best is not None:
             found.append((delimiter, records, best))
     if not found:
         return Layout((), source.delimiter)
-    delimiter, records, header = max(found, key=lambda one: len(_named(one[2].cells, wanted.names)))
-    if not _named(header.cells, wanted.names):
+    delimiter, records, header = max(found, key=lambda one: _matches(one[2].cells, wanted.names))
+    if not _matches(header.cells, wanted.names):
         delimiter, records, _ = found[0]
         header = next((record for record in records if any(map(str.strip, record.cells))), records[0])
     columns = names_of(header.cells, wanted.names)
@@ -74,7 +74,7 @@ def layout_of(text: str, source: Source, wanted: Wanted = Wanted()) -> Layout:
         if not _is_of_units(record.cells, columns, wanted):
             break
         last = record
-    head = tuple(dict.fromkeys(line.removesuffix("\r") for line in lines[: last.end] if line.strip()))
+    head = tuple(dict.fromkeys(line for line in lines[: last.end] if line.strip()))
     return Layout(columns, delimiter, head, tuple(one.cells for one in records if one.end <= last.end))
 
 
@@ -123,6 +123,11 @@ def names_of(cells: tuple[str, ...], names: Collection[str] = ()) -> tuple[str, 
         seen[name] += 1
         columns.append(name if counts[name] == 1 else f"{name} ({seen[name]})")
     return tuple(columns)
+
+
+def _matches(cells: tuple[str, ...], names: Collection[str]) -> int:
+    """How many of the names a line has as a header, `t (2)` included; an empty cell tells nothing."""
+    return sum(name in names for cell, name in zip(cells, names_of(cells, names), strict=True) if tidy(cell))
 
 
 def _is_of_units(cells: tuple[str, ...], columns: tuple[str, ...], wanted: Wanted) -> bool:

@@ -30,6 +30,8 @@ def layout(text, *names, time="time", **more):
         ("#group,false,false\n,result,time,t\n,,1,2\n", ("t",), ("column 1", "result", "time", "t"), 2),
         ("time,t,,\n1,2,,\n", ("t",), ("time", "t", "column 3", "column 4"), 1),
         ("time,x,x\n1,2,3\n", ("x",), ("time", "x (1)", "x (2)"), 1),
+        ("Roof\rtime;t\r1;2\r", ("t",), ("time", "t"), 2),
+        ("sep=,\n,x,x\n1,2,3\n", ("x (2)",), ("column 1", "x (1)", "x (2)"), 2),
         ("Time,time,t\n1,2,3\n", ("t",), ("Time", "time", "t"), 1),
         ("other,names\n1,2\n", ("t",), ("other", "names"), 1),
         ("time,t\n,21.5\n", ("t",), ("time", "t"), 1),
