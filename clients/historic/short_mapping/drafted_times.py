@@ -15,6 +15,8 @@ from triplewire.clients.historic.execution.time_patterns import ISO, ISO_SPELLIN
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from .sheet import Sheet
+
 _SHARE: Final = 0.9
 _DATE: Final = r"(?P<a>[0-9]{1,4})(?P<mark>[-./])(?P<b>[0-9]{1,2}|[A-Za-z]{3})(?P=mark)(?P<c>[0-9]{2,4})"
 _CLOCK: Final = (
@@ -24,7 +26,9 @@ _TIME: Final = re.compile(rf"{_DATE}(?:(?P<gap>[T ]+){_CLOCK}(?P<offset> ?{OFFSE
 _ALONE: Final = re.compile(_CLOCK)
 _COMPACT: Final = {8: "yyyyMMdd", 10: "yyyyMMddHH", 12: "yyyyMMddHHmm", 14: "yyyyMMddHHmmss"}
 _EPOCHS: Final = {10: "epoch_s", 13: "epoch_ms", 16: "epoch_us", 19: "epoch_ns"}
-_GMT: Final = re.compile(r"(?:GMT|UTC|\butc)\s*(?:([+-])\s*(\d{1,2})(?::?00)?)?(?![A-Za-z0-9])")
+_GMT: Final = re.compile(
+    r"(?:GMT|UTC|(?<![a-z])(?:gmt|utc))\s*(?:([+-])\s*(\d{1,2}?)(?::?(\d\d)|\.(\d+))?)?(?![A-Za-z0-9])"
+)
 _UTC: Final = re.compile(r"(?i)(?<![a-z])(?:GMT|UTC)(?![a-z])")
 _AREA: Final = re.compile(r"\b[A-Z][A-Za-z]+/[A-Z][A-Za-z_/-]+")
 # Those that mean one zone only, where they stand alone or in brackets; summer's are those of a logger that stays in it.
@@ -41,6 +45,15 @@ _SHORT: Final = re.compile(rf"(?:^|[(\[])({'|'.join(_SHORT_ZONES)})(?:$|[)\]])")
 _ZONES: Final = re.compile(r"(?i)\s*(?:tz|tz_?cd|time ?zone)\b")
 _HOUR: Final = re.compile(r"(?i)(?:hh|h|hr|hour|heure|stunde|uur|hora|ora)")
 _ISO_FORM: Final = "iso"
+_PARTS: Final = {
+    "yyyy": re.compile(r"(?i)year|yyyy|yr|jahr|jaar|ann[\u00e9e]e"),
+    "M": re.compile(r"(?i)month|mo|monat|maand|mois"),
+    "d": re.compile(r"(?i)day|dy|tag|dag|jour"),
+    "H": _HOUR,
+    "m": re.compile(r"(?i)minute|minuut"),
+    "s": re.compile(r"(?i)second|sekunde|seconde"),
+}
+_LIKE_ZONE: Final = re.compile(r"\b(?:UTC|[A-Z]{1,2}[SDEM]T|MES?Z)\b")
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,9 +65,30 @@ class Times:
     has_zone: bool = False
     zone: str = ""
     is_unsure: bool = False
+    hint: str = ""
+    """What the file says of its zone, where that does not name one for sure."""
 
 
-def times_of(names: Sequence[str], columns: Sequence[Sequence[str]]) -> Times | None:
+def times_of(sheet: Sheet) -> Times | None:
+    """The times of a sheet, with the zone that it tells; None where it has none."""
+    columns = [sheet.column(place) for place in range(len(sheet.names))]
+    found = _in_columns(sheet.names, columns) or _in_parts(sheet.names, columns)
+    return found if found is None or found.has_zone else _with_zone(found, sheet)
+
+
+def _in_parts(names: Sequence[str], columns: Sequence[Sequence[str]]) -> Times | None:
+    """Year, month and day, and what there is of the clock, each in a column of that name."""
+    counts = [place for place, cells in enumerate(columns) if "".join(cells).isdigit()]
+    parts: dict[str, int] = {}
+    for letters, name in _PARTS.items():
+        part = next((place for place in counts if name.fullmatch(names[place])), None)
+        if part is None:
+            break
+        parts[letters] = part
+    return Times(tuple(parts.values()), " ".join(parts)) if "d" in parts else None
+
+
+def _in_columns(names: Sequence[str], columns: Sequence[Sequence[str]]) -> Times | None:
     """The column that has times; of several one that tells its zone; days go with the clock's column, if there is one."""
     found = {
         place: times
@@ -68,7 +102,7 @@ def times_of(names: Sequence[str], columns: Sequence[Sequence[str]]) -> Times | 
     ]
     if whole:
         zoned = [place for place in whole if found[place].has_zone]
-        return _with_zone(found[_preferred(names, zoned or whole)], names, columns)
+        return found[_preferred(names, zoned or whole)]
     if not found:
         return None
     days = found[_preferred(names, list(found))]
@@ -81,7 +115,7 @@ def times_of(names: Sequence[str], columns: Sequence[Sequence[str]]) -> Times | 
         place = _preferred(names, list(clocks))
         form = f"{days.format or 'yyyy-MM-dd'} {clocks[place]}"
         days = replace(days, places=(days.places[0], place), format=form)
-    return _with_zone(days, names, columns)
+    return days
 
 
 def _preferred(names: Sequence[str], places: Sequence[int]) -> int:
@@ -185,23 +219,29 @@ def _way(found: Sequence[re.Match[str]], day: str, month: str) -> int:
     return sum(abs(later - one) for one, later in pairwise(days))
 
 
-def _with_zone(found: Times, names: Sequence[str], columns: Sequence[Sequence[str]]) -> Times:
+def _with_zone(found: Times, sheet: Sheet) -> Times:
     """A header may say it, or a column: `Date Time, GMT-04:00`; in the names of such zones the sign is the other way round."""
-    if found.has_zone:
-        return found
-    said = [names[place] for place in found.places]
-    for name, cells in zip(names, columns, strict=True):
+    said = [sheet.names[place] for place in found.places]
+    for place, name in enumerate(sheet.names):
         if _ZONES.match(name):
-            said += [name, *(set(cells) if len(set(cells)) == 1 else ())]
+            cells = set(sheet.column(place))
+            said += [name, *(cells if len(cells) == 1 else ())]
     for text in said:
         if zone := _zone(text):
             return replace(found, zone=zone)
-    return found
+    above = next((value for name, value in sheet.facts if _ZONES.match(name)), "")
+    # Only an offset is taken from there: a place may be the station's, and not the clock's.
+    offset = f"UTC{int(above):+}" if re.fullmatch(r"[+-]?[0-9]{1,2}", above) else above
+    if _GMT.fullmatch(offset) and (zone := _zone(offset)):
+        return replace(found, zone=zone)
+    return replace(found, hint=next(filter(_LIKE_ZONE.search, said), above))
 
 
 def _zone(text: str) -> str:
     if hint := _GMT.search(text):
         hours = int(hint[2] or 0)
+        if int(hint[3] or hint[4] or 0) or hours > 14:
+            return ""  # only whole hours have such a name
         return "UTC" if not hours else f"Etc/GMT{'-' if hint[1] == '+' else '+'}{hours}"
     if (area := _AREA.search(text)) and area[0] in available_timezones():
         return area[0]

@@ -11,7 +11,7 @@ from triplewire.clients.historic.plan import Mapping, Source
 from triplewire.clients.historic.sources.unpacked import unpacked
 
 from .drafted_times import times_of
-from .roles import gaps_in, roles_of
+from .roles import clash_in, doubtful_in, gaps_in, is_missing, roles_of
 from .sheet import NUMBER, sheet_of
 from .units import SYMBOLS
 
@@ -44,7 +44,7 @@ def draft(path: Path, base: str = "http://example.org/") -> str:
 
 
 def _mapping(path: Path, sheet: Sheet, base: str) -> str:
-    times = times_of(sheet.names, [sheet.column(place) for place in range(len(sheet.names))])
+    times = times_of(sheet)
     if times is None:
         raise SourceError(f"{path}: no column has times in a form that is known: write the mapping by hand")
     roles = roles_of(sheet, times.places)
@@ -59,8 +59,20 @@ def _mapping(path: Path, sheet: Sheet, base: str) -> str:
         *_time(sheet, times),
     ]
     named: set[str] = set()
-    for place in roles.values if roles.kind is None else roles.values[:1]:
+    for place in roles.values:
         lines += ["", *_observation(sheet, place, roles, named)]
+    if differing := clash_in(sheet, times.places, roles):
+        lines += [
+            "",
+            f"# rows with the same sensor, property and time differ in {', '.join(map(repr, differing))}:",
+            "# if a column tells them apart, name it as `sensor`, as `property` or in [time]",
+        ]
+    for places, why in (
+        (roles.beside, "a row has one property"),
+        (roles.empty, "the first rows have no value"),
+    ):
+        if places:
+            lines += ["", f"# left out, as {why}: {', '.join(repr(sheet.names[place]) for place in places)}"]
     for place in roles.mixed:
         example = next(filter(None, sheet.column(place)))
         lines += ["", f"# left out: {sheet.names[place]!r} has text beside its numbers, as {example!r}"]
@@ -101,7 +113,8 @@ def _time(sheet: Sheet, times: Times) -> list[str]:
     if times.zone:
         lines.append(f"zone = {_quoted(times.zone)}")
     elif not times.has_zone:
-        lines.append('zone = "UTC"  # where the clock was, as "Europe/Berlin": the file does not say')
+        said = f"says {times.hint!r}: name that zone" if times.hint else "does not say"
+        lines.append(f'zone = "UTC"  # where the clock was, as "Europe/Berlin": the file {said}')
     return lines
 
 
@@ -111,30 +124,52 @@ def _observation(sheet: Sheet, place: int, roles: Roles, named: set[str]) -> lis
     called, symbol = _named_unit(name)
     if symbol not in SYMBOLS:
         said = (name, *(row[place].strip(" []()") for row in sheet.below))
-        symbol = next((one for one in said if one in SYMBOLS), symbol)
+        keys = (f"{name} unit".casefold(), f"{name} units".casefold())
+        above = next(
+            (unit for key, unit in sheet.facts if key.casefold() in keys and not is_missing(unit)), ""
+        )
+        symbol = next((one for one in said if one in SYMBOLS), _IN_COLUMN.get(above.upper(), above) or symbol)
     slugs = [re.sub(r"[^\w.]+", "-", text).strip("-") for text in (called, name, f"column {place + 1}")]
     slug = next(slug for slug in slugs if slug and slug not in named)
     named.add(slug)
     kind = _quoted(slug) if roles.kind is None else f"{{ column = {_quoted(sheet.names[roles.kind])} }}"
     lines = ["[[observation]]", f"property = {kind}", f"value = {_quoted(name)}"]
     if (unit := roles.unit_of(place)) is not None:
-        lines += _unit(sheet, unit)
-    elif symbol in SYMBOLS:
+        lines += _unit(sheet, unit, place)
+    elif symbol in SYMBOLS or symbol in _IN_COLUMN.values():
         lines.append(f"unit = {_quoted(symbol)}")
     elif symbol and roles.kind is None:
         lines.append(f"# unit: the file says {symbol!r}, which is not known: write its IRI, as unit:DEG_C")
+    elif maybe := _maybe_unit(name):
+        lines.append(f"# unit = {_quoted(maybe)}, if that is what the name means")
     cells = sheet.column(place)
     if any("," in cell for cell in cells if NUMBER.fullmatch(cell)):
         lines.append('decimal = ","')
     if codes := gaps_in(cells):
         lines.append(f"nulls = [{', '.join(codes)}]")
+    if code := doubtful_in(cells):
+        lines.append(
+            f"# nulls = [{', '.join([*codes, code])}], if {code} stands for no value: no other is below zero"
+        )
     return lines
 
 
-def _unit(sheet: Sheet, place: int) -> list[str]:
+def _maybe_unit(name: str) -> str:
+    """A word of a name that may be its unit, or something else: `Peak W`, but also `Phase A`."""
+    *words, last = re.split(r"[ _.]", name)
+    return (
+        last
+        if last in SYMBOLS and not last.isdigit()
+        else next((word for word in words if word in _CERTAIN), "")
+    )
+
+
+def _unit(sheet: Sheet, place: int, value: int) -> list[str]:
     """A column of units: those that are not known by themselves get IRIs, or it is left out."""
     name = _quoted(sheet.names[place])
-    others = sorted({cell for cell in sheet.column(place) if cell and cell not in SYMBOLS})
+    rows = zip(sheet.column(place), sheet.column(value), strict=True)
+    said = {cell for cell, number in rows if cell and not (is_missing(cell) and is_missing(number))}
+    others = sorted(said - SYMBOLS.keys())
     if unknown := [symbol for symbol in others if symbol not in _IN_COLUMN]:
         told = ", ".join(map(repr, unknown[:5]))
         return [f"# unit: the column {name} has {told}, which are not known: give them `names`"]
@@ -153,7 +188,11 @@ def _named_unit(name: str) -> tuple[str, str]:
     if found is None:
         return plain, ""
     called, symbol = (found[1], found[2]) if found[2] else (found[3], found[4])
-    return called or plain, symbol
+    before, _, last = called.rpartition(" ")
+    if before and last in _CERTAIN and re.fullmatch(r"[ABC]|L?[123]", symbol):
+        return f"{before} {symbol}", last  # `Energy Wh (A)` is of a phase, and not in amperes
+    # `Usage (1)` is the first of two with that name, and not without a unit.
+    return (plain, "") if symbol.isdigit() and plain.endswith(")") else (called or plain, symbol)
 
 
 def _quoted(text: str) -> str:

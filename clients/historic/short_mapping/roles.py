@@ -19,12 +19,18 @@ if TYPE_CHECKING:
 
 _SENSOR: Final = re.compile(
     r"(?i)(?:# ?)?(?:stations?(?:[ _]?(?:id|name))?|stn|numer_sta|sensor(?:[ _]?id)?|device(?:[ _]?id)?|entity_id|host"
-    r"|site(?:[ _]?(?:id|no|name))?|location|name|series|id)"
+    r"|site(?:[ _]?(?:id|no|name))?|meter(?:[ _]?id)?|locatie_code|location|name|series|id)"
 )
 _PROPERTY: Final = re.compile(
-    r"(?i)_?(?:property|parameter(?: name)?|param|field|variable|measure|measurement|kind|type|metric)"
+    r"(?i)_?(?:property|parameter(?: name)?|param|field|variable|measure|measurement|kind|type|metric"
+    r"|register|grootheid_omschrijving)"
 )
-_UNIT: Final = re.compile(r"(?i)(?:units?(?: of measure(?:ment)?)?|unite|einheit|unidad)(?: \(\d+\))?")
+_UNIT: Final = re.compile(
+    r"(?i)(?:units?(?:[ _]of[ _]measure(?:ment)?)?|unite|eenheid(?:_code)?|einheit|unidad)(?: \(\d+\))?"
+)
+_VALUE: Final = re.compile(
+    r"(?i)_?value|sample[ _]measurement|(?:mess)?wert|valeur|valor|(?:numerieke)?waarde"
+)
 _NO_VALUE: Final = re.compile(
     r"(?i)(?:#|record|rn|index|row|table|result|id|qn(?:_\d+)?|eor|lat.*|lon.*|elevation|source|poc"
     r"|.*(?:[ _](?:id|cd|code|num|no|sign|number)|flag|quality|qc|attributes)"
@@ -48,6 +54,10 @@ class Roles:
     kind: int | None
     mixed: tuple[int, ...] = ()
     """Numbers with something behind them, as `5.0 \u00b0C`: these can't be read."""
+    beside: tuple[int, ...] = ()
+    """Further numbers of a row that names one property."""
+    empty: tuple[int, ...] = ()
+    """Without a value in the rows that were looked at."""
 
     def unit_of(self, value: int) -> int | None:
         """The column with the unit of that value: the next one, else the first."""
@@ -61,18 +71,57 @@ def roles_of(sheet: Sheet, times: Sequence[int]) -> Roles:
     texts = [
         place for place in others if place not in values and not sheet.names[place].startswith("column ")
     ]
+    kind = next((place for place in texts if _PROPERTY.fullmatch(sheet.names[place])), None)
+    empty = [place for place in range(len(sheet.names)) if _is_empty(sheet, place)]
+    # A sensor that was out of order at first has no numbers yet, while its detection limit has.
+    named = tuple(place for place in (*values, *empty) if _VALUE.fullmatch(sheet.names[place]))
+    taken = values if kind is None else (named or values)[:1]
     return Roles(
-        values,
+        taken,
         tuple(place for place in texts if _UNIT.fullmatch(sheet.names[place])),
         next((place for place in texts if _SENSOR.fullmatch(sheet.names[place])), None),
-        next((place for place in texts if _PROPERTY.fullmatch(sheet.names[place])), None),
+        kind,
         tuple(place for place in texts if all(map(_MIXED.fullmatch, filter(None, sheet.column(place))))),
+        beside=tuple(place for place in values if place not in taken),
+        empty=tuple(empty) if kind is None else (),
     )
+
+
+def is_missing(cell: str) -> bool:
+    """Whether it is a gap in any column of numbers."""
+    return bool(_MISSING.fullmatch(cell))
+
+
+def _is_empty(sheet: Sheet, place: int) -> bool:
+    name = sheet.names[place]
+    may_be = not name.startswith("column ") and not _NO_VALUE.fullmatch(name)
+    return may_be and all(map(is_missing, sheet.column(place)))
+
+
+def clash_in(sheet: Sheet, times: Sequence[int], roles: Roles) -> list[str]:
+    """The columns in which two rows differ that would give one observation two values; none where no rows do."""
+    keys = [place for place in (*times, roles.sensor, roles.kind) if place is not None]
+    seen: dict[tuple[str, ...], tuple[str, ...]] = {}
+    for row in sheet.rows:
+        other = seen.setdefault(tuple(row[place] for place in keys), row)
+        places = [place for place, cell in enumerate(row) if cell != other[place]]
+        if any(
+            not is_missing(row[one]) and not is_missing(other[one]) for one in places if one in roles.values
+        ):
+            return [sheet.names[place] for place in places]
+    return []
+
+
+def doubtful_in(cells: Sequence[str]) -> str:
+    """A number that may stand for no value, as -200: whole hundreds, and the only one below zero; or nothing."""
+    below = {number for cell in cells if (number := number_of(cell.replace(",", "."))) and number < 0}
+    found = re.fullmatch(r"(-[0-9]+00)(?:\.0*)?", str(min(below))) if len(below) == 1 else None
+    return found[1] if found else ""
 
 
 def _is_value(sheet: Sheet, place: int) -> bool:
     name = sheet.names[place]
-    cells = [cell for cell in sheet.column(place) if not _MISSING.fullmatch(cell)]
+    cells = [cell for cell in sheet.column(place) if not is_missing(cell)]
     if _NO_VALUE.fullmatch(name) or _SENSOR.fullmatch(name) or not cells or _is_counter(cells):
         return False
     if any(map(_NAMED.fullmatch, cells)):
@@ -95,7 +144,7 @@ def _is_counter(cells: Sequence[str]) -> bool:
 
 def gaps_in(cells: Sequence[str]) -> list[str]:
     """What stands for no value there, as in `nulls`: words, and numbers of nines far from all others."""
-    words = {cell for cell in cells if _WORD.fullmatch(cell) and not _MISSING.fullmatch(cell)}
+    words = {cell for cell in cells if _WORD.fullmatch(cell) and not is_missing(cell)}
     numbers = [number for cell in cells if (number := number_of(cell.replace(",", "."))) is not None]
     codes = {
         number for cell in cells if _CODE.fullmatch(cell) and (number := number_of(cell.replace(",", ".")))

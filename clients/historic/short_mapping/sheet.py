@@ -7,7 +7,7 @@ import gzip
 import re
 from collections import Counter
 from dataclasses import dataclass
-from itertools import islice
+from itertools import islice, pairwise
 from typing import TYPE_CHECKING, Final
 
 from triplewire.broker.wire.marked_text import encoding_of
@@ -28,6 +28,7 @@ _GZIP: Final = b"\x1f\x8b"
 _TIME: Final = re.compile(
     r"\s*(?:[0-9]{1,4}[-./][0-9]{1,2}[-./][0-9]{1,4}|[0-9]{8}:[0-9]{4}|[0-9]{8,19}\s*$)"
 )
+_DAY_IN_CELLS: Final = re.compile(r"(?:18|19|20)[0-9]{2} [01]?[0-9] [0-3]?[0-9]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +41,8 @@ class Sheet:
     below: tuple[tuple[str, ...], ...] = ()
     rows: tuple[tuple[str, ...], ...] = ()
     has_header: bool = True
+    facts: tuple[tuple[str, str], ...] = ()
+    """What the lines above the header say, as names and values."""
 
     def column(self, place: int) -> list[str]:
         """The cells of one column, without white space around them."""
@@ -84,15 +87,13 @@ def _cut(text: str, delimiter: str, encoding: str) -> Sheet:
         records = [tuple(record) for record in islice(reader, _MOST_ROWS) if any(map(str.strip, record))]
     except csv.Error:
         records = []
-    likely = Counter(len(record) for record in records if _has_time(record) and _numbers(record))
+    likely = Counter(len(record) for record in records if _times(record) and _numbers(record))
     widths = likely or Counter(len(record) for record in records if _numbers(record) > 1)
     if not widths:
         return Sheet(delimiter, encoding)
     width = max(widths, key=lambda width: (widths[width], width))
     wide = [record for record in records if len(record) == width]
-    first = next(
-        place for place, record in enumerate(wide) if _numbers(record) and (_has_time(record) or not likely)
-    )
+    first = _first_row(wide)
     comments = [record for record in wide[:first] if len(record[0]) > 1 and record[0].startswith("#")]
     # The Dutch weather service has its header in the last comment.
     above = [record for record in wide[:first] if record not in comments] or comments[-1:]
@@ -103,14 +104,47 @@ def _cut(text: str, delimiter: str, encoding: str) -> Sheet:
     if not above:
         names = tuple(f"column {place + 1}" for place in range(width))
         return Sheet(delimiter, encoding, names, rows=rows, has_header=False)
-    header = max(above, key=lambda record: sum(map(bool, map(str.strip, record))))
+    header = max(above, key=_fullness)
     below = tuple(above[above.index(header) + 1 :])
-    return Sheet(delimiter, encoding, names_of(header), below, rows)
+    return Sheet(
+        delimiter, encoding, names_of(header), below, rows, facts=_facts(records[: records.index(header)])
+    )
+
+
+def _first_row(records: Sequence[Sequence[str]]) -> int:
+    """The first with a number, and a time where the table has its times: a meter's number above it looks like one, too."""
+    rows = {place: _times(record) for place, record in enumerate(records) if _numbers(record)}
+    different = {(column, records[place][column]) for place, columns in rows.items() for column in columns}
+    counts = Counter(column for column, _ in different)
+    column = max(sorted(counts), key=counts.__getitem__) if counts else None
+    return next(place for place, columns in rows.items() if column is None or column in columns)
+
+
+def _fullness(record: Sequence[str]) -> tuple[bool, int]:
+    """A rule of dashes, or a device's name above each column, is a header only where there is no other."""
+    filled = [cell.strip() for cell in record if cell.strip(" \t-=_*")]
+    return len(set(filled)) > 1 or len(filled) == 1, len(filled)
+
+
+def _facts(records: Sequence[Sequence[str]]) -> tuple[tuple[str, str], ...]:
+    """A value stands beside its name, or in a line of values below one of names."""
+    found: list[tuple[str, str]] = []
+    for record, following in pairwise([*records, ()]):
+        if len(record) > 1 and not any(record[2:]):
+            found.append((record[0], record[1]))
+        elif len(record) == len(following) > 1:
+            found += zip(record, following, strict=True)
+    return tuple((name.strip(), value.strip()) for name, value in found)
 
 
 def _numbers(record: Sequence[str]) -> int:
     return sum(bool(NUMBER.fullmatch(cell.strip())) for cell in record)
 
 
-def _has_time(record: Sequence[str]) -> bool:
-    return any(map(_TIME.match, record))
+def _times(record: Sequence[str]) -> list[int]:
+    """The places at which a time may begin."""
+    return [
+        place
+        for place, cell in enumerate(record)
+        if _TIME.match(cell) or _DAY_IN_CELLS.fullmatch(" ".join(map(str.strip, record[place : place + 3])))
+    ]

@@ -233,6 +233,41 @@ KINDS = {
             ),
         ],
     ),
+    "NSRDB": (
+        "Source,Time Zone,Elevation,GHI Units,Temperature Units,City,Version\nX,-5,12,w/m2,c,-,v1\n"
+        "Year,Month,Day,Hour,Minute,GHI,Temperature\n2023,12,31,19,0,4,-2.5\n",
+        [("data", "GHI", NEW_YEAR, 4, "W-PER-M2"), ("data", "Temperature", NEW_YEAR, -2.5, "DEG_C")],
+    ),
+    "Rijkswaterstaat": (
+        "LOCATIE_CODE;GROOTHEID_OMSCHRIJVING;EENHEID_CODE;DATUM;TIJD;NUMERIEKEWAARDE;X\r"
+        "DAM;Peil;cm;01-01-2024;00:00:00;17;5000,5\r",
+        [("DAM", "Peil", NEW_YEAR, 17, "CentiM")],
+    ),
+    "Fluvius": (
+        "Date;Time;Meter;Register;Volume;Unit\n01/01/2024;00:00:00;M1;In;0,5;kWh\n01/01/2024;00:00:00;M1;Out;0,2;kWh\n",
+        [("M1", "In", NEW_YEAR, 0.5, "KiloW-HR"), ("M1", "Out", NEW_YEAR, 0.2, "KiloW-HR")],
+    ),
+    "Shelly 3EM": (
+        "Time UTC,Energy Wh (A)\n2024-01-01 00:00,12.5\n",
+        [("data", "Energy-A", NEW_YEAR, 12.5, "W-HR")],
+    ),
+    "SMA, web interface": (
+        "sep=,\n\n,Roof,Roof,Roof\n,Yield,Health,Starts\nDD.MM.YYYY hh:mm:ss,[Wh],,\n01.01.2024 00:00:00,512,Ok,7\n",
+        [("data", "Starts", NEW_YEAR, 7, ""), ("data", "Yield", NEW_YEAR, 512, "W-HR")],
+    ),
+    "Ameren": (
+        "Meter Number,55500011,,\nFrom,01/01/2024,,\n,,,\nStart,Meter Id,Usage,Units\n"
+        "01/01/2024 00:00,55500011,1.5,kwh\n01/01/2024 00:15,55500011,-,-\n",
+        [("55500011", "Usage", NEW_YEAR, 1.5, "KiloW-HR")],
+    ),
+    "EnvLogger": (
+        "-----,---\ntime zone, UTC+0200\nsamples, 1\n-----,---\ntime,temp\n2024-01-01 02:00:00,9.5\n",
+        [("data", "temp", NEW_YEAR, 9.5, "")],
+    ),
+    "EPA, a monitor that is out of order": (
+        "parameter,date_gmt,time_gmt,sample_measurement,units_of_measure,detection_limit\nOzone,2024-01-01,00:00,,ppb,2.0\n",
+        [],
+    ),
     "Thermochron iButton": (
         "1-Wire/iButton Part Number: DS1922L\nIs Mission Active?  false\n\nDate/Time,Unit,Value\n13/02/24 10:00:01,C,21.5\n",
         [("data", "Value", "2024-02-13T10:00:01Z", 21.5, "DEG_C")],

@@ -110,6 +110,31 @@ def test_what_is_left_out_is_said(tmp_path):
     assert last == "# left out: 'b' has text beside its numbers, as '5.5 C'"
 
 
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("t,v\n2024-01-01,3\n2024-01-02,-200\n", "# nulls = [-200], if"),
+        ("t,Peak W\n2024-01-01,3\n", '# unit = "W", if'),
+        ("t,room,v\n2024-01-01,a,3\n2024-01-01,b,4\n", "differ in 'room', 'v'"),
+        ("t,v,w\n2024-01-01,3,NaN\n", "the first rows have no value: 'w'"),
+        ("t,kind,depth,value\n2024-01-01,a,3,4\n", "a row has one property: 'depth'"),
+        ("t GMT+05:30,v\n2024-01-01 10:00,3\n", "the file says 't GMT+05:30'"),
+        ("t GMT +0530,v\n2024-01-01 10:00,3\n", "the file says 't GMT +0530'"),
+        ("timezone,Asia/Tokyo,\nt,v,w\n2024-01-01 10:00,3,4\n", "the file says 'Asia/Tokyo'"),
+    ],
+)
+def test_what_is_not_sure_is_said(tmp_path, text, said):
+    """In a comment, for the user to decide."""
+    (tmp_path / "data.csv").write_text(text, encoding="utf-8")
+    assert said in draft(tmp_path / "data.csv")
+
+
+def test_the_number_of_a_repeated_name_is_no_unit(tmp_path):
+    """`1` is the symbol of what has none."""
+    (tmp_path / "data.csv").write_text("t,v,v\n2024-01-01,3,4\n", encoding="utf-8")
+    assert "unit" not in draft(tmp_path / "data.csv")
+
+
 def test_the_command_prints_it(tmp_path, capsys):
     """Without Spark."""
     (tmp_path / "data.csv").write_text(METER, encoding="utf-8")
