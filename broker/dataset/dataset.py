@@ -58,6 +58,8 @@ _QUIET_S, _QUIET_WITHIN_S = 0.5, 60.0
 _ROOM_BYTES = 1024 * 1024
 # What is not synced by then is not just waiting for its turn.
 _LATE_S = 5.0
+# A change of so many quads is large; so long after it was written, nobody else has it.
+_MANY, _ANSWERED_S = 50_000, 2.0
 _BLOCK_BYTES = 1024 * 1024
 # A clock this far behind the last record is not just being adjusted.
 _BEHIND_S = 5.0
@@ -117,7 +119,8 @@ class Dataset:
         self._swapped: list[Callable[[], None]] = []
         self._missed: deque[QuadDelta] | None = None
         self._retired: pyoxigraph.Store | None = None
-        self._written_at = self._retired_at = 0.0
+        self._spent: list[pyoxigraph.Quad] = []
+        self._written_at = self._retired_at = self._spent_at = 0.0
         self._failed = False
         self._revive_at = 0.0
         self._flushed = -1
@@ -315,9 +318,19 @@ class Dataset:
 
     def _tell(self, delta: QuadDelta) -> None:
         self.churn.count(delta)
+        if len(delta.inserted) + len(delta.deleted) > _MANY:
+            self._free_spent()
+            self._spent = [quad for quads in (delta.inserted, delta.deleted) for quad in quads]
+            self._spent_at = time.monotonic()
         self._written_at = time.monotonic()
         for told in self._listeners:
             told(delta)
+
+    def _free_spent(self) -> None:
+        """Free the quads of a large change some at a time; with their set, they would hold Python's lock until all are."""
+        spent = self._spent
+        while spent:
+            del spent[-1000:]
 
     def _write_kept(self, delta: QuadDelta, client: str, kept: Kept) -> None:
         kept.journal.append(delta, client, time.time())
@@ -352,7 +365,7 @@ class Dataset:
 
     def is_keep_due(self) -> bool:
         """Whether `keep` may have anything to do; at once, on any thread."""
-        return self._retired is not None or self._keeper.is_due()
+        return self._retired is not None or bool(self._spent) or self._keeper.is_due()
 
     def keep(self) -> None:
         """Do whatever is due: flush, snapshot, renewal, and what a failure left.  For one thread that is not the core's.
@@ -362,6 +375,8 @@ class Dataset:
         with self._keeping:
             if not self._closing:
                 self._drop_retired()
+                if time.monotonic() > self._spent_at + _ANSWERED_S:
+                    self._free_spent()
                 self._keeper.keep()
 
     @property

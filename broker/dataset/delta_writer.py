@@ -7,15 +7,16 @@ ours gives back the term that the text can't name.
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from pyoxigraph import DefaultGraph, Literal, NamedNode, RdfFormat
+from pyoxigraph import DefaultGraph, Literal, NamedNode
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.quad_lines import graphs_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Sequence
 
     import pyoxigraph
     from pyoxigraph import Quad
@@ -29,7 +30,7 @@ _POSITIONS = ("subject", "predicate", "object", "graph_name")
 _FUNCTIONS = tuple(NamedNode(f"urn:x-triplewire:{position}") for position in _POSITIONS)
 # Each variable is one more level of Oxigraph's plan: 16 are fast, 5000 overflow its stack.
 _VARIABLES = 16
-_MANY = 10_000
+_PART = 1000
 _FEW = 100
 
 
@@ -51,29 +52,31 @@ def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
     try:
         if delta.deleted or delta.created or delta.dropped:
             _write_mixed(store, delta)
-        elif len(delta.inserted) > _MANY:
-            _insert_many(store, delta.inserted)
         elif delta.inserted:
-            store.extend(delta.inserted)
+            store.extend(quad for quad in delta.inserted)  # between a generator's items, other threads go on
     except (OSError, RuntimeError, SyntaxError, ValueError) as error:
         raise StoreError(f"the store could not be written: {error!s:.300}") from error
 
 
 def write_alone(store: pyoxigraph.Store, delta: QuadDelta) -> None:
-    """The same where nobody reads the store meanwhile: a few quads go in one by one, at a tenth of the cost.
+    """The same where nobody reads the store meanwhile: it needs no text, and no memory for one large transaction.
 
     Raises:
         StoreError: Oxigraph failed; nothing has changed.
     """
-    if not delta.deleted or delta.created or delta.dropped or len(delta.deleted) + len(delta.inserted) > _FEW:
+    if delta.created or delta.dropped or (delta.emptied and len(delta.deleted) > _FEW):
         write_delta(store, delta)
         return
     try:
         for quad in delta.deleted:
             store.remove(quad)
-        for quad in delta.inserted:
-            store.add(quad)
-    except (OSError, RuntimeError, ValueError) as error:
+        if len(delta.inserted) > _FEW:
+            for some in _in_parts(delta.inserted):
+                store.extend(some)
+        else:
+            for quad in delta.inserted:
+                store.add(quad)
+    except (OSError, RuntimeError, ValueError, MemoryError) as error:
         for quad in delta.inserted:
             store.remove(quad)
         for graph in delta.implied:
@@ -83,16 +86,9 @@ def write_alone(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         raise StoreError(f"the store could not be written: {error!s:.300}") from error
 
 
-def _insert_many(store: pyoxigraph.Store, quads: Collection[Quad]) -> None:
-    """As text: `extend` has Python's lock while it reads what it is given, and nobody else can go on."""
-    text = " .\n".join([str(quad) for quad in quads])
-    if "_:" in text or "<<" in text:  # blank nodes would get other labels
-        store.extend(quads)
-        return
-    try:
-        store.load(f"{text} .\n".encode(), format=RdfFormat.N_QUADS)
-    except SyntaxError:  # an IRI that only a lenient reader let in
-        store.extend(quads)
+def _in_parts(quads: Iterable[Quad]) -> Iterator[list[Quad]]:
+    rest = iter(quads)
+    return iter(lambda: list(islice(rest, _PART)), [])
 
 
 def _write_mixed(store: pyoxigraph.Store, delta: QuadDelta) -> None:

@@ -15,6 +15,7 @@ from triplewire.broker.errors import RequestTooLarge
 
 from .complexity import Counter
 from .lexer import shape
+from .long_texts import mentions, occurrences
 
 if TYPE_CHECKING:
     from triplewire.broker.config import LimitsConfig
@@ -46,7 +47,7 @@ def check_update(sparql: str, limits: LimitsConfig) -> None:
     Raises:
         QueryTooComplex: it nests, chains or joins more than the limits allow.
     """
-    if "WHERE" not in sparql.upper() and sum(map(sparql.count, ("(", "[", "{", "<<"))) <= limits.nesting:
+    if not mentions(sparql, "WHERE") and occurrences(sparql, "(", "[", "{", "<<") <= limits.nesting:
         return  # nothing but data: what is not nested does no harm
     _check(sparql, limits)
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from triplewire.broker.errors import UnsupportedOperation
 
+from .long_texts import mentions
+
 _ADDED = {
     "urn:x-arq:UnionGraph": "sparql.union_default_graph has queries without GRAPH see all graphs",
     "urn:x-arq:DefaultGraph": "the default graph is that of patterns outside of GRAPH",
@@ -14,7 +16,7 @@ _ADDED = {
 
 def check_jena(sparql: str) -> None:
     """Raises UnsupportedOperation where a text relies on one of these."""
-    if "arq" not in sparql and "ARQ" not in sparql:
+    if not mentions(sparql, "X-ARQ:", "/ARQ/"):
         return
     for name, instead in _ADDED.items():
         if f"<{name}" in sparql:

@@ -11,6 +11,7 @@ import re
 from typing import TYPE_CHECKING, NamedTuple
 
 from .lexer import CONSTANT_TERM, tokens
+from .long_texts import PIECE, mentions
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -19,9 +20,9 @@ _LONG = 256 * 1024  # characters; shorter texts are read as they are
 _ROWS_AT_ONCE = 5_000
 _SPACE = r"[ \t\r\n]*+"
 _ROW = rf"(?:\({_SPACE}(?:{CONSTANT_TERM}{_SPACE})++\)|{CONSTANT_TERM}){_SPACE}"
-_RUN = re.compile(
-    rf"(?ai:VALUES){_SPACE}(?:\([^(){{}}]*+\)|[?$]\w++){_SPACE}\{{{_SPACE}((?:{_ROW})++)\}}", re.DOTALL
-)
+_VALUES = re.compile("(?ai:VALUES)")
+_OPENING = re.compile(rf"{_SPACE}(?:\([^(){{}}]*+\)|[?$]\w++){_SPACE}\{{{_SPACE}")
+_SOME = re.compile(rf"(?:{_ROW}){{1,200}}", re.DOTALL)
 _ONE = re.compile(_ROW, re.DOTALL)
 _TERM = re.compile(CONSTANT_TERM, re.DOTALL)
 _MARK = "<urn:x-triplewire:rows>"
@@ -53,18 +54,31 @@ class LongValues(NamedTuple):
 
 def without_rows(sparql: str) -> tuple[str, LongValues] | None:
     """An update's text with one row instead of its very many, and those; None where it is to be read as it is."""
-    if len(sparql) < _LONG or "WHERE" not in sparql.upper():
+    if len(sparql) < _LONG or not mentions(sparql, "WHERE"):
         return None
-    found = next((match for match in _RUN.finditer(sparql) if len(match[1]) > _LONG // 2), None)
-    if found is None:
+    start, end = next((span for span in _rows(sparql) if span[1] - span[0] > _LONG // 2), (0, 0))
+    if not end:
         return None
-    first = _ONE.match(found[1])
+    first = _ONE.match(sparql, start)
     assert first is not None, "there are rows"
     mark = _MARK
     if first.group().startswith("("):
         mark = f"({_MARK}{' UNDEF' * (len(_TERM.findall(first.group())) - 1)})"
-    text = f"{sparql[: found.start(1)]}{mark}{sparql[found.end(1) :]}"
-    return (text, LongValues(found[1], mark)) if _is_alone(text) else None
+    text = f"{sparql[:start]}{mark}{sparql[end:]}"
+    return (text, LongValues(sparql[start:end], mark)) if _is_alone(text) else None
+
+
+def _rows(sparql: str) -> Iterator[tuple[int, int]]:
+    """Where the rows of each VALUES begin and end; found in short steps, between which other threads go on."""
+    end = 0
+    for at in range(0, len(sparql), PIECE):
+        for word in _VALUES.finditer(sparql, max(at, end), at + PIECE + len("VALUES") - 1):
+            if word.start() >= end and (opening := _OPENING.match(sparql, word.end())):
+                end = opening.end()
+                while some := _SOME.match(sparql, end):
+                    end = some.end()
+                if sparql.startswith("}", end):
+                    yield opening.end(), end
 
 
 def _is_alone(text: str) -> bool:

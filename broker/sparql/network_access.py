@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 from triplewire.broker.errors import UnsupportedOperation
 
 from .lexer import splice, tokens
+from .long_texts import mentions
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -35,8 +36,7 @@ def allow_remote(sparql: str, config: SparqlConfig) -> str:
     Raises:
         UnsupportedOperation: SERVICE or LOAD names a host that is not in the settings.
     """
-    upper = sparql.upper()  # a search that ignores case takes ten times as long
-    if "SERVICE" not in upper and "LOAD" not in upper:
+    if not mentions(sparql, "SERVICE", "LOAD"):
         return sparql
     found = list(tokens(sparql))
     changes: list[tuple[int, int, str]] = []

@@ -17,13 +17,13 @@ import pyoxigraph
 from pyoxigraph import RdfFormat
 
 from .lexer import splice, tokens
+from .long_texts import mentions
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from .lexer import Token
 
-_DECLARATION = re.compile("PREFIX|BASE", re.IGNORECASE)
 # Oxigraph reads `aex:b` as `a` and `ex:b` where that has a meaning, and no keywords before a name are longer than this.
 _GLUED_CHARS = 64
 # It also reads `1<ex:a&&ex:b>2` as two comparisons, where the standard's longest match is an IRI.
@@ -57,15 +57,17 @@ class Prologue:
 
     def used_by(self, tokens: Iterable[Token]) -> str:
         """The declarations that these terminals may need, by whatever reading of them."""
-        names: set[str] = set()
-        for token in tokens:
-            if token.kind == "pname":
-                names.add(token.text[: token.text.index(":") + 1])
-            elif token.kind == "iri":
-                names.update(_NAMES.findall(token.text))
+        names = {name for token in tokens for name in prefixes_in(token)}
         used = {name[start:] for name in names for start in range(min(len(name), _GLUED_CHARS))}
         found = sorted(used & self._prefixes.keys())
         return " ".join([self._base_declared, *(self._prefixes[name] for name in found)])
+
+
+def prefixes_in(token: Token) -> list[str]:
+    """What of a terminal may be read as the name of a prefix."""
+    if token.kind == "pname":
+        return [token.text[: token.text.index(":") + 1]]
+    return _NAMES.findall(token.text) if token.kind == "iri" else []
 
 
 def declarations(prefixes: Mapping[str, str]) -> str:
@@ -79,7 +81,7 @@ def with_one_prologue(sparql: str) -> str:
     Line numbers remain, for Oxigraph's errors.
     """
     semicolon = sparql.find(";")
-    if semicolon < 0 or _DECLARATION.search(sparql, semicolon) is None:
+    if semicolon < 0 or not mentions(sparql[semicolon:], "PREFIX", "BASE"):
         return sparql
     return _Hoist(sparql).text()
 

@@ -295,8 +295,11 @@ class EmbeddedStore:
         for graph in (*update.using_graphs, *update.using_named_graphs):
             named_node(graph)
         check_jena(text)
-        text = allow_remote(text, self._sparql)
         with told(update.sparql, self._sparql.prefixes, update=True):
+            # Data reaches out to nobody, however often it says "payload" or "service"
+            if rows is None and (plain := self._planner.plain(self.dataset.store, update)) is not None:
+                return plain
+            text = allow_remote(text, self._sparql)
             if text is not update.sparql:
                 update = replace(update, sparql=text)
             return self._planner.update(self.dataset.store, update, rows)

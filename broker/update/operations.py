@@ -21,14 +21,14 @@ from pyoxigraph import DefaultGraph, NamedNode
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.sparql.lexer import shape, tokens
 from triplewire.broker.sparql.names import in_full
-from triplewire.broker.sparql.prologues import Prologue, with_one_prologue
+from triplewire.broker.sparql.prologues import Prologue, prefixes_in, with_one_prologue
 
 from .lookups import Lookup
 from .prepared import PreparedUpdate
 from .templates import Template, constant_node, has_mark, mark, read_quads, split_at_marks
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from triplewire.broker.sparql.lexer import Shape, Token
 
@@ -264,13 +264,27 @@ class _NotAnUpdateError(Exception):
     pass
 
 
+def _outline(sparql: str) -> Iterator[Token]:
+    """The tokens, but of the many between braces only braces, blank nodes, and the first with each prefix."""
+    depth = 0
+    named: set[str] = set()
+    for token in tokens(sparql):
+        if depth <= 0:
+            named.clear()
+        step, names = (token.text == "{") - (token.text == "}"), prefixes_in(token)
+        if step or depth <= 0 or token.kind == "bnode" or not named.issuperset(names):
+            named.update(names)
+            yield token
+        depth += step
+
+
 class _Reader:
     """Goes over the tokens once; `_at` is the next."""
 
     def __init__(self, sparql: str, prefixes: Mapping[str, str], base_iri: str) -> None:
         self._sparql = sparql
         self._base_iri = base_iri
-        self._tokens = list(tokens(sparql))
+        self._tokens = list(_outline(sparql))
         self._at = 0
         self.prologue = Prologue(prefixes, base_iri)
         self._declarations()

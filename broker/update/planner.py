@@ -24,6 +24,7 @@ from triplewire.broker.errors import (
 from triplewire.broker.model import GraphEdit, GraphWrite, QuadDelta, Update
 from triplewire.broker.rights import ALL, name_of
 from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.long_texts import PIECE
 from triplewire.broker.sparql.prologues import declarations, with_one_prologue
 
 from .canonical import canonical
@@ -78,7 +79,8 @@ class Planner:
     def prepared(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
         """What an update will change, where one like it was read before and that takes a look at most; else None."""
         if (
-            "DATA" in update.sparql
+            len(update.sparql) > PIECE
+            or "DATA" in update.sparql
             or (update.rights is not ALL and update.rights != ALL)
             or update.using_graphs
             or update.using_named_graphs
@@ -99,7 +101,7 @@ class Planner:
             RequestError: it is no update, or one of its operations fails.
             SyntaxError: Oxigraph's own, for the text as it is.
         """
-        plain = self._plain(store, update)
+        plain = self.plain(store, update)
         if plain is not None:
             return plain
         try:
@@ -173,7 +175,8 @@ class Planner:
         overlay.insert(pyoxigraph.parse(write.triples, format=RdfFormat.N_QUADS, rename_blank_nodes=True))
         return overlay.delta()
 
-    def _plain(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
+    def plain(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
+        """What an update will change that is one block of data; None for any other.  Raises RequestError."""
         found = plain_data_quads(update.sparql, self._declared, self._base_iri)
         if found is None:
             return None
@@ -210,15 +213,13 @@ def plain_data_quads(sparql: str, declared: str, base_iri: str) -> tuple[bool, l
 
     `declared` are the declarations that stand before all others.
     """
-    if "DATA" not in sparql.upper():
-        return None
     match = _PLAIN.fullmatch(sparql)
     body = plain_data(match["body"]) if match is not None else None
     if match is None or body is None:
         return None
     try:
         # To read the declarations takes as long as two triples do
-        is_used = any(map(body.__contains__, _names(declared)))
+        is_used = len(body) > PIECE or any(map(body.__contains__, _names(declared)))
         quads = read_quads(body, f"{declared if is_used else ''} {match['prologue']}", base_iri)
     except SparqlSyntaxError:
         return None

@@ -13,13 +13,15 @@ from __future__ import annotations
 import re
 import secrets
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeAlias
+from functools import lru_cache, partial
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 import pyoxigraph
 from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.sparql.lexer import splice, tokens
+from triplewire.broker.sparql.long_texts import PIECE, Encoded, mentions, occurrences, pieces
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -157,14 +159,18 @@ class Template:
         text = splice(body, _repairs(body))
         names: dict[str, str] = {}
         variables: dict[str, None] = {}
-        found = [
-            tuple(
-                _place(term, names, variables)
-                for term in (quad.subject, quad.predicate, quad.object, quad.graph_name)
+        found: list[Any] = read_quads(text, prologue, base_iri)
+        place = lru_cache(maxsize=256)(
+            partial(_place, names=names, variables=variables)
+        )  # equal terms are kept once
+        for number, quad in enumerate(found):
+            found[number] = (
+                place(quad.subject),
+                place(quad.predicate),
+                place(quad.object),
+                place(quad.graph_name),
             )
-            for quad in read_quads(text, prologue, base_iri)
-        ]
-        return cls(tuple(found), tuple(variables), tuple(names.values()))  # type: ignore[arg-type]
+        return cls(tuple(found), tuple(variables), tuple(names.values()))
 
     @classmethod
     def of(cls, quads: Iterable[Quad], graph: Graph) -> Template:
@@ -220,7 +226,7 @@ def read_quads(text: str, prologue: str, base_iri: str) -> list[Quad]:
     """
     try:
         found = pyoxigraph.parse(
-            f"{prologue}\n{text}".encode(),
+            f"{prologue}\n{text}".encode() if len(text) <= PIECE else Encoded((prologue, "\n", text)),  # type: ignore[arg-type]  # read() is enough
             format=RdfFormat.TRIG,
             base_iri=base_iri,
             rename_blank_nodes=True,
@@ -235,24 +241,21 @@ def plain_data(body: str) -> str | None:
 
     Plain is: no directive, and either no brace at all or one GRAPH block around everything.
     """
-    if _may_declare(body) and _DIRECTIVE.search(body) is not None:
+    if _may_declare(body) and any(_DIRECTIVE.search(piece) for piece in pieces(body)):
         return None
-    braces = body.count("{"), body.count("}")
+    braces = occurrences(body, "{"), occurrences(body, "}")
     if braces == (0, 0):
         return _with_dot(body)
-    if braces == (1, 1) and _ONE_GRAPH.fullmatch(body) is not None:
+    if braces == (1, 1) and _ONE_GRAPH.match(body) is not None and _last(body) == "}":
         return body
     return None
 
 
-_ONE_GRAPH = re.compile(
-    r"\s*GRAPH\s*(?:<[^<>\s]*>|[^\s<>{}\"'#:]*:[^\s<>{}\"'#]*)\s*\{[^{}]*\}\s*", re.IGNORECASE
-)
+_ONE_GRAPH = re.compile(r"\s*GRAPH\s*(?:<[^<>\s]*>|[^\s<>{}\"'#:]*:[^\s<>{}\"'#]*)\s*\{", re.IGNORECASE)
 
 
 def _may_declare(body: str) -> bool:
-    upper = body.upper()  # ten times as fast as an expression that ignores case
-    return "PREFIX" in upper or "BASE" in upper or "VERSION" in upper
+    return mentions(body, "PREFIX", "BASE", "VERSION")
 
 
 def _is_directive(token: Token) -> bool:
@@ -265,7 +268,12 @@ def _is_directive(token: Token) -> bool:
 
 def _with_dot(body: str) -> str:
     # After a comment, a dot needs a line of its own.
-    return body if body.rstrip().endswith(".") or not body.strip() else f"{body}\n."
+    return body if _last(body) in {".", ""} else f"{body}\n."
+
+
+def _last(body: str) -> str:
+    """The last character that is no space."""
+    return (body[-PIECE:].rstrip() or body.rstrip())[-1:]
 
 
 def _repairs(body: str) -> list[tuple[int, int, str]]:

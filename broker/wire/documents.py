@@ -6,7 +6,7 @@ import base64
 import quopri
 import re
 from dataclasses import dataclass
-from itertools import chain
+from itertools import chain, islice, pairwise
 from typing import TYPE_CHECKING
 
 import pyoxigraph
@@ -53,13 +53,16 @@ def documents_of(body: bytes, content_type: str | None) -> list[Document]:
 
 def _parts(body: bytes, boundary: str | None) -> Iterator[tuple[dict[str, str], bytes]]:
     """Headers, their names in small letters, and content of each part (RFC 2046, 5.1.1); LF alone may end a line."""
-    delimiter = rb"\r?\n--" + re.escape((boundary or "").encode()) + rb"(?=--|[ \t]*\r?\n)"
-    parts = re.split(delimiter, b"\n" + body, maxsplit=_MOST_PARTS + 2) if boundary else []
-    if len(parts) < 2:
+    delimiter = b"\n--" + re.escape((boundary or "").encode()) + rb"(?=--|[ \t]*\r?\n)"
+    first = re.match(delimiter[1:], body)
+    found = chain([first] if first else [], re.finditer(delimiter, body)) if boundary else ()
+    spans = [one.span() for one in islice(found, _MOST_PARTS + 2)]
+    if not spans:
         raise MalformedRequest("the multipart form has no parts, or its boundary is missing")
-    if len(parts) > _MOST_PARTS + 2:  # before the first and after the last there is something too
+    if len(spans) > _MOST_PARTS + 1:
         raise RequestTooLarge(f"the multipart form has more than {_MOST_PARTS} parts")
-    for part in parts[1:]:
+    for (_, start), (end, _) in pairwise([*spans, (len(body), 0)]):
+        part = body[start:end].removesuffix(b"\r")
         if part.startswith(b"--"):
             return
         head, *data = _BLANK_LINE.split(part, maxsplit=1)
@@ -86,7 +89,7 @@ def to_ntriples(documents: list[Document], base: str, nesting: int) -> str:
         RequestError: a document is not of its format, has named graphs, or is nested deeper than `nesting`.
     """
     triples = chain.from_iterable(_triples(document, base, nesting) for document in documents)
-    return (pyoxigraph.serialize(triples, format=RdfFormat.N_TRIPLES) or b"").decode()
+    return _written(triples, RdfFormat.N_TRIPLES)
 
 
 def to_nquads(documents: list[Document], base: str, nesting: int) -> str:
@@ -96,7 +99,15 @@ def to_nquads(documents: list[Document], base: str, nesting: int) -> str:
         RequestError: a document is not of its format, is nested deeper than `nesting`, or names a graph by a blank node.
     """
     quads = chain.from_iterable(_quads(document, base, nesting) for document in documents)
-    return (pyoxigraph.serialize(_named(quads), format=RdfFormat.N_QUADS) or b"").decode()
+    return _written(_named(quads), RdfFormat.N_QUADS)
+
+
+def _written(statements: Iterator[Triple] | Iterator[Quad], format_: RdfFormat) -> str:
+    """Some at a time: each copy of the whole would hold Python's lock."""
+    texts = []
+    while some := pyoxigraph.serialize(islice(statements, 1000), format=format_):  # type: ignore[arg-type]  # of one kind
+        texts.append(some.decode())
+    return "".join(texts)
 
 
 def _named(quads: Iterable[Quad]) -> Iterator[Quad]:

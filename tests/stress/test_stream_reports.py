@@ -151,12 +151,11 @@ async def test_memory_grows_by_readers_that_stall(start: Callable[..., RunningBr
         await publisher.consumers(count + len(good))
         await publisher.publish(item("first", 32 * 1024))
         before, until_s, sent = Watched(broker).rss, time.monotonic() + seconds, 1
-        while time.monotonic() < until_s:
+        while time.monotonic() < until_s or sent * 32 * 1024 <= 8 * MIB:
             await publisher.publish(*(item(sent + place, 32 * 1024) for place in range(5)))
             sent += 5
             await asyncio.sleep(0.02)
         await until(lambda: all(len(each.ids) == sent for each in good))
-        assert sent * 32 * 1024 > 8 * MIB, "the machine was too slow for this to say anything"
         # The history, 64 KiB of each that stalls, and what allocators make of that; unbounded it is 300 MiB and more
         assert Watched(broker).rss - before < 4 * MIB + count * 2 * 65536 + 40 * MIB
         assert percentile([delay for each in good for delay in each.delays], 0.99) < 1.0

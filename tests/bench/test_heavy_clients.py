@@ -1,0 +1,164 @@
+"""What others wait while one client sends the largest bodies, or asks for what never ends; and the memory for it.
+
+Prints figures.  Others send 50 requests a second, and each counts from when it was due: a pause delays all behind it.
+"""
+
+from __future__ import annotations
+
+import http.client
+import os
+import re
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from itertools import count
+from pathlib import Path
+
+import httpx
+import pytest
+from support.benchmarks import Table, quantile
+from support.running import RunningBroker
+from support.subscriber import Subscriber
+
+from triplewire.broker.config import LimitsConfig
+
+BYTES = int(os.environ.get("TRIPLEWIRE_BODY_BYTES", LimitsConfig().body_bytes))
+UPDATE, GRAPH = ("/update", "application/sparql-update"), "/rdf-graph-store?default"
+TRIPLE = "<http://example.org/observation/{0}> <http://www.w3.org/ns/sosa/hasSimpleResult> {0}.5 .\n"
+FILE = (
+    "--b\r\nContent-Type: text/turtle\r\n\r\n"
+    + "".join(TRIPLE.replace("{0}", f"{{0}}{n}") for n in range(8))
+    + "\r\n"
+)
+ROW = '(<http://example.org/observation/{0}> "reading {0} of the sensor in the north wing")\n'
+# Path and media type; the body's beginning, what is repeated, and its end
+BODIES = {
+    "INSERT DATA": (*UPDATE, "INSERT DATA {", TRIPLE, "}"),
+    "INSERT WHERE": (*UPDATE, "INSERT {", TRIPLE, "} WHERE {}"),
+    "long literals": (
+        *UPDATE,
+        "INSERT {",
+        "<urn:s{0}> <urn:p> '{0}" + "where " * 2_500_000 + "' .",
+        "} WHERE {}",
+    ),
+    "VALUES": (*UPDATE, "INSERT { ?s <urn:p> ?o } WHERE { VALUES (?s ?o) {", ROW, "} }"),
+    "Turtle": (GRAPH, "text/turtle", "", TRIPLE, ""),
+    "small files": (GRAPH, "multipart/form-data; boundary=b", "", FILE, "--b--"),
+}
+PRODUCT = "SELECT (COUNT(*) AS ?n) { ?a ?b ?c . ?d ?e ?f . ?g ?h ?i }"
+pytestmark = pytest.mark.timeout(900)
+
+
+@pytest.fixture(scope="module")
+def table():
+    found = Table(
+        "beside one heavy client", "it sends", "takes s", "others", "p99 ms", "most ms", "memory : body"
+    )
+    yield found
+    found.print()
+
+
+@pytest.fixture
+def broker():
+    running = RunningBroker.start(
+        "--set=log.level=WARNING", "--set=limits.update_s=300", "--set=limits.query_s=5"
+    )
+    yield running
+    assert running.stop() == 0
+
+
+@contextmanager
+def others(broker, form):
+    """A row of the table, filled when the block has ended."""
+    ended, row = threading.Event(), []
+
+    def ask():
+        waits, began = [], time.perf_counter()
+        with closing(http.client.HTTPConnection(broker.http.removeprefix("http://"), timeout=300)) as client:
+            while (due := began + len(waits) / 50) < time.perf_counter() or not ended.wait(
+                due - time.perf_counter()
+            ):
+                text = (
+                    "ASK { <urn:a> ?p ?o }"
+                    if form == "query"
+                    else f"INSERT DATA {{ <urn:a> <urn:n> {len(waits)} }}"
+                )
+                client.request("POST", f"/{form}", text, {"Content-Type": f"application/sparql-{form}"})
+                response = client.getresponse()
+                assert response.read() and response.status == 200
+                waits.append((time.perf_counter() - due) * 1e3)
+        return time.perf_counter() - began, form, quantile(waits, 0.99), max(waits)
+
+    with ThreadPoolExecutor(1) as pool:
+        asking = pool.submit(ask)
+        try:
+            yield row
+            time.sleep(0.5)  # memory is freed, and readers catch up
+        finally:
+            ended.set()
+        row += asking.result()
+
+
+def post(broker, path, kind, body):
+    return httpx.post(broker.http + path, content=body, headers={"Content-Type": kind}, timeout=800)
+
+
+def fill(broker, quads):
+    for first in range(0, quads, 10_000):
+        data = "".join(map(TRIPLE.format, range(first, first + 10_000)))
+        post(broker, *UPDATE, f"INSERT DATA {{ {data} }}").raise_for_status()
+
+
+def peak_bytes(broker):
+    return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{broker.process.pid}/status").read_text())[1]) * 1024
+
+
+@pytest.mark.parametrize("name", BODIES)
+def test_the_largest_body(name, broker, table):
+    """The memory includes what the store keeps of it."""
+    path, kind, beginning, each, end = BODIES[name]
+    body = bytearray(beginning.encode())
+    for part in map(each.format, count(1)):
+        if len(body) + len(part) + len(end) > BYTES:
+            break
+        body += part.encode()
+    body, before = bytes(body + end.encode()), peak_bytes(broker)
+    with others(broker, "query") as row:
+        response = post(broker, path, kind, (body[at : at + 2**20] for at in range(0, len(body), 2**20)))
+    assert response.is_success, response.text
+    table.add(name, *row, (peak_bytes(broker) - before) / len(body))
+
+
+def test_a_million_quads_are_dropped(broker, table):
+    fill(broker, 1_000_000)
+    with others(broker, "query") as row:
+        post(broker, *UPDATE, "DROP ALL").raise_for_status()
+    table.add("DROP ALL", *row, None)
+
+
+def test_an_endless_subscription(broker, table):
+    fill(broker, 100_000)
+    with (
+        others(broker, "query") as queries,
+        others(broker, "update") as updates,
+        Subscriber(broker.ws) as client,
+    ):
+        client.say({"subscribe": {"sparql": PRODUCT}})
+        assert "limits.query_s" in client.hear(60)["error_description"]
+    for row in (queries, updates):
+        table.add("a product, subscribed", *row, None)
+
+
+def test_an_endless_update(table):
+    broker = RunningBroker.start("--set=log.level=WARNING", "--set=limits.update_s=5")
+    try:
+        fill(broker, 100_000)
+        with others(broker, "query") as row:
+            assert (
+                post(broker, *UPDATE, f"INSERT {{ <urn:a> <urn:n> ?n }} WHERE {{ {PRODUCT} }}").status_code
+                == 504
+            )
+        table.add("a product, inserted", *row, None)
+    finally:
+        broker.stop()

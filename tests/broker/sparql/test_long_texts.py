@@ -1,0 +1,23 @@
+"""Piece by piece, the same is found as in the whole text."""
+
+from __future__ import annotations
+
+from functools import partial
+from unittest.mock import patch
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from triplewire.broker.sparql import long_texts
+
+texts = st.lists(st.sampled_from(["wh", "ERE", "where", "<<a", "{", "é😀", " "])).map("".join)
+
+
+@given(texts, texts, st.integers(1, 9))
+def test_wherever_it_is_cut(text, other, size):
+    """Words, brackets and characters of several bytes."""
+    with patch.object(long_texts, "PIECE", size):
+        assert long_texts.mentions(text, "LOAD", "WHERE") == ("WHERE" in text.upper())
+        assert long_texts.occurrences(text, "{", "<<") == text.count("{") + text.count("<<")
+        file = long_texts.Encoded([text, "", other])
+        assert b"".join(iter(partial(file.read, 3), b"")) == (text + other).encode()
