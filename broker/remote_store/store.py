@@ -239,7 +239,13 @@ class EndpointStore:
         """See `Store`; an empty graph counts where the endpoint keeps empty graphs."""
         name = named_node(graph).value
         kept = f"GRAPH <{name}> {{}} FILTER NOT EXISTS {{ GRAPH <{_NO_GRAPH}> {{}} }}"
-        return is_true(self._ask(Query(f"ASK {{ {{ GRAPH <{name}> {{ ?s ?p ?o }} }} UNION {{ {kept} }} }}")))
+        filled = f"GRAPH <{name}> {{ ?s ?p ?o }}"
+        try:
+            return is_true(self._ask(Query(f"ASK {{ {{ {filled} }} UNION {{ {kept} }} }}")))
+        except EndpointAway as error:
+            if "answered 500" not in error.description:  # as Blazegraph does to a GRAPH without patterns
+                raise
+        return is_true(self._ask(Query(f"ASK {{ {filled} }}")))
 
     @property
     def sequence(self) -> int | None:

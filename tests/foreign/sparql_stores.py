@@ -1,4 +1,4 @@
-"""Other people's SPARQL stores, each in a process and a folder of its own: Virtuoso (Debian), Fuseki and RDF4J (Maven Central)."""
+"""Other people's SPARQL stores, each in a process and a folder of its own: Virtuoso (Debian), Fuseki, RDF4J and Blazegraph (Maven Central)."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ START_S = 120
 FUSEKI = "org.apache.jena:jena-fuseki-server:5.6.0:jar"
 RDF4J = "org.eclipse.rdf4j:rdf4j-http-server:3.7.7:war"
 JETTY = "org.eclipse.jetty:jetty-runner:9.4.57.v20241219:jar"
+BLAZEGRAPH = "com.blazegraph:bigdata-war:2.1.4:war"
 _REPOSITORY = """
 PREFIX rep: <http://www.openrdf.org/config/repository#>
 PREFIX sail: <http://www.openrdf.org/config/sail#>
@@ -126,6 +127,18 @@ def rdf4j(folder: Path) -> RunningStore:
     store = RunningStore(process, url, f"{url}/statements")
     turtle = {"Content-Type": "text/turtle"}
     _wait(store, lambda: httpx.put(url, content=_REPOSITORY, headers=turtle, timeout=20).is_success)
+    return store
+
+
+def blazegraph(folder: Path) -> RunningStore:
+    """Its namespace `kb`, with quads; its default graph has all triples."""
+    java, (server, jetty) = program("java"), from_maven("blazegraph", BLAZEGRAPH, JETTY)
+    port = free_port()
+    places = ["--host", "127.0.0.1", "--port", str(port), "--path", "/bigdata"]
+    process = _started([java, "-Xmx512m", "-jar", str(jetty), *places, str(server)], folder)
+    url = f"http://127.0.0.1:{port}/bigdata/namespace/kb/sparql"
+    store = RunningStore(process, url, url)
+    _wait(store, lambda: httpx.get(url, params={"query": "ASK {}"}, timeout=20).is_success)
     return store
 
 

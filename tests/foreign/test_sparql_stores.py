@@ -1,11 +1,11 @@
-"""Virtuoso, Fuseki and RDF4J as they are published, as the dataset behind the broker."""
+"""Virtuoso, Fuseki, RDF4J and Blazegraph as they are published, as the dataset behind the broker."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 import pytest
-from foreign.sparql_stores import fuseki, rdf4j, virtuoso
+from foreign.sparql_stores import blazegraph, fuseki, rdf4j, virtuoso
 from support.remotes import remote_core
 from support.stores import EX, File, ask, remote
 
@@ -122,9 +122,10 @@ def test_a_query_that_fuseki_gives_up_is_an_error(fusekis: RunningStore) -> None
     endpoint.close()
 
 
-def test_rdf4j(tmp_path: Path) -> None:
-    """Without any setting; GraphDB has the same paths."""
-    store = rdf4j(tmp_path)
+@pytest.mark.parametrize("start", [rdf4j, blazegraph])
+def test_stores_whose_default_graph_has_everything(start, tmp_path: Path) -> None:
+    """Without any setting; GraphDB has the paths of RDF4J."""
+    store = start(tmp_path)
     try:
         changes(store)
     finally:

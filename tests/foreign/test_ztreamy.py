@@ -10,6 +10,7 @@ import os
 import shutil
 import socket
 import time
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
@@ -226,8 +227,15 @@ def test_its_relay(ztreamy: Foreigner) -> None:
         further = ["streams.events.kind=relay", f"streams.events.url={relayed}"]
         publisher.publish(item(1))
         with serving(*further) as (_, last), StreamConsumer(last, last_seen="none") as consumer:
-            publisher.publish(item(2))
-            (found,) = taken(consumer, 1, lambda each: each.event_id == "e2")
+            # Its server has no history for who connects later, and does not tell when ours has
+            with ThreadPoolExecutor(1) as pool:
+                taking = pool.submit(taken, consumer, 1)
+                for number in range(2, 120):
+                    publisher.publish(item(number))
+                    if wait([taking], 0.5).done:
+                        break
+                consumer.close()
+            (found,) = taking.result()
             assert found.body == BODY.encode()
             assert len(found.aggregator_ids) == 3
 
