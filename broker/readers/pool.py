@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from triplewire.broker.errors import BrokerError, ShuttingDown, StoreError
 
 from .copied import StoreCopy
-from .process import NoRoom
+from .process import NoRoom, Unsorted
 from .question import Boolean
 from .usage import Usage
 from .wire import POLL_S
@@ -97,7 +97,7 @@ class ReaderProcesses:
         process, before = self._taken(check)
         try:
             process.answer(question, before, choose, sink, self._usage.watched(process.pid, check))
-        except NoRoom:
+        except (NoRoom, Unsorted):
             return False
         except BrokerError as error:
             if process.has_died and self._closed:

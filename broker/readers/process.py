@@ -6,10 +6,13 @@ import pickle
 import shutil
 import signal
 import time
+from collections import deque
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import EngineError, OverBudget, RequestError, StoreError
 from triplewire.broker.model import QueryForm
+from triplewire.broker.sparql.budget import form_of
+from triplewire.broker.sparql.sorting import by_kind_first, sorts
 
 from .child import FAILURES, format_name
 from .forking import ended, how
@@ -42,6 +45,12 @@ if TYPE_CHECKING:
     from .wire import Frame
 
 _FAILURES = {failure.__name__: failure for failure in FAILURES}
+# Forms of texts whose sorting has ended a process.  For all pools: a subscription sorts as the same query does.
+_MIXED: deque[str] = deque(maxlen=256)
+
+
+class Unsorted(RequestError):
+    """The process ended while it sorted, and the next one will not (`sparql.sorting`); nothing of an answer has come."""
 
 
 class NoRoom(StoreError):
@@ -77,7 +86,7 @@ class ReaderProcess:
         self.began = time.monotonic()
         # Whether it surely waits for a question; then it can be kept, whatever was raised.
         self.is_idle = True
-        self.has_died = False
+        self.has_died = self._has_begun = False
         # To be let go of when it has answered.
         self.is_stale = False
         self.idle_since = 0.0
@@ -104,7 +113,10 @@ class ReaderProcess:
             EngineError: Oxigraph panicked.
             Exception: what `choose`, `sink` or `check` raise.
         """
-        self.is_idle = False
+        self.is_idle = self._has_begun = False
+        is_mixed = bool(_MIXED) and form_of(question.text) in _MIXED
+        if is_mixed:
+            question = question.reworded(by_kind_first(question.text))
         try:
             self._ask(question, before, choose, sink, check)
         except ChannelClosed:
@@ -112,6 +124,12 @@ class ReaderProcess:
             if status == -signal.SIGPROF:
                 raise OverBudget(f"the answer takes more than {question.cpu_s:g} s") from None
             self.has_died = True
+            if status == -signal.SIGABRT and not is_mixed and sorts(question.text):
+                _MIXED.append(form_of(question.text))
+                if not self._has_begun:
+                    raise Unsorted(
+                        "ORDER BY met values that can't be compared: ask again", code="query_failed"
+                    ) from None
             raise self._died(how(status)) from None
 
     def _ask(
@@ -126,6 +144,7 @@ class ReaderProcess:
         )
         channel.send(*before, (REHEARSAL if question.is_rehearsal else QUESTION, asked), check=check)
         kind, payload = channel.receive(check)
+        self._has_begun = True
         if kind == FORM:
             self._choose(QueryForm(payload.decode()), choose, sink, check)
         elif kind == LIKELY:

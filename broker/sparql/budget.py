@@ -13,6 +13,7 @@ import time
 from typing import TYPE_CHECKING, NamedTuple
 
 from .lexer import shape
+from .sorting import sorts
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable
@@ -53,6 +54,8 @@ class Budget:
 
         `keys` are the rows that it is restricted to, None for all.
         """
+        if sorts(sparql):  # however short, it can end the process
+            return False
         seen = self._seen.get((like, keys is None))
         if seen is not None and self._come <= seen.until:
             return seen.seconds * (keys or 1) <= self.seconds * _SHORT

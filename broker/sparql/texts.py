@@ -129,7 +129,11 @@ def with_ordered_star(sparql: str, base_iri: str, prefixes: tuple[tuple[str, str
 
 @lru_cache(maxsize=1024)
 def _ordered(sparql: str, star: Token, base_iri: str, prefixes: tuple[tuple[str, str], ...]) -> str:
-    answer = _EMPTY.query(_without_services(sparql), base_iri=base_iri, prefixes=dict(prefixes))
+    text = _without_services(sparql)
+    try:
+        answer = _EMPTY.query(_without_solutions(text), base_iri=base_iri, prefixes=dict(prefixes))
+    except SyntaxError:  # once more, for the place in the sender's text
+        answer = _EMPTY.query(text, base_iri=base_iri, prefixes=dict(prefixes))
     visible = {variable.value for variable in getattr(answer, "variables", ())}
     order = dict.fromkeys(
         token.text[1:]
@@ -140,6 +144,18 @@ def _ordered(sparql: str, star: Token, base_iri: str, prefixes: tuple[tuple[str,
         return sparql
     names = " ".join(f"?{name}" for name in order)
     return splice(sparql, [(star.start, star.end, f" {names} ")])
+
+
+def _without_solutions(sparql: str) -> str:
+    """A `SELECT *` with the same variables, of which nothing is evaluated: VALUES need no data to take long."""
+    start = depth = 0
+    for token in tokens(sparql):
+        depth += (token.text == "{") - (token.text == "}")
+        if depth and not start:
+            start = token.start
+        elif start and not depth:
+            return f"{sparql[:start]}{{ FILTER(false) {sparql[start : token.end]} }}{sparql[token.end :]}"
+    return sparql
 
 
 def _without_services(sparql: str) -> str:

@@ -193,19 +193,22 @@ class Planner:
         return overlay.delta()
 
     def _parse(self, sparql: str) -> None:
-        """Have Oxigraph say what is wrong with a text; on an empty store it does no harm.
+        """Have Oxigraph say what is wrong with a text, and carry out nothing of it.
 
         Raises:
             SyntaxError: with the position in this text.
         """
-        if _REACHES_OUT.search(sparql) is not None:
-            # Parsed whole, but the first operation that is carried out fails.
-            start = _end_of_prologue(sparql)
-            sparql = (
-                f"{sparql[:start]} CREATE GRAPH <{_EXISTS}> ; CREATE GRAPH <{_EXISTS}> ; {sparql[start:]}"
-            )
+        # Parsed whole, but the first operation that is carried out fails.
+        start = _end_of_prologue(sparql)
+        failing = f"{sparql[:start]} CREATE GRAPH <{_EXISTS}> ; CREATE GRAPH <{_EXISTS}> ; {sparql[start:]}"
+        update = partial(pyoxigraph.Store().update, base_iri=self._base_iri, prefixes=self._prefixes)
         with contextlib.suppress(RuntimeError, OSError):
-            pyoxigraph.Store().update(sparql, base_iri=self._base_iri, prefixes=self._prefixes)
+            try:
+                update(failing)
+            except SyntaxError:
+                if _REACHES_OUT.search(sparql) is not None:
+                    raise
+                update(sparql)
 
 
 def plain_data_quads(sparql: str, declared: str, base_iri: str) -> tuple[bool, list[Quad]] | None:

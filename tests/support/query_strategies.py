@@ -297,7 +297,8 @@ _SELECTS = one_of_weighted(
     (2, st.builds("SELECT DISTINCT {} {{ {} }}".format, _SHOWN, patterns())),
     (1, st.builds("SELECT ({} AS ?constant) {} {{ {} }}".format, values, _SHOWN, patterns())),
     (1, st.builds("SELECT ?s (STR(?v) AS ?text) {{ {} }}".format, patterns())),
-    (1, st.builds("SELECT {} {{ {} }} ORDER BY DESC({}) ?s".format, _SHOWN, patterns(), variables)),
+    # By text: values of several kinds would end the process that these are evaluated in (broker/sparql/sorting.py)
+    (1, st.builds("SELECT {} {{ {} }} ORDER BY DESC(STR({})) STR(?s)".format, _SHOWN, patterns(), variables)),
     # What a slice holds is sure where rows that tie are equal.
     (1, st.builds("SELECT (STR({}) AS ?k) {{ {} }} ORDER BY ?k LIMIT 2".format, variables, patterns())),
     (1, st.builds("SELECT {} {{ {} }} VALUES ?s {{ {} }}".format, _SHOWN, patterns(), things)),

@@ -255,3 +255,10 @@ def test_an_error_near_a_service_keeps_its_place():
 def test_the_graphs_of_a_query_s_own_dataset(text, expected):
     """Absolute; what is no IRI is none of them."""
     assert own_dataset(text, "http://localhost/", {"ex": "urn:ex:"}) == expected
+
+
+def test_nothing_is_evaluated_to_find_the_columns():
+    """This would count for days, in the broker's own process."""
+    rows = " ".join(f"VALUES ?v{n} {{ {' '.join(map(str, range(100)))} }}" for n in range(6))
+    text = f"SELECT * {{ SELECT (COUNT(*) AS ?n) {{ {rows} }} }} ORDER BY ?n"
+    assert with_ordered_star(text, "http://localhost/", ()).split()[:2] == ["SELECT", "?n"]

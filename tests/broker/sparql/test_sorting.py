@@ -1,0 +1,68 @@
+"""Values that can't be compared are sorted all the same, and the broker lives."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pyoxigraph
+import pytest
+from support.running import RunningBroker
+from support.sparql import Sparql
+from support.subscriber import Subscriber, values
+
+from triplewire.broker.sparql.sorting import by_kind_first, sorts
+
+NUMBERS = Random(1).sample(range(300), 300)
+MIXED = {
+    "strings": [f'"{n}"' if n % 2 else str(n) for n in NUMBERS],
+    "zones": [
+        f'"2020-01-01T{n % 24:02}:{n // 24:02}:00{("", "Z", "+05:00")[n % 7 % 3]}"^^xsd:dateTime'
+        for n in NUMBERS
+    ],
+}
+
+
+@pytest.mark.parametrize(
+    "order",
+    [
+        "ORDER BY ?v",
+        "order#why\nby DESC(?v > 100) (-?v) LIMIT 200",
+        "ORDERBY STRLEN(STR(?v)) <http://www.w3.org/2001/XMLSchema#double>(?v) OFFSET 3",
+        "GROUP BY ?v ORDER BY ASC(COUNT(*)) NOT EXISTS { ?v ?p ?o } ?none ?v VALUES ?x { 1 }",
+    ],
+)
+@pytest.mark.parametrize("around", ["{}", "SELECT * {{ {} }}"])
+def test_values_of_one_kind_keep_their_order(order, around):
+    """Whatever a condition looks like."""
+    text = around.format(
+        f"SELECT ?v {{ VALUES ?v {{ {' '.join(map(str, NUMBERS))} 1.5 2.5e0 <urn:a> }} }} {order}"
+    )
+    store = pyoxigraph.Store()
+    assert sorts(text)
+    assert by_kind_first(text) != text
+    assert list(store.query(by_kind_first(text))) == list(store.query(text))
+
+
+@pytest.mark.parametrize("kind", MIXED)
+def test_a_broker_sorts_what_can_not_be_compared(kind):
+    """For subscriptions, updates and queries; each of the first two used to end its process."""
+    broker = RunningBroker.start("--set=scheduler.evaluation_s=10")
+    with Sparql(broker.http) as sparql, Subscriber(broker.ws) as client:
+        client.subscribe("SELECT ?v { ?s <urn:p> ?v } ORDER BY ?v OFFSET 1")
+        sparql.update(f"INSERT DATA {{ <urn:s> <urn:p> {', '.join(MIXED[kind])} }}")
+        assert len(values(client.notification()["addedResults"])) == 299
+        sparql.update(
+            "INSERT { <urn:s> <urn:q> ?v } WHERE { SELECT ?v { ?s <urn:p> ?v } ORDER BY DESC(?v) LIMIT 2 }"
+        )
+        assert len(sparql.rows("SELECT ?v { <urn:s> <urn:q> ?v }")) == 2
+        found = [row["v"] for row in sparql.rows("SELECT * { ?s <urn:p> ?v } ORDER BY ?v")]
+        given = f"SELECT * {{ VALUES ?v {{ {' '.join(MIXED[kind])} }} }} ORDER BY ?v"
+        assert (
+            len(sparql.rows(given))
+            == len(values(client.subscribe(given)["addedResults"]))
+            == len(found)
+            == 300
+        )
+    assert broker.stop() == 0
+    if kind == "strings":
+        assert found == [*map(str, range(0, 300, 2)), *sorted(map(str, range(1, 300, 2)))]
