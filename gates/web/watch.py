@@ -103,6 +103,7 @@ class Watch:
                     begun = await asyncio.to_thread(self._begun)
                     self._alerts = self._alerts or begun
                 self._judge(self._alerts)
+            except OSError as error:  # no descriptor, say: it passes
+                log.warning("! the alert rules can't be judged now: %s", error)
             except Exception:
                 log.exception("! the alert rules can't be judged")
-                return

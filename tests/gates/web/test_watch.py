@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 
 import pytest
 
+from triplewire.gates.web import watch
 from triplewire.gates.web.watch import Mistakes
 
 
@@ -44,3 +46,20 @@ def test_they_take_bounded_room(mistakes):
     assert len(told) == 100
     assert told[0]["message"].startswith("299 x")
     assert all(len(one["message"]) == 500 for one in told)
+
+
+async def test_the_rules_are_judged_again_after_a_failure(monkeypatch, caplog):
+    """A moment without descriptors does not end it for good, and needs no traceback."""
+    monkeypatch.setattr(watch, "_EVERY_S", 0.01)
+    tried = asyncio.Semaphore(0)
+    loop = asyncio.get_running_loop()
+
+    def metrics():
+        loop.call_soon_threadsafe(tried.release)
+        raise OSError(24, "Too many open files")
+
+    async with watch.Watch(metrics).running(), asyncio.timeout(30):
+        for _ in range(2):
+            await tried.acquire()
+    assert "Too many open files" in caplog.text
+    assert "Traceback" not in caplog.text
