@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from triplewire.broker.errors import ClientError, OutboxFull
 from triplewire.broker.model import Update
+from triplewire.broker.runtime.sqlite import exclusive
 from triplewire.clients.application import Addressed
 from triplewire.clients.protocol.flows import Method
 
@@ -44,11 +45,7 @@ class Outbox:
         self._most = most_bytes
         self._name = uuid.uuid4().hex
         try:
-            self._file = sqlite3.connect(
-                self.path, isolation_level=None, check_same_thread=False, timeout=0.2
-            )
-            self._file.execute("PRAGMA locking_mode = EXCLUSIVE")
-            self._file.execute("PRAGMA journal_mode = WAL")
+            self._file = exclusive(self.path, self)
             # As the broker by default: a loss of power may take the last moment, the end of a process nothing
             self._file.execute("PRAGMA synchronous = NORMAL")
             self._file.execute(

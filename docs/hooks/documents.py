@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 def security_page(root: Path) -> str:
     """SECURITY.md, with links from the folder of the page."""
     text = (root / "SECURITY.md").read_text(encoding="utf-8")
-    return text.replace("# Security\n", "# Security promises\n", 1).replace("](docs/reference/", "](")
+    return text.replace("# Security\n", "# Security promises\n", 1).replace("](docs/", "](../")
 
 
 def changelog_page(root: Path) -> str:

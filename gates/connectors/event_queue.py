@@ -20,6 +20,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import RequestError, StoreError
+from triplewire.broker.runtime.sqlite import exclusive
 
 from .events import Change, Event, parts, size_of
 
@@ -50,11 +51,7 @@ class EventQueue:
         self._config = config
         self._run = uuid.uuid4().hex[:12]
         try:
-            self._file = sqlite3.connect(
-                self._path, isolation_level=None, check_same_thread=False, timeout=0.2
-            )
-            self._file.execute("PRAGMA locking_mode = EXCLUSIVE")
-            self._file.execute("PRAGMA journal_mode = WAL")
+            self._file = exclusive(self._path, self)
             self._file.executescript(_TABLES)
             if self._file.execute("SELECT COUNT(*) FROM output").fetchone() == (0,):
                 begun = f"sepa://subscription/{uuid.uuid4()}"

@@ -11,6 +11,7 @@ import uuid
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import StoreError
+from triplewire.broker.runtime.sqlite import exclusive
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -38,11 +39,7 @@ class TakenMessages:
         self._path = str(path) if path is not None else ":memory:"
         self._run = uuid.uuid4().hex
         try:
-            self._file = sqlite3.connect(
-                self._path, isolation_level=None, check_same_thread=False, timeout=0.2
-            )
-            self._file.execute("PRAGMA locking_mode = EXCLUSIVE")
-            self._file.execute("PRAGMA journal_mode = WAL")
+            self._file = exclusive(self._path, self)
             self._file.execute(
                 "PRAGMA synchronous = NORMAL"
             )  # a loss of power may take the last updates, too
