@@ -137,6 +137,8 @@ def test_a_stream_over_websocket(workers):
     try:
         url = f"{broker.streams}/events"
         assert publish(url, reading(1), reading(2, event_type="alarm")).status_code == 200
+        # Once the main process answers this, it has told every worker; before, e1 may be unknown to one of them
+        httpx.get(f"{broker.http}/health").raise_for_status()
         page = url.replace("http", "ws")
         with (
             connect(f"{page}/stream?last-seen=e1", proxy=None) as all_of_it,

@@ -33,7 +33,7 @@ def test_one_that_reads_everything_is_answered_and_not_kept(memory):
 def test_several_make_room_for_each_other(memory):
     """As far as there is room all are answered; the others are told to come back."""
     world = memory(many(), count=4, memory_bytes=8 << 20)
-    answers, refused = [], []
+    answers, refused, done = [], [], threading.Barrier(4)
 
     def ask():
         for _ in range(3):
@@ -41,6 +41,7 @@ def test_several_make_room_for_each_other(memory):
                 answers.append(world.values(ALL))
             except Overloaded as error:
                 refused.append(error.description)
+        done.wait(60)  # a process ends with the thread that made it, and another thread may be using it
 
     threads = [threading.Thread(target=ask) for _ in range(4)]
     for thread in threads:
