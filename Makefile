@@ -17,7 +17,8 @@ test: $(VENV)/dev.ok typing-links  ## the tests that find nearly every fault, in
 	$(PYTEST) -m "not slow"
 
 test-all: $(VENV)/dev.ok typing-links  ## all tests, with all examples of Hypothesis
-	$(PYTEST) --hypothesis-profile=full
+	$(PYTEST) --hypothesis-profile=full --timeout 600 -m "not alone"
+	$(BIN)/pytest -m alone
 
 check: lint types test        ## what lands must pass
 

@@ -144,6 +144,13 @@ _SLOW = (
     "/test_runaway_queries",
     "/websocket/test_renewal",
 )
+# Of these, what asserts times or rates: other tests' servers would be measured with it.
+_ALONE = (
+    "/browser/test_frames",
+    "/test_runaway_queries",
+    "::test_a_flood_of_statuses_is_refused",
+    "::test_hundreds_of_copies",
+)
 # Of those that start Spark, which takes seconds a job, this one goes through most of what it does.
 _SPARK = ("test_parts",)
 # Files that mostly wait: whoever begins with them at the end waits alone.
@@ -167,6 +174,8 @@ def pytest_collection_modifyitems(items):
         spark = "spark" in item.fixturenames and not any(name in path for name in _SPARK)
         if spark or any(part in path for part in _SLOW):
             item.add_marker("slow")
+        if any(part in item.nodeid for part in _ALONE):
+            item.add_marker("alone")
     items.sort(
         key=lambda item: next(
             (place for place, part in enumerate(_LONG) if part in str(item.path)), len(_LONG)

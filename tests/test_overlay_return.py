@@ -108,7 +108,7 @@ def test_a_broker_that_was_away(scene_of):
     scene.die()
     for number in range(20):
         scene.publish(f"lost{number}")
-    time.sleep(9.5)  # with the start of the broker longer than relay.kept_s
+    time.sleep(11.5)  # longer than relay.kept_s
     scene.start()
     until(
         lambda: "lost19" in kept(scene.broker)

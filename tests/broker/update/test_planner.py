@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 import pyoxigraph
 import pytest
 from pyoxigraph import Store
@@ -190,9 +188,9 @@ def test_a_text_costs_no_more_than_its_length(text):
 def test_thousands_of_operations_and_prefixes(text, name):
     """Each operation is read with the declarations that it uses, not with all of them."""
     whole = " ; ".join(text.format(name=name, number=number) for number in range(4000))
-    started = time.process_time()
-    changed_by(Update(whole))
-    assert time.process_time() - started < 3
+    with own_time() as took:
+        changed_by(Update(whole))
+        assert took() < 3
 
 
 def test_a_planner_remembers_no_constants():

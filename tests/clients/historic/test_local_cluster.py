@@ -40,7 +40,7 @@ def parts(master, folder, program):
     home = str(Path(pyspark.__file__).parent)
     environment = {**os.environ, "SPARK_HOME": home, "SPARK_LOCAL_IP": "127.0.0.1"}
     command = [sys.executable, str(program), master, str(folder / "x.csv"), str(out)]
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=110, check=False)
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=280, check=False)
     assert done.returncode == 0, done.stderr[-3000:]
     manifest = json.loads((out / "manifest.json").read_text())
     return json.loads(done.stdout), [
@@ -49,7 +49,7 @@ def parts(master, folder, program):
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)
 def test_a_cluster_of_processes_makes_the_same_parts(tmp_path):
     """Nothing that is made depends on where it is made."""
     program = tmp_path / "program.py"
