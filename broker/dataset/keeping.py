@@ -70,7 +70,11 @@ class Keeper:
             )
             if reason != self.problems.get(part):
                 log.log(
-                    logging.ERROR, "! %s failed: %s", what, reason, exc_info=not isinstance(error, StoreError)
+                    logging.ERROR,
+                    "! %s failed: %s",
+                    what,
+                    reason,
+                    exc_info=not isinstance(error, StoreError | OSError),
                 )
             self.problems[part] = reason
             self._dataset.upkeep.failures += 1

@@ -66,5 +66,5 @@ async def _every(
                     logging.ERROR,
                     "! in the background: %s",
                     error,
-                    exc_info=not isinstance(error, StoreError),
+                    exc_info=not isinstance(error, StoreError | OSError),
                 )
