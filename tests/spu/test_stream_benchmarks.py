@@ -2,6 +2,7 @@
 
 SRBench asks weather stations, CityBench a city's traffic, weather, parking and people.  Their windows are comparisons of the
 observations' times with NOW() here.  Each query is given with what its answer is from which second on.
+CityBench's twelve are all here; of SRBench, 2 and 11 to 17 are not.
 """
 
 from __future__ import annotations
@@ -93,9 +94,11 @@ CITY = [
     (2, "parking1", "Vacancy", 0),
     (2, "parking2", "Vacancy", 7),
     (2, "user", "Position", 56.1),
+    (1, "air1", "Pollution", 40),
+    (2, "air2", "Pollution", 55),
     *((number / 2, "traffic3", "Congestion", 1) for number in range(4)),
 ]
-EVENTS = ":concert :title 'Concert' ; :lat 56.2 . :fair :title 'Fair' ; :lat 57.9 ."
+EVENTS = ":concert :title 'Concert' ; :lat 56.2 . :fair :title 'Fair' ; :lat 57.9 . :traffic2 :lat 57.8 . :parking2 :lat 56.3 ."
 
 
 def of(sensor, property_, value="v", time="t", observation="o"):
@@ -123,10 +126,35 @@ CITYBENCH = {
         f" FILTER((?v - ?lat) * (?v - ?lat) < 0.1) {last('PT3S')} }}",
         {1.5: [], 2: ["Concert"], 5.5: []},
     ),
+    "5 congestion near an event": (
+        f"SELECT ?title ?v {{ ?event :title ?title ; :lat ?lat . :traffic2 :lat ?road . {of('traffic2', 'Congestion')}"
+        f" FILTER((?road - ?lat) * (?road - ?lat) < 0.1) {last('PT3S')} }}",
+        {0.5: [], 1: ["Fair 5"], 3.5: ["Fair 5"], 4.5: []},
+    ),
+    "6 where a car park and somebody are": (
+        f"SELECT ?lat ?w {{ :parking2 :lat ?lat . {of('parking2', 'Vacancy')} {of('user', 'Position', 'w', 'u', 'p')}"
+        f" {last('PT3S')} {last('PT3S', 'u')} }}",
+        {1.5: [], 2: ["56.3 56.1"], 5.5: []},
+    ),
     "7 a car park that is full": (
         f"SELECT ?v ?w {{ {of('parking1', 'Vacancy')} {of('parking2', 'Vacancy', 'w', 'u', 'p')}"
         f" FILTER(?v < 1 || ?w < 1) {last('PT20S')} {last('PT20S', 'u')} }}",
         {2: ["0 7"], 21.5: ["0 7"], 22.5: []},
+    ),
+    "8 room to park, for each event": (
+        f"SELECT ?v ?w {{ ?event :title ?title . {of('parking1', 'Vacancy')} {of('parking2', 'Vacancy', 'w', 'u', 'p')}"
+        f" FILTER(?v > 0 || ?w > 0) {last('PT3S')} {last('PT3S', 'u')} }}",
+        {1.5: [], 2: ["0 7", "0 7"], 5.5: []},
+    ),
+    "9 car parks and events": (
+        f"SELECT ?title ?v ?w {{ ?event :title ?title . {of('parking1', 'Vacancy')}"
+        f" {of('parking2', 'Vacancy', 'w', 'u', 'p')} {last('PT3S')} {last('PT3S', 'u')} }}",
+        {2: ["Concert 0 7", "Fair 0 7"], 5.5: []},
+    ),
+    "10 pollution at two places": (
+        f"SELECT (?v + ?w AS ?sum) {{ {of('air1', 'Pollution')} {of('air2', 'Pollution', 'w', 'u', 'p')}"
+        f" {last('PT3S')} {last('PT3S', 'u')} }}",
+        {1.5: [], 2: ["95"], 3.5: ["95"], 4.5: []},
     ),
     "11 no weather": (
         "SELECT ?sensor { VALUES ?sensor { :weather } FILTER NOT EXISTS {"
