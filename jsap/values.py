@@ -148,7 +148,7 @@ def _duration(text: str) -> timedelta:
 def _instant(kind: type[datetime | time]) -> Callable[[str], datetime | time]:
     def read(text: str) -> datetime | time:
         fraction = text.partition(".")[2].rstrip("Z").partition("+")[0].partition("-")[0]
-        if len(fraction.rstrip("0")) > 6 or "T24" in text or text.startswith("24"):
+        if len(fraction.rstrip("0")) > 6 or "T24" in text or text.startswith("24:"):
             raise ValueError("Python has no such time")
         return kind.fromisoformat(text)
 

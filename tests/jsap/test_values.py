@@ -10,7 +10,7 @@ from decimal import Decimal
 import numpy as np
 import pyoxigraph as ox
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from triplewire.jsap.lexical import XSD, lexical
@@ -73,6 +73,7 @@ def test_what_python_has_nothing_for_stays_the_term(term):
     | st.times()
     | st.timedeltas()
 )
+@example(datetime(2400, 1, 1, tzinfo=UTC))
 def test_a_value_comes_back_as_it_went(value):
     """To the microsecond, and with its type."""
     text, datatype = lexical(value, None)

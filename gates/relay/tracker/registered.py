@@ -139,7 +139,7 @@ class _Reading:
         urls: list[str] = []
         node: Term = heads[0]
         seen: set[Term] = set()
-        while node != NIL:
+        while node != NIL or len(heads) > 1:
             first, rest = ([*self._said.get(node, {}).get(part, ())] for part in (FIRST, REST))
             url = _base(first[0]) if len(first) == 1 else None
             if len(heads) > 1 or url is None or len(rest) != 1 or node in seen or len(urls) == _TRACKERS:

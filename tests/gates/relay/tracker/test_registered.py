@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat
 
-from triplewire.gates.relay.tracker.registered import NIL, PREDICATES, Registered, read, triples_of
+from triplewire.gates.relay.tracker.registered import NIL, PREDICATES, TRACKER, Registered, read, triples_of
 
 PREFIXES = (
     "@prefix tw: <urn:triplewire:> . @prefix dct: <http://purl.org/dc/terms/> . "
@@ -137,3 +137,11 @@ def test_whatever_is_there_is_read(triples, rng):
     assert streams.keys() <= names
     for stream in streams.values():
         assert len(set(stream.trackers)) == len(stream.trackers) <= 16
+
+
+def test_two_lists_of_trackers_are_a_problem_though_the_first_is_empty():
+    """As they are the other way round."""
+    stream = NamedNode("urn:s")
+    lists = [(stream, TRACKER, head) for head in (NIL, BlankNode("a"))]
+    _, (problem,) = read([(stream, PREDICATES[0], Literal("s")), *lists])
+    assert "must be one list" in problem
