@@ -47,6 +47,16 @@ def oxigraph():
     running.stop()
 
 
+@pytest.fixture(scope="module")
+def kafka(tmp_path_factory):
+    """One Kafka for the tests of a module."""
+    from support.kafka import RunningKafka
+
+    running = RunningKafka.start(tmp_path_factory.mktemp("kafka"))
+    yield running
+    running.kill()
+
+
 @pytest.fixture
 def mosquitto_with(tmp_path):
     """Starts an MQTT broker for one test, with lines of configuration on top of the usual ones."""

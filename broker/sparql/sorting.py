@@ -11,6 +11,7 @@ import re
 from typing import TYPE_CHECKING
 
 from .lexer import splice, tokens
+from .long_texts import mentions
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -26,7 +27,7 @@ _KIND = (
 
 def sorts(sparql: str) -> bool:
     """Whether a text may have an ORDER BY."""
-    return "ORDER" in sparql.upper() and _ORDER_BY.search(sparql) is not None
+    return mentions(sparql, "ORDER") and _ORDER_BY.search(sparql) is not None
 
 
 def by_kind_first(sparql: str) -> str:

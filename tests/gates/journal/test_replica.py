@@ -28,13 +28,6 @@ pytestmark = pytest.mark.timeout(600)
 SEED = int(os.environ.get("TRIPLEWIRE_SEED", "1"))
 
 
-@pytest.fixture(scope="module")
-def kafka(tmp_path_factory):
-    running = RunningKafka.start(tmp_path_factory.mktemp("kafka"))
-    yield running
-    running.kill()
-
-
 @pytest.fixture
 def sharing(kafka):
     one = Sharing(kafka)

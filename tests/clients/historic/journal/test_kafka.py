@@ -6,7 +6,6 @@ import time
 
 import pytest
 from support.following import rows, update
-from support.kafka import RunningKafka
 from support.sharing import Sharing
 
 from triplewire.clients.cli import run
@@ -17,13 +16,6 @@ from triplewire.clients.historic.journal.place import JournalGap, OriginError, P
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 ALL = 1 << 40
 SOSA = "PREFIX sosa: <http://www.w3.org/ns/sosa/> PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> "
-
-
-@pytest.fixture(scope="module")
-def kafka(tmp_path_factory):
-    running = RunningKafka.start(tmp_path_factory.mktemp("kafka"))
-    yield running
-    running.kill()
 
 
 @pytest.fixture
