@@ -93,11 +93,9 @@ async def test_a_receiver_that_refuses_gets_all_in_order(broker, server, output)
         await until(lambda: made.health()["trouble"] == "127.0.0.1 answered 500 not now")
         for value in range(5):
             await broker.scheduler.submit(put(value))
-        await until(lambda: made.health()["waiting"] == 0)
-        assert made.health()["trouble"] == ""
-        assert made.sent == len(server.came)
+        await until(lambda: has(server) == [4] and made.sent == len(server.came))
+        assert (made.health()["waiting"], made.health()["trouble"]) == (0, "")
     assert [each.told.sequence for each in server.came] == [*range(len(server.came))]
-    assert has(server) == [4]
 
 
 async def test_a_dead_receiver_holds_up_nobody(broker, server, output):
