@@ -146,7 +146,7 @@ class Follower:
             try:
                 await self._follow(scheduler)
                 continue
-            except (LeaderGone, OutOfReach, BrokerError) as error:
+            except (LeaderGone, OutOfReach, BrokerError, OSError) as error:
                 self._failed(str(error))
             except Exception as error:  # an error of ours must not end it without a word
                 self.trouble = repr(error)

@@ -155,6 +155,8 @@ def test_one_fault_after_the_other(tmp_path, engine):
                 print(f"well {took_s:.1f} s after {fault.gen.__name__}")
                 pair.listen()
                 sizes.append(pair.resident())
+                if len(sizes) % 100 == 0:  # not only when the hour is over
+                    assert not any(map(tracebacks, pair.brokers)), list(map(tracebacks, pair.brokers))
         finally:
             for writer in writers:
                 writer.ends = True
