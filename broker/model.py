@@ -19,6 +19,7 @@ from .rights import ALL, name_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Set as AbstractSet
     from concurrent.futures import Future
 
     from .errors import BrokerError
@@ -239,8 +240,8 @@ class QuadDelta:
     graphs that come with their first quad, as far as that is known.
     """
 
-    inserted: frozenset[Quad]
-    deleted: frozenset[Quad]
+    inserted: AbstractSet[Quad]
+    deleted: AbstractSet[Quad]
     created: frozenset[NamedNode] = frozenset()
     dropped: frozenset[NamedNode] = frozenset()
     emptied: frozenset[GraphName] = field(default=frozenset(), compare=False)

@@ -111,7 +111,7 @@ class Router(Generic[K]):
         default = [one for one in self._combinations if one[3] in {Graphs.DEFAULT, Graphs.ANY}]
         named = [one for one in self._combinations if one[3] != Graphs.DEFAULT]
         found = self._keys.get
-        for quad in quads:
+        for quad in quads if self._combinations else ():
             subject, predicate, object_, graph = quad.subject, quad.predicate, quad.object, quad.graph_name
             for with_subject, with_predicate, with_object, kind in (
                 default if isinstance(graph, DefaultGraph) else named

@@ -320,7 +320,8 @@ class Dataset:
         self.churn.count(delta)
         if len(delta.inserted) + len(delta.deleted) > _MANY:
             self._free_spent()
-            self._spent = [quad for quads in (delta.inserted, delta.deleted) for quad in quads]
+            loose = [quads for quads in (delta.inserted, delta.deleted) if isinstance(quads, set | frozenset)]
+            self._spent = [quad for quads in loose for quad in quads]
             self._spent_at = time.monotonic()
         self._written_at = time.monotonic()
         for told in self._listeners:

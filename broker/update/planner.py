@@ -9,10 +9,11 @@ import contextlib
 import re
 from dataclasses import replace
 from functools import lru_cache, partial
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any
 
 import pyoxigraph
-from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
+from pyoxigraph import BlankNode, DefaultGraph, NamedNode, RdfFormat
 
 from triplewire.broker.errors import (
     GraphNotFound,
@@ -32,10 +33,10 @@ from .operations import All, Clear, Data, Load, Modify, OperationReader
 from .plan import Solving, UpdatePlan
 from .restriction import check, restricted
 from .staged import StagedChanges
-from .templates import Template, plain_data, read_quads
+from .templates import Template, parsed_quads, plain_data
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Generator, Iterable, Mapping
 
     from pyoxigraph import Quad
 
@@ -161,8 +162,10 @@ class Planner:
         if write.edit is not GraphEdit.DROP:
             if isinstance(graph, NamedNode):
                 overlay.create(graph)
-            parsed = pyoxigraph.parse(write.triples, format=RdfFormat.N_TRIPLES, rename_blank_nodes=True)
-            overlay.insert(type(quad)(quad.subject, quad.predicate, quad.object, graph) for quad in parsed)
+            # As TriG: to make each quad again, in its graph, takes ten times as long as to parse it
+            name = "" if write.graph is None else str(graph)
+            with contextlib.closing(parsed_quads((name, "{", write.triples, "\n}"), self._base_iri)) as quads:
+                overlay.insert(quads)
         return overlay.delta()
 
     def _whole(self, store: pyoxigraph.Store, write: GraphWrite) -> QuadDelta:
@@ -177,19 +180,22 @@ class Planner:
 
     def plain(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
         """What an update will change that is one block of data; None for any other.  Raises RequestError."""
-        found = plain_data_quads(update.sparql, self._declared, self._base_iri)
+        found = _plain_data(update.sparql, self._declared, self._base_iri)
         if found is None:
             return None
-        insert, quads = found
-        if insert and update.rights is ALL and len(quads) <= _FEW:
-            stored = canonical(quads)
-            if {quad.graph_name for quad in stored} <= {_DEFAULT}:
-                return QuadDelta(frozenset([quad for quad in stored if quad not in store]), frozenset())
-        overlay = StagedChanges(store, update.rights, self._pause)
-        if insert:
-            overlay.insert(quads)
-        else:
-            overlay.delete(quads)
+        insert, rest = found
+        try:
+            quads = list(islice(rest, _FEW))
+            if insert and update.rights is ALL and len(quads) < _FEW:
+                stored = canonical(quads)
+                if {quad.graph_name for quad in stored} <= {_DEFAULT}:
+                    return QuadDelta(frozenset([quad for quad in stored if quad not in store]), frozenset())
+            overlay = StagedChanges(store, update.rights, self._pause)
+            (overlay.insert if insert else overlay.delete)(chain(quads, rest))
+        except SparqlSyntaxError:
+            return None
+        finally:
+            rest.close()
         return overlay.delta()
 
     def _parse(self, sparql: str) -> None:
@@ -216,20 +222,24 @@ def plain_data_quads(sparql: str, declared: str, base_iri: str) -> tuple[bool, l
 
     `declared` are the declarations that stand before all others.
     """
+    found = _plain_data(sparql, declared, base_iri)
+    try:
+        return None if found is None else (found[0], list(found[1]))
+    except SparqlSyntaxError:
+        return None
+
+
+def _plain_data(sparql: str, declared: str, base_iri: str) -> tuple[bool, Generator[Quad]] | None:
+    """The same, with quads that are parsed as they are taken, and raise SparqlSyntaxError then."""
     match = _PLAIN.fullmatch(sparql)
     body = plain_data(match["body"]) if match is not None else None
     if match is None or body is None:
         return None
-    try:
-        # To read the declarations takes as long as two triples do
-        is_used = len(body) > PIECE or any(map(body.__contains__, _names(declared)))
-        quads = read_quads(body, f"{declared if is_used else ''} {match['prologue']}", base_iri)
-    except SparqlSyntaxError:
-        return None
+    # To read the declarations takes as long as two triples do
+    is_used = len(body) > PIECE or any(map(body.__contains__, _names(declared)))
+    quads = parsed_quads((f"{declared if is_used else ''} {match['prologue']}\n", body), base_iri)
     insert = match["kind"].upper() == "INSERT"
-    if not insert and any(_has_blank(quad) for quad in quads):
-        return None
-    return insert, quads
+    return insert, quads if insert else _without_blanks(quads)
 
 
 @lru_cache(maxsize=8)
@@ -257,10 +267,12 @@ def _end_of_prologue(sparql: str) -> int:
     return len(sparql)
 
 
-def _has_blank(quad: Quad) -> bool:
-    return any(
-        isinstance(term, pyoxigraph.BlankNode) for term in (quad.subject, quad.object, quad.graph_name)
-    )
+def _without_blanks(quads: Generator[Quad]) -> Generator[Quad]:
+    with contextlib.closing(quads):
+        for quad in quads:
+            if BlankNode in map(type, (quad.subject, quad.object, quad.graph_name)):
+                raise SparqlSyntaxError("Parsing failed: DELETE DATA has a blank node")
+            yield quad
 
 
 def _over(operation: Operation, update: Update) -> Operation:

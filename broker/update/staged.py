@@ -12,6 +12,7 @@ from triplewire.broker.model import QuadDelta
 from triplewire.broker.rights import ALL, name_of
 
 from .canonical import canonical
+from .packed import PackedQuads
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from .operations import GraphRef
 
 _AT_ONCE = 1024
+_MANY = 50_000  # quads, which take 25 MB
 _ANY = NamedNode("urn:any")
 
 
@@ -41,7 +43,7 @@ class StagedChanges:
         self._store = store
         self._rights = rights
         self._pause = pause
-        self._inserted: set[Quad] = set()
+        self._inserted: set[Quad] | PackedQuads = set()
         self._deleted: set[Quad] = set()
         self._created: set[NamedNode] = set()
         self._dropped: set[NamedNode] = set()
@@ -66,6 +68,10 @@ class StagedChanges:
             for graph in graphs:
                 if isinstance(graph, NamedNode):
                     self.create(graph)
+            if isinstance(self._inserted, set) and len(self._inserted) > _MANY:
+                loose, self._inserted = self._inserted, PackedQuads()
+                for part in self._in_parts(loose.pop() for _ in range(len(loose))):
+                    self._inserted.update(part)
 
     def delete(self, quads: Iterable[Quad]) -> None:
         """Take quads away; their graphs stay, as Oxigraph keeps them."""
@@ -85,7 +91,7 @@ class StagedChanges:
                 _check(some, self._rights.may_write, "taken from")
             self._deleted.update(some)
         if self._inserted:
-            self._inserted = {quad for quad in self._inserted if quad.graph_name != graph}
+            self._inserted.difference_update([quad for quad in self._inserted if quad.graph_name == graph])
         if not isinstance(graph, BlankNode):
             self._emptied.add(graph)
 
@@ -157,11 +163,11 @@ class StagedChanges:
         return stored + list(self._created)
 
     def delta(self) -> QuadDelta:
-        """The net change; graphs that come into being with their first quad are not named apart."""
+        """The net change, after which nothing more is staged; graphs that come with their first quad are not named apart."""
         implied = {quad.graph_name for quad in self._inserted} if self._created else set()
         return QuadDelta(
-            frozenset(self._inserted),
-            frozenset(self._deleted),
+            self._inserted,
+            self._deleted,
             frozenset(self._created - implied),
             frozenset(self._dropped),
             frozenset(self._emptied),

@@ -24,7 +24,7 @@ from triplewire.broker.sparql.lexer import splice, tokens
 from triplewire.broker.sparql.long_texts import PIECE, Encoded, mentions, occurrences, pieces
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 
     from triplewire.broker.model import Term
     from triplewire.broker.sparql.lexer import Token
@@ -224,14 +224,19 @@ def read_quads(text: str, prologue: str, base_iri: str) -> list[Quad]:
     Raises:
         SparqlSyntaxError: it refuses it.
     """
+    return list(parsed_quads((prologue, "\n", text), base_iri))
+
+
+def parsed_quads(texts: Sequence[str], base_iri: str) -> Generator[Quad]:
+    """The same of texts that follow each other, quad by quad; the thread that begins must finish or close it."""
     try:
-        found = pyoxigraph.parse(
-            f"{prologue}\n{text}".encode() if len(text) <= PIECE else Encoded((prologue, "\n", text)),  # type: ignore[arg-type]  # read() is enough
+        for quad in pyoxigraph.parse(  # noqa: UP028 - unlike `yield from`, it lets other threads go on
+            "".join(texts).encode() if sum(map(len, texts)) <= PIECE else Encoded(texts),  # type: ignore[arg-type]  # read() is enough
             format=RdfFormat.TRIG,
             base_iri=base_iri,
             rename_blank_nodes=True,
-        )
-        return [quad for quad in found]  # noqa: C416 - unlike list(), it lets other threads go on
+        ):
+            yield quad
     except SyntaxError as error:
         raise SparqlSyntaxError(f"Parsing failed: {error.msg:.300}") from error
 

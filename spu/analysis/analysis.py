@@ -13,6 +13,7 @@ understood, `anything` is true, and whatever happens may change the answer.
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
 from pyoxigraph import NamedNode, Variable
@@ -121,7 +122,7 @@ class Analysis:
     def met(self, delta: QuadDelta) -> Iterator[tuple[Occurrence, Quad | None, dict[Variable, Term]]]:
         """The occurrences that a change meets, by which quad, None being a graph, and the values of their keys."""
         for occurrence in self.occurrences:
-            for quad in (*delta.inserted, *delta.deleted):
+            for quad in chain(delta.inserted, delta.deleted):
                 if (found := occurrence.bindings(quad)) is not None:
                     yield occurrence, quad, {key: found[key] for key in occurrence.keys}
             if occurrence.existence:

@@ -25,6 +25,7 @@ from triplewire.broker.errors import OverBudget, RequestTooLarge
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Set as AbstractSet
 
     from pyoxigraph import Quad
 
@@ -143,11 +144,11 @@ class JoinedRows:
             added = self._rows(delta.inserted, join)
         return added, removed
 
-    def having(self, quads: frozenset[Quad], dataset: Dataset) -> Counter[Row]:
+    def having(self, quads: AbstractSet[Quad], dataset: Dataset) -> Counter[Row]:
         """The solutions that these quads, which are there, are part of."""
         return self._rows(quads, self._join(dataset, quads))
 
-    def _join(self, dataset: Dataset, changed: frozenset[Quad]) -> _Join:
+    def _join(self, dataset: Dataset, changed: AbstractSet[Quad]) -> _Join:
         return _Join(dataset.match, changed, self._shown, self._most_rows)
 
     def _read(self, delta: QuadDelta, match: Match) -> Earlier:
@@ -167,7 +168,7 @@ class JoinedRows:
                 found[key][1].append(quad)
         return found
 
-    def _rows(self, changed: frozenset[Quad], join: _Join) -> Counter[Row]:
+    def _rows(self, changed: AbstractSet[Quad], join: _Join) -> Counter[Row]:
         starts_of, for_any, begun = self._starts.get, self._starts.get(None), join.begun
         for quad in changed:
             starts = starts_of(quad.predicate, for_any)
@@ -205,7 +206,7 @@ class _Join:
     """One look for solutions."""
 
     def __init__(
-        self, match: Match, changed: frozenset[Quad], shown: Callable[[Slots], Row], most_rows: int
+        self, match: Match, changed: AbstractSet[Quad], shown: Callable[[Slots], Row], most_rows: int
     ) -> None:
         self.found: dict[Row, int] = {}
         self._match = match

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pyoxigraph
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
 from support.deltas import EX, XSD, World, examples
 
@@ -137,3 +137,8 @@ def test_the_store_may_hold_another_form():
     overlay = StagedChanges(store_of([Quad(S, P, Literal(1))]))
     overlay.delete([Quad(S, P, Literal("01", datatype=NamedNode(f"{XSD}integer")))])
     assert overlay.delta().deleted == {Quad(S, P, Literal(1))}
+
+
+def test_the_same_where_the_quads_are_packed(monkeypatch):
+    monkeypatch.setattr("triplewire.broker.update.staged._MANY", 1)
+    run_state_machine_as_test(AnOverlayIsACopy)
