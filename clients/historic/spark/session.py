@@ -6,6 +6,7 @@ import os
 import re
 import sys
 import warnings
+from concurrent.futures import ThreadPoolExecutor
 from importlib import import_module, resources
 from pathlib import Path
 from types import MappingProxyType
@@ -47,6 +48,7 @@ _LAPTOP: Final = {
     "spark.driver.bindAddress": "127.0.0.1",
     "spark.driver.host": "127.0.0.1",
 }
+_FUNCTIONS: Final = "org.apache.spark.sql.functions"
 _JAVA_OPTIONS: Final = "spark.driver.extraJavaOptions"
 _EXECUTOR_JAVA_OPTIONS: Final = "spark.executor.extraJavaOptions"
 # A mapping with many rules becomes one long method, and Java never compiles those of more than 8,000 bytes unless it is told.
@@ -60,9 +62,21 @@ _SHORT: Final = {
     "spark.sql.shuffle.partitions": "1",
     # It plans anew after each stage.
     "spark.sql.adaptive.enabled": "false",
+    "spark.sql.subexpressionElimination.enabled": "false",
+    "spark.sql.constraintPropagation.enabled": "false",
+    # Plans as text, for a page that is not served.
+    "spark.sql.maxPlanStringLength": "0",
+    "spark.sql.ui.explainMode": "simple",
+    "spark.sql.artifact.isolation.enabled": "false",
+    # Spark's only one registers the functions of MLlib, for two seconds.  Those of spark.sql.extensions are still loaded.
+    "spark.sql.extensions.test.loadFromCp": "false",
 }
 # Spark's own classes need no proof that they are sound, which takes a part of the time in which they are loaded.
-_SHORT_OPTIONS: Final = "-XX:TieredStopAtLevel=1 -XX:+IgnoreUnrecognizedVMOptions -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote"
+# Each time that they outgrow their room, all garbage would be collected.
+_SHORT_OPTIONS: Final = (
+    "-XX:TieredStopAtLevel=1 -XX:+IgnoreUnrecognizedVMOptions -XX:+UnlockDiagnosticVMOptions"
+    " -XX:-BytecodeVerificationRemote -XX:MetaspaceSize=256m"
+)
 _SHORT_COLLECTOR: Final = "-XX:+UseSerialGC"
 _NAMES_COLLECTOR: Final = re.compile(r"-XX:\+Use\w+GC")
 # The charset of texts is ours to say, not the locale's (before Java 18 it is the locale's).
@@ -81,10 +95,6 @@ def spark_session(
     Raises:
         NoJava: no Java of 17 or newer is there; says how to get one.
     """
-    with warnings.catch_warnings():
-        # Spark's own module warns of pandas 3, which this package does not use, when it is first asked for NumPy.
-        warnings.simplefilter("ignore", FutureWarning)
-        import_module("pyspark.testing.utils")
     if not _java_runs():
         _choose_programs(master)
     builder = SparkSession.builder.appName(name)
@@ -92,7 +102,31 @@ def spark_session(
         builder = builder.master(master)
     for key, value in session_settings(master, settings, is_short=is_short).items():
         builder = builder.config(key, value)
-    return builder.getOrCreate()
+    with warnings.catch_warnings(), ThreadPoolExecutor(1) as meanwhile:
+        # Spark's own module warns of pandas 3, which this package does not use, when it is first asked for NumPy.
+        warnings.simplefilter("ignore", FutureWarning)
+        meanwhile.submit(import_module, "pyspark.testing.utils")
+        session = builder.getOrCreate()
+    _remember_functions(session)
+    return session
+
+
+def _remember_functions(session: SparkSession) -> None:
+    """PySpark asks Java for the class and for the method at each call of a function: half of all that a plan asks."""
+    java = session._jvm  # noqa: SLF001 - no other way to it
+    if java is not None and _FUNCTIONS not in vars(java):
+        setattr(java, _FUNCTIONS, _Remembered(getattr(java, _FUNCTIONS)))
+
+
+class _Remembered:
+    """A class of Java's, whose members are looked up once."""
+
+    def __init__(self, original: object) -> None:
+        self._original = original
+
+    def __getattr__(self, name: str) -> object:
+        found = vars(self)[name] = getattr(self._original, name)
+        return found
 
 
 def session_settings(master: str, settings: Mapping[str, str], *, is_short: bool = False) -> dict[str, str]:
