@@ -34,6 +34,9 @@ if TYPE_CHECKING:
     from .records import Record
 
 _OK: Final = "_ok"
+_OPEN_QUOTE: Final = (
+    "a quote is not closed where its cell ends; if cells have line ends, set multiline = true"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +67,7 @@ def carried_out(table: Table, mapping: Mapping) -> Rows:
     rules = [rule for rule in mapping.rules if rule.source == table.source.name]
     steps = maps.texts.steps
     flags: dict[tuple[object, ...], Flag] = {}
-    told_why: dict[int, tuple[Column, Column]] = {}
+    told_why: dict[int, tuple[list[Column], Column]] = {}
     groups: dict[tuple[Reference, ...], list[Column]] = {rule.given: [] for rule in rules}
     for rule in rules:
         given = _given(maps, rule)
@@ -73,7 +76,7 @@ def carried_out(table: Table, mapping: Mapping) -> Rows:
                 flags[key] = (reason, flag if given is None else given & flag)
                 groups[rule.given].append(flags[key][1])
                 if (text := maps.texts.known.get(("why", id(flag)))) is not None:
-                    told_why[id(flag)] = (flags[key][1], text)
+                    told_why.setdefault(id(flag), ([], text))[0].append(flags[key][1])
     is_whole = len(groups) == 1
     said: dict[TermMap, list[Said]] = {}
     loose: list[Column] = []
@@ -90,13 +93,18 @@ def carried_out(table: Table, mapping: Mapping) -> Rows:
         else:
             said.setdefault(rule.subject, []).append(one)
     ok, reasons = _judged(list(flags.values()))
-    why = F.array_distinct(
-        F.array_compact(F.array(*[F.when(flag, text) for flag, text in told_why.values()]))
-    )
+    why = _why(table, [F.when(reduce(or_, some), text) for some, text in told_why.values()])
     told = tuple(statements(maps.made(subject).term, each, steps, subject) for subject, each in said.items())
     frame = steps.on(table.frame).withColumn(_OK, ok)
     joins = tuple(rule for rule in rules if rule.join is not None)
     return Rows(table, frame, reasons, why, joins, told, tuple(loose), is_whole)
+
+
+def _why(table: Table, texts: list[Column]) -> Column:
+    """Those of the texts that are not null, and what may help with a line that can't be read."""
+    if table.source.format == "csv" and not table.source.multiline:
+        texts = [*texts, F.when(F.col(FAULT) == Reason.BAD_LINE.value, _OPEN_QUOTE)]
+    return F.array_distinct(F.array_compact(F.array(*texts)))
 
 
 def records(rows: Rows) -> DataFrame:
@@ -114,9 +122,7 @@ def records(rows: Rows) -> DataFrame:
     rejected_row = F.array(F.struct(*broken.columns(F.lit(1))))
     if rows.is_whole:
         return frame.select(F.inline(F.when(ok, F.concat(*arrays)).otherwise(rejected_row)))
-    return frame.select(
-        F.inline(F.concat(*arrays, F.when(ok, F.slice(rejected_row, 1, 0)).otherwise(rejected_row)))
-    )
+    return frame.select(F.inline(F.concat(*arrays, F.when(ok, F.array()).otherwise(rejected_row))))
 
 
 def rejected(source: str, reasons: Column, why: Column | None = None) -> Column:

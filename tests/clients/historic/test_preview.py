@@ -1,0 +1,20 @@
+"""What `--dry-run` says of rows that would be rejected."""
+
+from __future__ import annotations
+
+from importlib import resources
+
+from triplewire.clients.historic.mappings import read_mapping
+from triplewire.clients.historic.preview import preview
+
+
+def test_each_says_why(spark, tmp_path):
+    """Also the time of a row whose last value is empty."""
+    mapping = read_mapping(resources.files("triplewire.conf") / "historic/seattle-weather.toml", "urn:x:")
+    file = tmp_path / "rows.csv"
+    file.write_text(
+        'date,precipitation,temp_max,temp_min,wind,weather\n2012/01/01,1,2,3,4,sun\n2012/01/02,1,2,3,4,"rain\nTotal,2,4,6,8,\n'
+    )
+    _, quote, total = preview(spark, mapping, {mapping.sources[0].name: str(file)}).problems()
+    assert "multiline = true" in quote
+    assert "date: 'Total' is no time of the form yyyy/MM/dd" in total
