@@ -16,6 +16,7 @@ import yaml
 
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.wire.marked_text import decoded
+from triplewire.broker.wire.syntax_hints import hint
 
 from .shape import name_of
 
@@ -115,7 +116,7 @@ def _json(content: str, name: str) -> Any:
     try:
         return json.loads(content)
     except json.JSONDecodeError as error:
-        reason = f"{name} is not JSON: {error.msg}"
+        reason = f"{name} is not JSON: {error.msg}{hint(content, error.lineno, error.colno)}"
         raise MalformedProfile(reason, line=error.lineno, column=error.colno) from error
 
 

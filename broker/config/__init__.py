@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import difflib
 import os
-import tomllib
 import types
 import typing
 from dataclasses import dataclass, field, fields, is_dataclass
@@ -18,7 +17,7 @@ from functools import reduce
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.wire.marked_text import decoded
+from triplewire.broker.wire.syntax_hints import toml_of
 
 from .checks import check
 from .connectors import InputConfig, OutputConfig, ServerLogin
@@ -415,10 +414,10 @@ def load(
 
 def _read(path: Path) -> dict[str, Any]:
     try:
-        return tomllib.loads(decoded(path.read_bytes()))
+        return toml_of(path.read_bytes())
     except RecursionError:
         raise ConfigError(f"{path}: its values are nested too deep") from None
-    except (OSError, UnicodeDecodeError, tomllib.TOMLDecodeError) as error:
+    except (OSError, ValueError) as error:
         raise ConfigError(f"{path}: {error}") from error
 
 

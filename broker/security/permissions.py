@@ -8,7 +8,6 @@ administer.
 from __future__ import annotations
 
 import logging
-import tomllib
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeAlias
 
@@ -16,7 +15,7 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.rights import ALL, DEFAULT, NONE, Rights, Scope
-from triplewire.broker.wire.marked_text import decoded
+from triplewire.broker.wire.syntax_hints import toml_of
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
@@ -114,8 +113,8 @@ def _union(parts: list[Granted]) -> Granted:
 
 def _read(path: Path) -> _Table:
     try:
-        document = tomllib.loads(decoded(path.read_bytes()))
-    except (OSError, UnicodeDecodeError, tomllib.TOMLDecodeError) as error:
+        document = toml_of(path.read_bytes())
+    except (OSError, ValueError) as error:
         raise ConfigError(f"{path}: {error}") from error
     try:
         return _table(document)

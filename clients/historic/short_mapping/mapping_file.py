@@ -24,10 +24,9 @@ is the same moment written otherwise.  Terms: https://www.w3.org/TR/vocab-ssn/ (
 from __future__ import annotations
 
 import re
-import tomllib
 from typing import TYPE_CHECKING, Any
 
-from triplewire.broker.wire.marked_text import decoded
+from triplewire.broker.wire.syntax_hints import toml_of
 from triplewire.clients.historic.lexical import IRI
 from triplewire.clients.historic.mapping_problems import MappingError, Problems
 from triplewire.clients.historic.plan import Mapping
@@ -66,10 +65,10 @@ def read_observation_form(path: Path) -> Mapping:
 
 def _document(path: Path) -> dict[str, Any]:
     try:
-        return tomllib.loads(decoded(path.read_bytes()))
+        return toml_of(path.read_bytes())
     except OSError as error:
         raise MappingError(f"{path}: can't be read: {error.strerror}") from error
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+    except ValueError as error:
         raise MappingError(f"{path}: no TOML: {error}") from error
 
 
