@@ -102,9 +102,6 @@ class Planner:
             RequestError: it is no update, or one of its operations fails.
             SyntaxError: Oxigraph's own, for the text as it is.
         """
-        plain = self.plain(store, update)
-        if plain is not None:
-            return plain
         try:
             read = self._reader.read(update.sparql)
         except SparqlSyntaxError:

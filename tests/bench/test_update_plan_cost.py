@@ -107,7 +107,9 @@ class Applied:
     def apply(self, text):
         """Carry it out; the change."""
         check_update(text, self.limits)
-        delta = self.planner.update(self.store, Update(allow_remote(text, self.sparql)))
+        delta = self.planner.plain(self.store, Update(text))
+        if delta is None:
+            delta = self.planner.update(self.store, Update(allow_remote(text, self.sparql)))
         if delta:
             write_delta(self.store, delta)
         return delta

@@ -36,7 +36,9 @@ def changed_by_planner(planner, text, update=None):
     """The same, by a planner that remembers what it has planned before."""
     store = pyoxigraph.Store()
     store.update(DATA)
-    write_delta(store, planner.update(store, update or Update(text)))
+    update = update or Update(text)
+    plain = planner.plain(store, update)
+    write_delta(store, planner.update(store, update) if plain is None else plain)
     return set(store)
 
 
