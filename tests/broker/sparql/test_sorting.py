@@ -55,14 +55,11 @@ def test_a_broker_sorts_what_can_not_be_compared(kind):
             "INSERT { <urn:s> <urn:q> ?v } WHERE { SELECT ?v { ?s <urn:p> ?v } ORDER BY DESC(?v) LIMIT 2 }"
         )
         assert len(sparql.rows("SELECT ?v { <urn:s> <urn:q> ?v }")) == 2
-        found = [row["v"] for row in sparql.rows("SELECT * { ?s <urn:p> ?v } ORDER BY ?v")]
+        assert len(sparql.rows("SELECT * { ?s <urn:p> ?v } ORDER BY ?v")) == 300
+        # Whether Oxigraph notices the circle depends on the order in which values come, which only VALUES fixes
         given = f"SELECT * {{ VALUES ?v {{ {' '.join(MIXED[kind])} }} }} ORDER BY ?v"
-        assert (
-            len(sparql.rows(given))
-            == len(values(client.subscribe(given)["addedResults"]))
-            == len(found)
-            == 300
-        )
+        found = [row["v"] for row in sparql.rows(given)]
+        assert len(values(client.subscribe(given)["addedResults"])) == len(found) == 300
     assert broker.stop() == 0
     if kind == "strings":
         assert found == [*map(str, range(0, 300, 2)), *sorted(map(str, range(1, 300, 2)))]
