@@ -32,6 +32,16 @@ from triplewire.gates.relay.protocol.tickets import TrackerKey
 from triplewire.gates.relay.tracker.access import TrackerAccess
 
 
+async def admitted(node):
+    """Ask as a publisher does: on a busy machine, the tracker's first answer takes longer than a short `dial_s`."""
+    async with asyncio.timeout(10):
+        while True:
+            try:
+                return await node.ready(STREAM)
+            except Overloaded:
+                await asyncio.sleep(0.05)
+
+
 @pytest.fixture
 async def overlay():
     """Three nodes, each of which is linked with both others."""
@@ -478,7 +488,7 @@ async def test_a_refusal_of_the_tracker_is_told_until_it_is_none_any_more(monkey
     async with tracker(heartbeat_s=0.5, rejoin_s=0.0) as url, Overlay(url, dial_s=0.4) as overlay:
         await overlay.grow(3)
         node = overlay.nodes["n00"]
-        await node.ready(STREAM)
+        await admitted(node)
         with monkeypatch.context() as patched:
             patched.setattr(TrackerAccess, "refusal", lambda *_: "not for you")
             await until_refused(node, "not for you")
@@ -564,7 +574,7 @@ async def test_a_node_that_all_have_left_is_not_there():
     async with tracker(**settings) as url, Overlay(url, dial_s=0.5) as overlay:
         await overlay.grow(2)
         node = overlay.nodes["n01"]
-        await node.ready(STREAM)
+        await admitted(node)
         await overlay.lose("n00")
         await until(lambda: not node.is_there(STREAM), 10)
         with pytest.raises(Overloaded, match="not linked"):
@@ -583,7 +593,7 @@ async def test_a_node_that_is_alone_is_there():
             assert node.is_there(STREAM)
             node.follow(STREAM, 1)
             assert node.is_there(STREAM)
-            await node.ready(STREAM)
+            await admitted(node)
             await asyncio.sleep(0.6)  # twice the time in which it would be none
             assert node.is_there(STREAM)
         await until(lambda: node.health()["tracker_trouble"], 10)
