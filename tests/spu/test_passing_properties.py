@@ -23,9 +23,9 @@ def moved(rng: Random, clocked: Clocked) -> int:
     return clocked.now + rng.randrange(100 * SECOND)
 
 
-@pytest.mark.parametrize("seed", range(examples(25)))
+@pytest.mark.parametrize("seed", range(examples(125)))
 def test_first_results_and_changes_add_up_to_a_fresh_answer_at_every_moment(seed):
-    """Whether it was an update or time alone that changed it; some subscribe late."""
+    """Whether it was an update or time alone that changed it; some subscribe late.  At least 1,000 moments in all."""
     rng, clocked = Random(seed), Clocked()
     for _ in range(12):
         clocked.update(written(rng, clocked.now))

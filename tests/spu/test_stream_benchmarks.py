@@ -2,7 +2,8 @@
 
 SRBench asks weather stations, CityBench a city's traffic, weather, parking and people.  Their windows are comparisons of the
 observations' times with NOW() here.  Each query is given with what its answer is from which second on.
-CityBench's twelve are all here; of SRBench, 2 and 11 to 17 are not.
+All are here, SRBench's seventeen and CityBench's twelve, as the same questions in shorter vocabularies.  Some made-up places
+and storms stand for what SRBench takes from GeoNames and DBpedia.
 """
 
 from __future__ import annotations
@@ -29,8 +30,15 @@ WEATHER = [
     (20, "s2", "Temperature", 40),
     (30, "s1", "Snowfall", 12),
     (30, "s2", "Visibility", 5),
+    (40, "s2", "Humidity", 55),
 ]
-STATIONS = ":s1 :lat 40.8 ; :long -111.9 . :s2 :lat 41.2 ; :long -112.1 ."
+STATIONS = """:s1 :lat 40.8 ; :long -111.9 ; :near :beach . :s2 :lat 41.2 ; :long -112.1 ; :near :city .
+:Rainfall :subClassOf :Precipitation . :Snowfall :subClassOf :Frozen . :Frozen :subClassOf :Precipitation .
+:beach :featureClass :Shore ; :parent :county . :county :parent :Florida .
+:city :population 20000 ; :parent :county . :airport :featureClass :Airport ; :parent :city .
+:fort :parent :beach ; :subject :Forts . :Forts :broader :Heritage . :mall :parent :beach ; :subject :Shops .
+:weak a :Hurricane ; :winds 74 ; :area :Florida ; :damage 10 . :strong a :Hurricane ; :winds 78 ; :area :county ; :damage 30 .
+:far a :Hurricane ; :winds 150 ; :area :Texas ; :damage 500 ."""
 
 
 def seen(kind, value="v", time="t", observation="o"):
@@ -38,10 +46,23 @@ def seen(kind, value="v", time="t", observation="o"):
     return f"?{observation} :procedure ?sensor ; a :{kind} ; :result ?{value} ; :samplingTime ?{time} . "
 
 
+def wind(condition):
+    """The ?sensor whose ?mean of the last hour's wind speeds meets a condition."""
+    return (
+        f"{{ SELECT ?sensor (AVG(?v) AS ?mean) {{ {seen('WindSpeed')} {last('PT1H')} }}"
+        f" GROUP BY ?sensor }} FILTER({condition}) "
+    )
+
+
 SRBENCH = {
     "1 rainfall of the last hour": (
         f"SELECT DISTINCT ?sensor ?v {{ {seen('Rainfall')} {last('PT1H')} }}",
         {30: ["s1 2"], 61: []},
+    ),
+    "2 any precipitation of the last hour": (
+        "SELECT DISTINCT ?sensor ?v { ?o :procedure ?sensor ; a/:subClassOf* :Precipitation ; :samplingTime ?t"
+        f" OPTIONAL {{ ?o :result ?v }} {last('PT1H')} }}",
+        {29: ["s1 2"], 30: ["s1 12", "s1 2"], 61: ["s1 12"], 91: []},
     ),
     "3 hurricanes": (
         f"SELECT ?sensor {{ {seen('WindSpeed')} {last('PT1H')} }} GROUP BY ?sensor HAVING(AVG(?v) >= 74)",
@@ -67,7 +88,7 @@ SRBENCH = {
     "7 stations that have fallen silent": (
         "SELECT DISTINCT ?sensor { ?any :procedure ?sensor FILTER NOT EXISTS {"
         f" ?o :procedure ?sensor ; :samplingTime ?t {last('PT1H')} }} }}",
-        {30: [], 89: [], 91: ["s1", "s2"]},
+        {30: [], 89: [], 91: ["s1"], 101: ["s1", "s2"]},
     ),
     "8 the day's extremes at a place": (
         f"SELECT (MIN(?v) AS ?least) (MAX(?v) AS ?most) {{ {seen('WindSpeed')} ?sensor :lat 40.8 {last('P1D')} }} GROUP BY ?sensor",
@@ -81,6 +102,41 @@ SRBENCH = {
     "10 where it has snowed": (
         f"SELECT DISTINCT ?lat ?long {{ {seen('Snowfall')} ?sensor :lat ?lat ; :long ?long {last('P1D')} }}",
         {30: ["40.8 -111.9"], 1469: ["40.8 -111.9"], 1471: []},
+    ),
+    "11 stations that differ from their neighbours": (
+        f"SELECT DISTINCT ?sensor {{ {seen('WindSpeed')} {last('PT1H')} ?sensor :near/:parent ?region ."
+        " { SELECT ?region (AVG(?w) AS ?usual) { ?p a :WindSpeed ; :procedure/:near/:parent ?region ; :result ?w ;"
+        f" :samplingTime ?u {last('PT1H', 'u')} }} GROUP BY ?region }} FILTER(ABS(?v - ?usual) > 24) }}",
+        {10: [], 20: ["s2"], 59: ["s2"], 61: ["s1", "s2"], 71: []},  # the means are 75, 56.7, 45 and 20
+    ),
+    "12 the weather of large cities": (
+        f"SELECT ?place (AVG(?v) AS ?warmth) (AVG(?w) AS ?humidity) {{ {seen('Temperature')} {seen('Humidity', 'w', 'u', 'p')}"
+        f" ?sensor :near ?place . ?place :population ?n FILTER(?n > 15000) {last('PT1H')} {last('PT1H', 'u')} }}"
+        " GROUP BY ?place",
+        {39: [], 40: ["city 40 55"], 79: ["city 40 55"], 81: []},
+    ),
+    "13 shores of Florida with a strong wind": (
+        f"SELECT ?place ?mean {{ {wind('?mean >= 25 && ?mean < 74')} ?sensor :near ?place ."
+        " ?place :featureClass :Shore ; :parent+ :Florida }",
+        {30: [], 61: ["beach 70"], 71: []},
+    ),
+    "14 airports where hardly anything is to be seen": (
+        f"SELECT DISTINCT ?airport {{ {{ {seen('Visibility')} FILTER(?v < 10) }} UNION {{ {seen('Snowfall')} }}"
+        f" {last('PT1H')} ?sensor :near ?place . ?airport :featureClass :Airport ; :parent+ ?place }}",
+        {29: [], 30: ["airport"], 89: ["airport"], 91: []},
+    ),
+    "15 more wind than a known hurricane had": (
+        f"SELECT ?place ?storm {{ {wind('?mean > ?winds')} ?sensor :near ?place . ?storm a :Hurricane ; :winds ?winds }}",
+        {5: ["beach strong", "beach weak"], 10: ["beach weak"], 59: ["beach weak"], 61: []},
+    ),
+    "16 heritage that a hurricane threatens": (
+        f"SELECT ?site {{ {wind('?mean >= 74')} ?sensor :near ?place . ?site :parent ?place ; :subject/:broader* :Heritage }}",
+        {5: ["fort"], 59: ["fort"], 61: []},
+    ),
+    "17 the damage to expect of a hurricane": (
+        f"SELECT ?place (AVG(?damage) AS ?expected) {{ {wind('?mean >= 74')} ?sensor :near ?place ."
+        " ?place :parent* ?area . ?storm :area ?area ; :damage ?damage } GROUP BY ?place",
+        {5: ["beach 20"], 59: ["beach 20"], 61: []},
     ),
 }
 
