@@ -41,6 +41,7 @@ def rows(broker, query):
 
 
 @pytest.mark.parametrize("mode", MODES)
+@pytest.mark.slow
 def test_no_increment_is_lost(tmp_path, mode):
     """Eight clients, two hundred times each."""
     broker = started(mode, tmp_path)
@@ -91,6 +92,7 @@ def test_damage_stops_the_start_with_its_place(tmp_path, mode):
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a small file system")
 @pytest.mark.parametrize("mode", ["journal", "journal-fsync", "disk"])
+@pytest.mark.slow
 def test_a_full_disk_refuses_updates_and_nothing_else(tmp_path, mode):
     """A clear error; queries go on; nothing is lost; and it goes on when there is room."""
     mount = tmp_path / "data"

@@ -118,6 +118,7 @@ def test_a_stream_made_of_a_query_has_an_event_for_each_moment(started):
     assert names == [("first", []), ("added", ["urn:a"]), ("added", ["urn:b"])]
 
 
+@pytest.mark.slow
 async def test_python_clients_hear_once_what_became_due_while_the_broker_was_away(started):
     """What was told before it stopped is not told again; the rest is."""
     broker = started()

@@ -138,6 +138,7 @@ def test_ask_and_construct_are_answered_too(page):
         ("SELECT * {}\nORDER ?s", "expected BY", ["?s"]),
     ],
 )
+@pytest.mark.slow
 def test_what_is_wrong_is_marked_and_named(page, text, words, marked):
     """At its place, until the text is another; the last answer stays."""
     ask(page, "SELECT (7 AS ?seven) {}")

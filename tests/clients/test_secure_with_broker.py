@@ -355,6 +355,7 @@ def test_no_log_of_the_broker_has_a_token(broker, credentials, settings):
     assert not re.search(r"eyJ[\w-]{20,}\.", broker.log)
 
 
+@pytest.mark.slow
 def test_the_tokens_of_another_provider_are_fetched_from_there():
     """Its token URL is discovered by its issuer's."""
     provider = RunningProvider.start()
@@ -380,6 +381,7 @@ def test_the_tokens_of_another_provider_are_fetched_from_there():
         provider.stop()
 
 
+@pytest.mark.slow
 def test_a_follower_logs_in_at_its_leader(start, settings, tls, tmp_path):
     """For the journal and for what it forwards; without an identity it does not start."""
     leader = start("--data", str(tmp_path / "data"), memory=False)

@@ -52,6 +52,7 @@ def insert(subject, number):
     return f"INSERT DATA {{ <http://example.org/{subject}> <http://example.org/n> {number} }}"
 
 
+@pytest.mark.slow
 def test_the_example_of_the_readme_prints_the_notification(broker, client):
     """Subscribe, update, hear of it: ten lines."""
     script = textwrap.dedent(f"""
@@ -130,6 +131,7 @@ def test_a_query_that_is_refused_raises_and_the_socket_stays(broker):
         assert subscriber.subscribe(SELECT).spuid
 
 
+@pytest.mark.slow
 async def test_thousands_of_live_queries_share_a_socket(broker):
     """Each with its own answer."""
     heard = asyncio.Queue()
@@ -232,6 +234,7 @@ def test_a_broker_that_has_forgotten_everything_is_believed():
     second.stop()
 
 
+@pytest.mark.slow
 def test_files_are_loaded_with_their_blank_nodes(broker, client, tmp_path, capsys):
     """Across graphs and batches."""
     ring = "".join(f"_:b{n} <http://example.org/next> _:b{(n + 1) % 500} .\n" for n in range(500))

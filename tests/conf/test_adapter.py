@@ -49,6 +49,7 @@ async def test_two_observations_may_share_a_topic(profile_for, broker, mosquitto
 
 
 @pytest.mark.timeout(180)
+@pytest.mark.slow
 async def test_while_the_broker_is_away_messages_wait(oxigraph, mosquitto, quick, tmp_path):
     """At the MQTT broker; when it is back every one becomes a value, in order."""
     data = ("--data", str(tmp_path / "data"))

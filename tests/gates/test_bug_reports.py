@@ -106,6 +106,7 @@ def test_an_update_that_lacks_its_where_is_a_syntax_error(sparql, subscriber):
 
 
 # vaimee/SEPA#20
+@pytest.mark.slow
 def test_answers_that_nobody_reads_to_their_end_leave_nothing_behind(sparql, broker):
     """A hundred result streams of megabytes, each left after its first bytes."""
     digits = "{ 0 1 2 3 4 5 6 7 8 9 }"

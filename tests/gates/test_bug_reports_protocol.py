@@ -183,12 +183,14 @@ def count_together(url):
 
 
 # oxigraph/oxigraph#1310
+@pytest.mark.slow
 def test_no_update_is_lost_in_memory(broker):
     """Updates come one after the other, however many send them."""
     assert count_together(broker.http) == [{"n": "800"}]
 
 
 # oxigraph/oxigraph#1310, #844; OriginTrail/dkg#1400
+@pytest.mark.slow
 def test_no_update_is_lost_on_disk_and_the_next_start_is_quick(tmp_path):
     """RocksDB loses concurrent ones; a log of many small updates must not hold up the start."""
     running = RunningBroker.start("--data", str(tmp_path), memory=False)
@@ -247,6 +249,7 @@ def test_an_error_tells_where_and_what(sparql, query, says):
 
 
 # blazegraph/database#194
+@pytest.mark.slow
 def test_a_long_sequence_of_operations_works(sparql):
     """20,000 of them, one transaction."""
     sparql.update(";".join(f"INSERT DATA {{ <s> <p> {number} }}" for number in range(20_000)))

@@ -57,6 +57,7 @@ def test_more_that_lives_makes_a_renewal_dearer():
 
 
 @pytest.mark.parametrize("live", [0, 10_000, 100_000])
+@pytest.mark.slow
 def test_memory_is_bounded_even_where_nothing_is_hot(live):
     """Each subject dies once: no list grows."""
     number, churn = until_due(live, 10_000_000)

@@ -74,6 +74,7 @@ def test_a_copy_is_what_was_copied(first, second):
     assert World.of(copy) == first.worlds[-1]
 
 
+@pytest.mark.slow
 def test_renewals_while_changes_go_on(dataset):
     """Nothing is lost, nothing is told twice, and whoever reads sees whole changes."""
     numbers = 3000

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from triplewire.broker.dataset.epochs import Epochs
 
 
@@ -26,6 +28,7 @@ def test_nobody_elses_are_ours(tmp_path):
     assert not Epochs.begin(tmp_path, 5).holds(first.current, 1)
 
 
+@pytest.mark.slow
 def test_they_are_bounded(tmp_path):
     """The oldest are forgotten."""
     names = [Epochs.begin(tmp_path, number).current for number in range(1010)]

@@ -243,6 +243,7 @@ def test_units_that_are_given_away_at_once_share_a_process(world):
     world.check()
 
 
+@pytest.mark.slow
 def test_processes_that_wait_for_an_evaluator_are_bounded(world):
     """Each keeps another moment; subscribers beyond them are told what to do."""
     many_units(world)

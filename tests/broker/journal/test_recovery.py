@@ -59,6 +59,7 @@ def test_up_to_a_moment(journal, tmp_path):
     assert World.of(store) == replacements(3).worlds[-1]
 
 
+@pytest.mark.slow
 def test_more_than_fits_one_part(journal, tmp_path):
     """Many quads, blank and not, and a graph that is empty in the end."""
     node = NamedNode(EX)

@@ -15,6 +15,7 @@ from triplewire.broker.wire.media import CSV
 
 
 @pytest.mark.parametrize("name", WORST)
+@pytest.mark.slow
 def test_no_query_outlives_its_time(make, name):
     """Nor does its process; the caller is free at once, and the next query is answered."""
     world = make(ring())
@@ -62,6 +63,7 @@ def test_a_stack_that_overflows(make, capfd):
 
 
 @pytest.mark.parametrize("number", [signal.SIGSEGV, signal.SIGKILL, signal.SIGABRT])
+@pytest.mark.slow
 def test_a_process_that_dies_at_work(make, number):
     """Is told of by the signal's name."""
     world = make(ring())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 import time
 
+import pytest
 from support.faults import until
 from support.readers import quad
 
@@ -19,6 +20,7 @@ def many():
     return [quad(f"s{number // 10}", f"{number}") for number in range(COUNT)]
 
 
+@pytest.mark.slow
 def test_one_that_reads_everything_is_answered_and_not_kept(memory):
     """Whatever it copies; its memory is given back with the answer."""
     world = memory(many(), count=4, memory_bytes=8 << 20)
@@ -30,6 +32,7 @@ def test_one_that_reads_everything_is_answered_and_not_kept(memory):
     assert world.values(ALL) == [str(COUNT)]
 
 
+@pytest.mark.slow
 def test_several_make_room_for_each_other(memory):
     """As far as there is room all are answered; the others are told to come back."""
     world = memory(many(), count=4, memory_bytes=8 << 20)

@@ -140,6 +140,7 @@ workers.join(90)
 """
 
 
+@pytest.mark.slow
 def test_the_deepest_that_the_guards_let_pass_is_evaluated():
     """In a process of its own: an overflow would end it without a word."""
     run = subprocess.run(

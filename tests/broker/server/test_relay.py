@@ -222,6 +222,7 @@ async def test_what_is_said_at_the_start(relay_of, tracked):
 
 
 @pytest.mark.parametrize("kept_s", [30.0, 0.2])
+@pytest.mark.slow
 async def test_a_consumer_that_comes_back_misses_nothing_in_silence(relay_of, kept_s):
     """Though nobody followed there meanwhile; what is not kept any more by then is told as a gap."""
     one, two = (

@@ -214,6 +214,7 @@ def test_comments_between_terminals_change_no_update(text):
     ],
     ids=lambda text: repr(text[:8]),
 )  # fmt: skip
+@pytest.mark.slow
 def test_a_text_costs_no_more_than_its_length(text):
     """Hundreds of kilobytes that begin something and never end it take a moment."""
     started = time.process_time()

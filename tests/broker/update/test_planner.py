@@ -187,6 +187,7 @@ def test_a_text_costs_no_more_than_its_length(text):
     ],
 )
 @pytest.mark.parametrize("name", ["p", "p" * 70], ids=["short", "long"])
+@pytest.mark.slow
 def test_thousands_of_operations_and_prefixes(text, name):
     """Each operation is read with the declarations that it uses, not with all of them."""
     whole = " ; ".join(text.format(name=name, number=number) for number in range(4000))

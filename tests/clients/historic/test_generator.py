@@ -59,6 +59,7 @@ def _fine(row):
         return row[0] == "station"
 
 
+@pytest.mark.slow
 def test_any_number_of_rows_fits():
     """A row at a time."""
     tracemalloc.start()

@@ -107,6 +107,7 @@ def broker():
     running.stop()
 
 
+@pytest.mark.slow
 async def test_an_agent_uses_the_applications_tools(broker, tmp_path):
     """With the profile's own addresses: make, ask, follow, and be told what is wrong with a value."""
     file = tmp_path / "sensors.jsap"

@@ -108,6 +108,7 @@ async def test_a_reading_can_wait_for_the_change(connected):
 
 
 @pytest.mark.filterwarnings("ignore:resources/(un)?subscribe is removed")
+@pytest.mark.slow
 async def test_clients_of_revisions_before_are_told_as_well(either):
     """A client of 2025-11-25 subscribes to the resource, and gets `notifications/resources/updated`."""
     heard: asyncio.Queue = asyncio.Queue()
@@ -217,6 +218,7 @@ async def test_read_only_has_no_tool_that_changes(options):
         assert "there is no tool 'update'" in await agent.refused("update", sparql="CLEAR ALL")
 
 
+@pytest.mark.slow
 async def test_limits_are_kept(options):
     """As many subscriptions as are allowed, of no larger answers than are kept, and texts of no more bytes."""
     limits = ("subscriptions=2", "subscription_rows=3", "sparql_bytes=200", "answer_bytes=60")

@@ -44,6 +44,7 @@ def test_a_page_that_names_this_machine_otherwise_is_refused(url, version):
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.slow
 def test_over_stdio_a_signal_ends_it_while_it_waits_for_input(number):
     """With 0, and at once."""
     command = [sys.executable, *PROGRAM, "--url", "http://localhost:1"]

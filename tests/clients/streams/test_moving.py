@@ -139,6 +139,7 @@ def kind(request):
     return request.param
 
 
+@pytest.mark.slow
 def test_relays_that_are_killed_lose_nothing(kind):
     """Each item once, and in its publisher's order, though no two relays agree; the dead one is avoided."""
     with LoneStream() as one, LoneStream() as two, LoneStream() as three:
@@ -174,6 +175,7 @@ def test_relays_that_are_killed_lose_nothing(kind):
     assert {asked["avoid"] for asked in tracker.asked if "avoid" in asked} >= {"one", "two"}
 
 
+@pytest.mark.slow
 def test_items_that_a_dead_relay_alone_had(kind):
     """Nothing is lost but what no other has, and nothing comes again."""
     with LoneStream() as one, LoneStream() as two:

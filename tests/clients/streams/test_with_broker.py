@@ -267,6 +267,7 @@ def test_a_broker_that_comes_back_is_followed_on(item):
     assert [gap.first.event_id for gap in gaps] == [item(7).event_id]
 
 
+@pytest.mark.slow
 def test_workers_that_are_killed_lose_nothing(item):
     """Consumers and publishers go on at others: each item once, in order, and no gap."""
     broker = RunningBroker.start("--stream-workers", "2")

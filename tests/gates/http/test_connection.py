@@ -236,6 +236,7 @@ def test_who_sends_a_large_body_to_its_end_reads_why_it_was_refused(bounded):
             assert sparql.ask("ASK {}")
 
 
+@pytest.mark.slow
 def test_a_request_that_is_half_sent_does_not_keep_the_broker_from_its_end(fresh_broker):
     """Status 0, and no traceback of it."""
     log = fresh_broker.log_path

@@ -116,6 +116,7 @@ def test_a_client_of_the_standards(closed, secrets, method):
         assert session.get("/query", params={"query": "ASK {}"}).status_code == 401
 
 
+@pytest.mark.slow
 def test_one_who_guesses_is_stopped_and_others_are_served(closed, secrets):
     """Two hundred wrong secrets at once: few are tried, the rest are told to wait; queries go on meanwhile."""
     stranger = httpx.HTTPTransport(verify=closed.trust, local_address="127.0.0.2")

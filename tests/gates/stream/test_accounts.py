@@ -146,6 +146,7 @@ async def test_bytes_a_second():
         assert len(port.stream.history) == 1
 
 
+@pytest.mark.slow
 async def test_a_publisher_that_goes_on_and_on_is_slowed_down():
     """It is not read until it has paid, and loses nothing."""
     async with serving(limits={"address_bytes_s": 150_000.0}) as port:

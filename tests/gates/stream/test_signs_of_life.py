@@ -155,6 +155,7 @@ def test_where_there_are_other_relays_it_comes_sooner(overlay, everywhere_s, ove
 
 
 @pytest.mark.parametrize("workers", [0, 1])
+@pytest.mark.slow
 async def test_who_follows_a_stream_that_has_lost_the_others_is_sent_away(workers):
     """The response ends as it should, so that who has no limit on silence comes back; until the others are there it is 503."""
     select = Selections(StreamGateConfig(), Config().limits).of

@@ -193,6 +193,7 @@ def test_tokens_are_counted_where_security_is_enabled(tmp_path):
     assert 'triplewire_errors_total{gate="http",status="403"} 1.0' in page
 
 
+@pytest.mark.slow
 def test_a_leader_tells_how_far_its_followers_are_behind(kept):
     """One that does not read is as many records behind as do not fit into its connection."""
     snapshot = httpx.get(f"{kept.http}/journal/snapshot").content

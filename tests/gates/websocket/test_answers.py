@@ -173,6 +173,7 @@ def test_relative_iris_mean_the_same_in_a_subscription(subscriber, sparql):
     assert values(subscriber.notification()["addedResults"]) == [{"o": "http://localhost/B"}]
 
 
+@pytest.mark.slow
 def test_an_update_of_many_rows_is_one_message(subscriber, sparql):
     """10,000 rows come, and go, in one notification each (lunora PR#407)."""
     rows = " ".join(f"<s{number}> <p> {number} ." for number in range(10_000))

@@ -476,6 +476,7 @@ def _read(file, graph):
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
+@pytest.mark.slow
 def test_the_suites_queries_are_understood_soundly(shared, case):
     """On their own data, with random changes of it."""
     world = world_of(case)

@@ -466,6 +466,7 @@ async def test_who_leaves_waits_for_a_peer_that_reads_slowly(pair, leaving):
     assert (here.counted.links_lost, there.counted.links_lost) == (0, 0)
 
 
+@pytest.mark.slow
 async def test_who_leaves_does_not_wait_for_ever(pair, monkeypatch):
     """A peer that does not read at all, and a stranger that says nothing, hold up nobody's end."""
     monkeypatch.setattr(link, "GOODBYE_S", 0.2)

@@ -181,6 +181,7 @@ def test_a_token_for_others(site):
         assert "audience" in answer.json()["error_description"]
 
 
+@pytest.mark.slow
 def test_a_token_ends(tmp_path_factory):
     """It is good for a second, with a second of leeway, and not for longer; the node is not refused before."""
     with ExitStack() as stack:

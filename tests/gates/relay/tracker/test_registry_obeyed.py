@@ -48,6 +48,7 @@ async def refusal_of(publisher):
     return None
 
 
+@pytest.mark.slow
 async def test_a_publisher_that_is_taken_out_is_refused(site):
     """What it published before has come; then 403, and what others are let publish goes on."""
     one, two = await asyncio.gather(*(asyncio.to_thread(relay, site, name) for name in ("other", "another")))

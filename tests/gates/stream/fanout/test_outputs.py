@@ -112,6 +112,7 @@ async def test_who_was_left_out_for_too_long_is_sent_away():
     ],
 )
 @on_uvloop
+@pytest.mark.slow
 async def test_who_asks_for_what_goes_meanwhile_is_sent_away(path, header):
     """It has not too much unread: its response ends in order before the hole, and it comes back with what it saw last."""
     async with serving({"history_items": 60, "history_bytes": 1 << 30, "level": 1}) as port:
@@ -204,6 +205,7 @@ async def small(port, numbers):
 
 
 @on_uvloop
+@pytest.mark.slow
 async def test_the_whole_past_is_compressed_once_for_all_who_come(monkeypatch):
     """While items come and go: but for its ends it is compressed once, as often as it is asked for (weakness 14)."""
     compressed = []

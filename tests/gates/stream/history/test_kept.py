@@ -217,6 +217,7 @@ def test_closing_makes_it_safe(path, monkeypatch):
     assert synced
 
 
+@pytest.mark.slow
 def test_what_was_taken_survives_sigkill(path):
     """At any moment, a rewriting too: items that were taken are there, in order, and numbers go on rising."""
     rng = random.Random(7)

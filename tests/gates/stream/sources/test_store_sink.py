@@ -316,6 +316,7 @@ def published(broker, first):
             return number + 5  # the last five may have been taken, or not
 
 
+@pytest.mark.slow
 def test_kill_9_of_the_broker_loses_nothing_and_stores_nothing_twice(tmp_path):
     """At random moments, between taking and storing among them: the graph says what the stream has, each once."""
     arguments = [
