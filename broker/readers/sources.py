@@ -10,7 +10,10 @@ import socket
 import subprocess
 import sys
 import time
+from itertools import chain
 from typing import TYPE_CHECKING, Protocol
+
+from pyoxigraph import Literal
 
 from triplewire.broker.errors import MalformedRequest, StoreError
 
@@ -38,6 +41,7 @@ if TYPE_CHECKING:
 # Measured: what a change and a quad of it cost, on both sides together.
 _DELTA_S = 3e-6
 _QUAD_S = 2e-6
+_CHARACTER_S = 40e-9  # of a literal; Python's lock is held for most of it
 # A fork costs more than its own time: the broker then copies each page that it writes to.
 _FORK_FACTOR = 2
 _FORK_LEAST_S = 0.003
@@ -105,9 +109,7 @@ class ForkedStore:
     def catch_up(self, process: ReaderProcess, deltas: list[QuadDelta]) -> tuple[Frame, ...] | None:
         """See `Source`."""
         del process
-        if len(deltas) * _DELTA_S + _quads(deltas) * _QUAD_S > _FORK_FACTOR * self._fork_s:
-            return None
-        return _changes(deltas)
+        return _changes(deltas, _QUAD_S, _FORK_FACTOR * self._fork_s)
 
     def freeze(self, copy: StoreCopy, undo: QuadDelta | None) -> None:
         """See `Source`."""
@@ -115,11 +117,17 @@ class ForkedStore:
             _look_back(copy, undo)
 
 
-def _quads(deltas: list[QuadDelta]) -> int:
-    return sum(len(delta.inserted) + len(delta.deleted) for delta in deltas)
-
-
-def _changes(deltas: list[QuadDelta]) -> tuple[Frame, ...] | None:
+def _changes(deltas: list[QuadDelta], quad_s: float, within_s: float) -> tuple[Frame, ...] | None:
+    """What tells a process of them; None where that would take longer."""
+    changed = [quads for delta in deltas for quads in (delta.inserted, delta.deleted)]
+    within_s -= len(deltas) * _DELTA_S + sum(map(len, changed)) * quad_s
+    for quad in chain.from_iterable(changed):
+        if within_s < 0:
+            break
+        if isinstance(term := quad.object, Literal):
+            within_s -= len(term.value) * _CHARACTER_S
+    if within_s < 0:
+        return None
     try:
         return ((CHANGES, encode_change(deltas)),) if deltas else ()
     except MalformedRequest:  # a lenient reader let in what no text can name
@@ -195,7 +203,7 @@ class OpenedStore:
         """See `Source`."""
         if process.folder is None:
             return ((REOPEN, b""),) if deltas else ()
-        return None if _quads(deltas) * _DISK_QUAD_S > _OPEN_S else _changes(deltas)
+        return _changes(deltas, _DISK_QUAD_S, _OPEN_S)
 
     def freeze(self, copy: StoreCopy, undo: QuadDelta | None) -> None:
         """See `Source`.  The broker's files are opened at the first question."""

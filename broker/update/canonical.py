@@ -13,6 +13,7 @@ import pyoxigraph
 from pyoxigraph import Literal, NamedNode, Quad, Triple
 
 from triplewire.broker.errors import TermTooLong
+from triplewire.broker.sparql.long_texts import pieces
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -34,6 +35,7 @@ _CANONICAL = {
 }
 
 _LONG = TermTooLong.LIMIT // 6  # characters; each can take six bytes
+_QUOTES = 2
 
 
 def canonical(quads: Iterable[Quad]) -> list[Quad]:
@@ -53,21 +55,39 @@ def canonical(quads: Iterable[Quad]) -> list[Quad]:
     return kept
 
 
-def _check_length(term: Literal) -> None:
-    if len(str(term).encode(errors="surrogatepass")) >= TermTooLong.LIMIT:
-        raise TermTooLong
+def check_lengths(terms: Iterable[Term | None]) -> None:
+    """For terms that an expression may have made: no reader has refused them.  Raises TermTooLong."""
+    for term in terms:
+        if isinstance(term, Triple):
+            check_lengths(term)
+        elif isinstance(term, NamedNode):
+            _check_length(term.value)
+        elif isinstance(term, Literal):
+            for text in (term.value, term.language or term.datatype.value):
+                _check_length(text)
+
+
+def _check_length(text: str) -> None:
+    """Of the text as it is written, with its quotes and escapes."""
+    if len(text) > _LONG:
+        written = sum(len(str(Literal(piece)).encode()) - _QUOTES for piece in pieces(text, 0))
+        if written + _QUOTES >= TermTooLong.LIMIT:
+            raise TermTooLong
 
 
 def may_change(term: Term) -> bool:
     """Whether a term may be stored as another one.  Raises TermTooLong."""
     if isinstance(term, Literal):
-        datatype = term.datatype
+        datatype, text = term.datatype, term.value
+        if len(text) > _LONG:
+            _check_length(text)
         if datatype == _STRING:
-            if len(term.value) > _LONG:
-                _check_length(term)
             return False
         known = _CANONICAL.get(datatype)
         if known is not None:
-            return known.fullmatch(term.value) is None
+            return known.fullmatch(text) is None
         return datatype.value.startswith(_XSD)
-    return isinstance(term, Triple)
+    if isinstance(term, Triple):
+        check_lengths(term)
+        return True
+    return False

@@ -26,6 +26,7 @@ from triplewire.broker.readers.rehearsal import BLANK, NOTE, rehearsed
 from triplewire.broker.rights import ALL
 from triplewire.spu.analysis.ordering import ordered_pattern
 
+from .canonical import check_lengths
 from .operations import All, Clear, Create, Data, Load, Modify, Transfer
 from .restriction import NOWHERE, only_named
 from .staged import StagedChanges
@@ -105,7 +106,7 @@ class UpdatePlan:
         """The net change.
 
         Raises:
-            RequestError: an operation fails (a graph that is not there, or there already).
+            RequestError: an operation fails (a graph that is not there, or there already; a term that is too long).
             SyntaxError: a WHERE is not one (Oxigraph's own error).
         """
         try:
@@ -201,6 +202,7 @@ class UpdatePlan:
             except SyntaxError:  # perhaps Oxigraph reads the name of a prefix where we don't
                 found = self._solve(f"{self._prologue} SELECT {names} WHERE {where}", options)
             for row in found:
+                check_lengths(row)
                 yield dict(zip(variables, row, strict=False))
 
     def _clear(self, operation: Clear) -> None:
@@ -273,6 +275,7 @@ class _Rehearsal:
         noted: dict[int, list[Solution]] = defaultdict(list)
         for number, *values in rows:
             assert isinstance(number, Literal)
+            check_lengths(values)
             place = int(number.value)
             pairs = zip(_noted_names(self._operations[place]), values, strict=True)
             noted[place].append({name: None if value == _UNBOUND else value for name, value in pairs})

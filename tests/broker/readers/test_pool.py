@@ -69,6 +69,16 @@ def test_one_that_is_far_behind_is_replaced(memory):
     assert world.pool.statistics().children == 1
 
 
+def test_one_that_lacks_a_long_literal_is_replaced(memory):
+    """To write it down for the process would hold up everybody."""
+    world = memory()
+    world.values(ALL)
+    world.source._fork_s = 0.003  # whatever it is on this machine
+    world.write([quad("s", pyoxigraph.Literal("x" * 1_000_000), predicate="long")])
+    assert world.values("SELECT (STRLEN(?o) AS ?n) { ?s :long ?o }") == ["1000000"]
+    assert world.pool.statistics().forks == 2
+
+
 def test_too_much_is_pending(memory):
     """Then the process is let go, at once where it is idle; and nothing is kept for it."""
     world = memory(pending_quads=10)

@@ -9,7 +9,10 @@ from hypothesis import strategies as st
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad, Triple
 from support import deltas
 from support.deltas import EX, XSD, examples
+from support.stores import embedded
 
+from triplewire.broker.errors import TermTooLong
+from triplewire.broker.model import Update
 from triplewire.broker.update.canonical import canonical
 
 P = NamedNode(f"{EX}p")
@@ -110,3 +113,43 @@ def test_most_are_not_even_looked_at(value, monkeypatch):
     """Texts, nodes and plain numbers cost no store."""
     monkeypatch.setattr(pyoxigraph, "Store", None)
     assert canonical([of_value(value)]) == [of_value(value)]
+
+
+@pytest.mark.parametrize(
+    ("character", "written", "language"),
+    [("x", 1, None), ('"', 2, None), ("\u20ac", 3, "en"), ("\x01", 6, None)],
+)
+def test_a_literal_is_as_long_as_it_is_written(character, written, language):
+    """In bytes, with its quotes and escapes."""
+    most = (TermTooLong.LIMIT - 3) // written
+    assert canonical([Quad(P, P, Literal(character * most, language=language))])
+    with pytest.raises(TermTooLong):
+        canonical([Quad(P, P, Literal(character * (most + 1), language=language))])
+
+
+@pytest.mark.parametrize(
+    ("before", "made", "isolation"),
+    [
+        ("", "?long", "process"),
+        ("", "STRLANG(?long, 'en')", "process"),
+        ("", "STRDT(?long, <urn:t>)", "thread"),
+        ("", "IRI(?long)", "thread"),
+        ("", "STRDT('x', IRI(?long))", "thread"),
+        ("", "TRIPLE(<urn:a>, <urn:b>, ?long)", "thread"),
+        ("INSERT DATA { <urn:a> <urn:b> 1 } ;", "IRI(?long)", "thread"),
+        ("INSERT DATA { <urn:a> <urn:b> 1 } ;", "IRI(?long)", "process"),
+    ],
+)
+def test_no_expression_stores_a_term_that_is_too_long(before, made, isolation):
+    """No copy of the dataset could be read again."""
+    long = f"BIND('urn:{'x' * 4200}' AS ?a) BIND(CONCAT({', '.join(['?a'] * 64)}) AS ?b)"
+    long += f" BIND(CONCAT({', '.join(['?b'] * 64)}) AS ?long)"
+    store = embedded(isolation=isolation)
+    try:
+        with pytest.raises(TermTooLong):
+            store.apply(
+                Update(f"{before} INSERT {{ <urn:a> <urn:b> ?o }} WHERE {{ {long} BIND({made} AS ?o) }}")
+            )
+        assert not list(store.dataset.store)
+    finally:
+        store.close()
