@@ -91,7 +91,7 @@ def moment_of(value: Column, *, has_zone: bool, zone: str, later: Column | None 
 
 def repeated(shown: Column, zone: str) -> Column:
     """Whether the clocks of a zone showed this twice, an hour apart, as in the night when summer time ends."""
-    return second_of(shown, zone) != F.to_utc_timestamp(shown, zone)
+    return second_of(shown, zone) > F.to_utc_timestamp(shown, zone)  # it is less in a skipped hour
 
 
 def second_of(shown: Column, zone: str) -> Column:

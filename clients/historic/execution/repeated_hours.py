@@ -71,9 +71,10 @@ def told_apart(table: Table, mapping: Mapping) -> Table:
     if unclear:
         first = unclear[0]
         clock = datetime.fromtimestamp(first.shown / 1e6, ZoneInfo("UTC")).strftime("%Y-%m-%d %H:%M")
+        many = "1 time is" if len(unclear) == 1 else f"{len(unclear):,} times are"
         notes = (
             *notes,
-            f"{len(unclear):,} times are in an hour that came twice, and the order of the rows does not tell in which: "
+            f"{many} in an hour that came twice, and the order of the rows does not tell in which: "
             f"taken as the first, as {clock} in {shown(first.file)}",
         )
     return replace(table, later=_later(spans(rows, second)), notes=notes)

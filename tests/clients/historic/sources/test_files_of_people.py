@@ -159,3 +159,13 @@ def test_a_preview_shows_the_first_quads_and_what_would_be_rejected(spark, tmp_p
     assert told == "1 of the first 1,000 rows would be rejected"
     assert "when: 'yesterday' is no time of the form ISO 8601" in row
     assert sorted(path.name for path in tmp_path.iterdir()) == ["data.csv", "m.toml"]
+
+
+def test_the_hour_that_was_skipped_did_not_come_twice(spark, tmp_path):
+    """A logger that knows no summer time has both; only that of the autumn is unclear."""
+    text = mapping('column = "when"\nformats = ["yyyy-MM-dd HH:mm"]\n' + BERLIN, "v")
+    rows, report = readings(spark, tmp_path, text, a__csv="when,v\n2024-03-31 02:30,1\n2024-10-27 02:30,2\n")
+    assert rows == [("p0", "2024-10-27T00:30:00Z", 2)]
+    (note,) = report.notes
+    assert note.startswith("1 time is in an hour that came twice")
+    assert "2024-10-27 02:30" in note
