@@ -194,6 +194,17 @@ def test_a_client_sees_what_it_may_read(filled):
         assert row["o"]["value"] == "2"
 
 
+def test_the_whole_dataset_is_what_a_client_may_read(filled):
+    """And only who may write all graphs replaces it."""
+    quads = {"Accept": "application/n-quads", "Content-Type": "application/n-quads"}
+    some = filled.headers("some") | quads
+    (line,) = filled.http.get("/rdf-graph-store", headers=some).text.splitlines()
+    assert line.endswith("<http://localhost/g> .")
+    put = filled.http.put("/rdf-graph-store", content=f"{line}\n", headers=some)
+    assert put.status_code == 403
+    assert len(filled.http.get("/rdf-graph-store", headers=filled.headers() | quads).text.splitlines()) == 3
+
+
 def test_an_update_s_answer_tells_what_may_be_read(filled):
     """No number of notifications, no quads of other graphs, no record's number."""
     some, all_ = filled.headers("some"), filled.headers()

@@ -546,7 +546,8 @@ class Dataset:
     def _drop_retired(self) -> None:
         """Let the old store go, at a quiet moment if one comes.
 
-        Oxigraph takes about 0.4 us a quad for it, and Python's lock is held meanwhile.
+        Oxigraph takes 0.4 to 2 us a quad for it, and holds Python's lock meanwhile, whichever of its objects has
+        the last reference.
         """
         if self._retired is None:
             return

@@ -69,7 +69,7 @@ def broker():
 
 
 @contextmanager
-def others(broker, form):
+def others(broker, form, linger_s=0.5):
     """A row of the table, filled when the block has ended."""
     ended, row = threading.Event(), []
 
@@ -94,7 +94,7 @@ def others(broker, form):
         asking = pool.submit(ask)
         try:
             yield row
-            time.sleep(0.5)  # memory is freed, and readers catch up
+            time.sleep(linger_s)  # memory is freed, and readers catch up
         finally:
             ended.set()
         row += asking.result()
@@ -131,10 +131,15 @@ def test_the_largest_body(name, broker, table):
 
 
 def test_a_million_quads_are_dropped(broker, table):
+    """Afterwards the dataset is compacted, and Oxigraph frees the old store without releasing Python's lock."""
     fill(broker, 1_000_000)
-    with others(broker, "query") as row:
+    with others(broker, "query", linger_s=0) as row:
         post(broker, *UPDATE, "DROP ALL").raise_for_status()
     table.add("DROP ALL", *row, None)
+    with others(broker, "query", linger_s=10) as row:
+        pass
+    assert httpx.get(f"{broker.http}/health").json()["dataset"]["renewals"]
+    table.add("the compaction after it", *row, None)
 
 
 def test_an_endless_subscription(broker, table):
