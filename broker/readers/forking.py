@@ -40,7 +40,9 @@ _NULL = "/dev/null"
 FILE = 4
 # Looked up here: after a fork it is too late for a lock of the loader's.
 _prctl = getattr(ctypes.CDLL(None), "prctl", None)
-_KILL_WAIT_S = 0.1
+_KILL_WAIT_S = 1.0
+# How a process ended is known a moment after its socket closed; on a busy machine its low priority makes that a long one.
+_STATUS_WAIT_S = 10.0
 
 
 class Process(Protocol):
@@ -87,7 +89,7 @@ class Copy:
         return self._status
 
 
-def ended(process: Process, wait_s: float = _KILL_WAIT_S) -> int | None:
+def ended(process: Process, wait_s: float = _STATUS_WAIT_S) -> int | None:
     """How a process ended that is about to; None where it takes longer than `wait_s`, as with much memory it can."""
     until = time.monotonic() + wait_s
     pause = 0.0002
@@ -248,7 +250,7 @@ def run_forked(quiet: FairLock, job: Callable[[], bytes], check: Check, file: in
     finally:
         channel.close()
         process.kill()
-        ended(process, 10 * _KILL_WAIT_S)
+        ended(process, _KILL_WAIT_S)
     if kind == ERROR:
         raise StoreError(payload.decode())
     return payload

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 import pyoxigraph
 import pytest
 from pyoxigraph import BlankNode, NamedNode, QueryResultsFormat, parse_query_results
@@ -198,9 +200,14 @@ def test_no_two_processes_give_the_same_uuid(make):
     assert len(set(found)) == 8
 
 
-def test_processor_time_is_bounded_where_the_question_says_so(make):
-    """A busy machine takes none of it."""
+@pytest.mark.parametrize("late_s", [0, 1])
+def test_processor_time_is_bounded_where_the_question_says_so(make, late_s):
+    """A busy machine takes none of it, and may be late in telling why the process has ended."""
     world = make()
+    assert world.answer("ASK {}")
+    (reader,) = world.pool._living
+    poll, known_at = reader._process.poll, time.monotonic() + late_s
+    reader._process.poll = lambda: poll() if time.monotonic() > known_at else None
     endless = f"SELECT (COUNT(*) AS ?n) {{ {' '.join(f'VALUES ?{name} {{ 0 1 2 3 4 5 6 7 8 9 }}' for name in 'abcdefghij')} }}"
     with pytest.raises(OverBudget):
         world.answer(endless, cpu_s=0.1)

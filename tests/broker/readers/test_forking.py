@@ -9,6 +9,7 @@ import subprocess
 import sys
 import threading
 import time
+from contextlib import suppress
 from pathlib import Path
 
 import pyoxigraph
@@ -111,7 +112,10 @@ def test_a_reader_has_one_socket(make):
     world = make()
     busy = [Answering(world), Answering(world)]
     for pid in world.processes():
-        links = [str(link.readlink()) for link in Path(f"/proc/{pid}/fd").iterdir()]
+        links = []
+        for link in Path(f"/proc/{pid}/fd").iterdir():
+            with suppress(FileNotFoundError):  # a file of the store, closed meanwhile
+                links.append(str(link.readlink()))
         assert sum(link.startswith("socket:") for link in links) == 1
         assert not any(link.startswith("pipe:") for link in links)
     for one in busy:

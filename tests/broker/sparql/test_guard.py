@@ -23,10 +23,13 @@ LIMITS = LimitsConfig()
 
 def refused_by(check, text):
     """The error, and that it takes no longer than a request may wait for another."""
-    with own_time() as took_s:
-        with pytest.raises(QueryTooComplex) as caught:
-            check(text, LIMITS)
-        assert took_s() < 0.1
+    times = []
+    while min(times, default=1) >= 0.1:
+        assert len(times) < 3, times  # the best of three: neighbours on a processor slow it down
+        with own_time() as took_s:
+            with pytest.raises(QueryTooComplex) as caught:
+                check(text, LIMITS)
+            times.append(took_s())
     assert (caught.value.status, caught.value.code) == (400, "too_complex")
     return str(caught.value)
 

@@ -340,8 +340,9 @@ async def _all_once(rounds, history):
             tasks.append(_publish_with(fault, carriers[node], feeds[node], names))
         await asyncio.gather(*tasks)
     await until(lambda: not any(feed.behind for feed in feeds))
-    await asyncio.sleep(AGAIN_S)
     everything = {name for names in sent.values() for name in names}
+    await until(lambda: all(everything <= set(ears) for ears in heard))
+    await asyncio.sleep(AGAIN_S)
     for ears in heard:
         assert set(ears) == everything
         assert len(ears) == len(everything)

@@ -648,7 +648,7 @@ async def test_what_waits_leaves_before_a_stream_is_dropped(overlay):
 async def test_what_is_published_behind_the_linger_time_comes_to_the_others(overlay):
     """A store may have been slow: the stream has been left between `ready` and `publish`."""
     late = await overlay.add("late", follows=False, linger_s=0.1)
-    await late.ready(STREAM)
+    await admitted(late)
     await until(lambda: late.health()["members"] == 0)
     await late.publish(STREAM, items(1))
     await until(lambda: len(overlay.sinks["n01"].ids) == 1)
