@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import time
 import timeit
 
 import pytest
@@ -207,8 +208,8 @@ async def test_a_look_up_costs_little(world):
     token = issue(world)
     await world.guarded.access(token)
     raw = token.encode()
-    best = min(timeit.repeat(lambda: world.guarded.known(raw.decode()), number=2000, repeat=5)) / 2000
-    assert best < 12e-6
+    look_up = timeit.Timer(lambda: world.guarded.known(raw.decode()), timer=time.thread_time)
+    assert min(look_up.repeat(number=2000, repeat=5)) / 2000 < 12e-6
 
 
 def test_somebodys_tokens_must_be_good(world):
