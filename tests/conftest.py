@@ -170,6 +170,7 @@ _ALONE = (
     "/test_runaway_queries",
     "::test_a_flood_of_statuses_is_refused",
     "::test_hundreds_of_copies",
+    "::test_memory_grows_by_readers_that_stall",
 )
 # Of those that start Spark, which takes seconds a job, this one goes through most of what it does.
 _SPARK = ("test_parts",)

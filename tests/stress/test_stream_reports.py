@@ -157,10 +157,11 @@ async def test_memory_grows_by_readers_that_stall(start: Callable[..., RunningBr
             await asyncio.sleep(0.02)
         await until(lambda: all(len(each.ids) == sent for each in good))
         # The history, 64 KiB of each that stalls, and what allocators make of that; unbounded it is 300 MiB and more
-        assert Watched(broker).rss - before < 4 * MIB + count * 2 * 65536 + 40 * MIB
-        assert percentile([delay for each in good for delay in each.delays], 0.99) < 1.0
+        grown = Watched(broker).rss - before
         for plugged in stalled:
             plugged.close()
+        assert grown < 4 * MIB + count * 2 * 65536 + 40 * MIB
+        assert percentile([delay for each in good for delay in each.delays], 0.99) < 1.0
         await publisher.consumers(len(good))
 
 
