@@ -167,6 +167,7 @@ _SLOW = (
 # Of these, what asserts times or rates: other tests' servers would be measured with it.
 _ALONE = (
     "/browser/test_frames",
+    "/test_expensive_requests",
     "/test_runaway_queries",
     "::test_a_flood_of_statuses_is_refused",
     "::test_hundreds_of_copies",
