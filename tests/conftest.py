@@ -115,6 +115,7 @@ _SLOW = (
     "/browser/test_kept",
     "/browser/test_login",
     "/browser/test_map",
+    "/browser/test_modules",
     "/browser/test_operations",
     "/browser/test_overlay",
     "/browser/test_page",
@@ -141,6 +142,7 @@ _SLOW = (
     "/loading/test_online",
     "/mcp/test_server_lost",
     "/mcp/test_server_secured",
+    "/node/test_node.py",
     "/node/test_trackers",
     "/notebook/test_charts",
     "/relay/test_acceptance_",
@@ -150,6 +152,7 @@ _SLOW = (
     "/sparql/test_guard_limits",
     "/sparql/test_large_answers",
     "/spu/test_w3c_equivalence",
+    "/stream/test_weaknesses",
     "/stress/",
     "/test_consume_by_tracker",
     "/test_distribution",
@@ -159,10 +162,14 @@ _SLOW = (
     "/test_overlay_",
     "/test_power",
     "/test_runaway_queries",
+    "/test_stores_end_to_end",
+    "/test_streams_end_to_end",
     "/test_tracing_end_to_end",
     "/tracker/test_app_process",
     "/tracker/test_nodes_live",
+    "/tracker/test_tracking.py",
     "/websocket/test_renewal",
+    "/workers/test_workers.py",
 )
 # Of these, what asserts times or rates: other tests' servers would be measured with it.
 _ALONE = (
@@ -188,13 +195,24 @@ _LONG = (
 )
 
 
+def _is_slow(path):
+    return any(part in str(path) for part in _SLOW)
+
+
+def pytest_ignore_collect(collection_path, config):
+    """`make test` need not import the files of which it runs nothing."""
+    if config.option.markexpr == "not slow" and collection_path.suffix == ".py" and _is_slow(collection_path):
+        return True
+    return None
+
+
 @pytest.hookimpl(tryfirst=True)  # marks are looked at later
 def pytest_collection_modifyitems(items):
     """Long files first; the order within each stays."""
     for item in items:
         path = str(item.path)
         spark = "spark" in item.fixturenames and not any(name in path for name in _SPARK)
-        if spark or any(part in path for part in _SLOW):
+        if spark or _is_slow(path):
             item.add_marker("slow")
         if any(part in item.nodeid for part in _ALONE):
             item.add_marker("alone")

@@ -64,6 +64,7 @@ def test_no_increment_is_lost(tmp_path, mode):
 
 
 @pytest.mark.parametrize("mode", ["journal", "disk"])
+@pytest.mark.slow
 def test_damage_stops_the_start_with_its_place(tmp_path, mode):
     """Until --repair; what is set aside is told."""
     broker = started(mode, tmp_path, "--set=journal.segment_bytes=2000")

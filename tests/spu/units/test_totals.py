@@ -101,6 +101,7 @@ def test_the_results_are_those_of_the_store(first, more, draw, asked):
 
 
 @pytest.mark.parametrize("function", FUNCTIONS)
+@pytest.mark.slow
 def test_the_store_is_rarely_asked(function):
     """Not while values come and go; of extremes not while most of the known ones stay."""
     functions = frozenset([function])
