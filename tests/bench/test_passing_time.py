@@ -100,8 +100,6 @@ async def test_updates_of_other_things():
                     query = f"SELECT ?s {{ ?s <{SEEN}> ?t {SILENT} }}"
                     await socket.send(json.dumps({"subscribe": {"sparql": query}}))
                     await socket.recv()
-                # Not counted: initial results fork a reader, and the broker then copies each page that it writes to
-                load(broker.http, "update", OTHER, 1, seed + 100)
                 took[held].append(load(broker.http, "update", OTHER, 1, seed).median_us / 1e6)
     finally:
         broker.stop()
