@@ -198,7 +198,6 @@ def test_streams_made_of_each_other():
         assert re.search(r"^triplewire_streams 5\.0$", figures, re.MULTILINE)
 
 
-@pytest.mark.slow
 def test_two_hops_add_no_window():
     """Three brokers in a row, whose windows are 2 s: what is at the first is at the third at once, and once."""
     slow = ("streams.events.window_s=2", "streams.events.window_most_s=2")
@@ -228,7 +227,6 @@ def _consumers(http: str, **request) -> int:
     return httpx.get(f"{http}/health", **request).json()["streams"]["consumers"]
 
 
-@pytest.mark.slow
 def test_a_relay_survives_its_source_and_itself(tmp_path):
     """The source is killed and begins again, what it keeps is still there; the relay too; nothing is lost or twice."""
     source_data, relay_data = (("--data", str(tmp_path / name)) for name in ("source", "relay"))
@@ -407,7 +405,6 @@ def test_a_publisher_that_is_faster_than_the_store_waits():
         assert (told["store_failed"], told["store_behind"]) == (0, 0)
 
 
-@pytest.mark.slow
 def test_a_relay_has_an_identity_where_it_must(tmp_path):
     """It registers there, gets its tokens, and believes the authority that it is told; over TLS."""
     (tmp_path / "there").mkdir()
@@ -431,7 +428,6 @@ def test_a_relay_has_an_identity_where_it_must(tmp_path):
 
 
 @pytest.mark.parametrize("workers", ["0", "2"])
-@pytest.mark.slow
 def test_an_orderly_end_sends_nobody_away_for_good(workers):
     """Whoever comes back before the port is closed is told 503, as published clients never come back after a 404."""
     broker = RunningBroker.start("--stream-workers", workers)

@@ -26,7 +26,6 @@ TEXTS = [
 
 
 @pytest.mark.parametrize("text", TEXTS)
-@pytest.mark.slow
 def test_forced_bindings_are_those_of_the_command_line(call, text):
     """Token by token."""
     term = "<urn:term>"

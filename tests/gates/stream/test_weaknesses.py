@@ -235,7 +235,6 @@ def owners(broker, clients):
     return [found[client.writer.get_extra_info("sockname")[1]] for client in clients]
 
 
-@pytest.mark.slow
 async def test_10_one_small_machine_has_several_cores():
     """Three processes share the consumers; all get everything, whichever of them it was published to."""
     broker = RunningBroker.start("--stream-workers", "3", "--set", "log.level=WARNING")
@@ -269,7 +268,6 @@ async def test_10_one_small_machine_has_several_cores():
         broker.stop()
 
 
-@pytest.mark.slow
 def test_11_it_runs_on_what_is_maintained():
     """The Pythons of today, none of Ztreamy's libraries, and a license that lets others build on it."""
     about = metadata.metadata("triplewire")

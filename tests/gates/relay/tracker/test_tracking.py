@@ -91,7 +91,6 @@ def test_tickets_are_renewed_without_a_new_counter():
     )
 
 
-@pytest.mark.slow
 def test_2048_nodes_come_and_few_hear_of_each():
     """In less than 5 s of one core; a join is told to 5 nodes at most, itself among them."""
     world = World()
@@ -587,7 +586,6 @@ def test_who_refuses_everybody_is_not_believed_for_long(is_believed_by_others):
     assert len(seen) <= DEGREE + 3 + 1
 
 
-@pytest.mark.slow
 def test_several_who_refuse_all_but_one_do_not_surround_it():
     """Nor do they cost the others their links."""
     world = crowd(64)
@@ -956,7 +954,6 @@ def test_a_full_node_comes_after_one_that_would_join():
     assert Counter(sent[5:]) == {"member": 2, "carrier": 3}
 
 
-@pytest.mark.slow
 def test_a_crowd_of_consumers_is_spread_over_the_near_ones():
     """Also in a network that is too large to look at all of it for each."""
     world = crowd(400, regions=4, silent_s=1000.0)

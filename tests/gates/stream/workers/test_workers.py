@@ -70,7 +70,6 @@ async def test_the_directory_knows_the_trackers():
         assert told["tw:tracker"] == [{"@id": "http://t.example:8003/#events"}]
 
 
-@pytest.mark.slow
 async def test_a_feed_hears_how_many_follow_it_anywhere():
     """And that the copies do, as long as there are workers."""
     async with working() as port:
@@ -133,7 +132,6 @@ class Steady:
                 await asyncio.sleep(0.02)
 
 
-@pytest.mark.slow
 async def test_consumers_that_come_back_see_each_item_once_and_in_order():
     """While workers are killed again and again, and items go on."""
     async with working() as port:
@@ -159,7 +157,6 @@ async def _back(port, last_seen):
             await asyncio.sleep(0.05)
 
 
-@pytest.mark.slow
 async def test_a_worker_that_hangs_is_replaced(monkeypatch):
     """It says nothing any more."""
     monkeypatch.setattr("triplewire.gates.stream.workers.process.SILENT_S", 1.5)
