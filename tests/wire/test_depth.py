@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import RdfFormat
+from support.own_time import own_time
 
 from triplewire.broker.errors import QueryTooComplex, RequestError
 from triplewire.broker.wire.depth import MOST_MARKS, MOST_NESTED, check_depth, json_of
@@ -225,11 +226,10 @@ def test_a_json_text_nests_so_deep(build):
 )
 def test_a_text_that_would_be_much_work_is_none(text):
     """Refused at once, before there are lists and strings of it."""
-    started = time.process_time()
-    with pytest.raises((QueryTooComplex, ValueError)):
-        json_of(text)
-
-    assert time.process_time() - started < 0.5
+    with own_time() as took_s:
+        with pytest.raises((QueryTooComplex, ValueError)):
+            json_of(text)
+        assert took_s() < 0.5
 
 
 def test_a_long_string_is_no_work():

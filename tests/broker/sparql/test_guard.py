@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-import time
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
-from support.own_time import own_time
+from support.own_time import is_linear, own_time
 from support.sparql_strategies import queries, updates
 from support.worst_texts import EXPRESSIONS, GROUPS, JOINS, OPERATORS, TERMS, TOGETHER, as_query, as_update
 
@@ -22,14 +21,9 @@ LIMITS = LimitsConfig()
 
 
 def refused_by(check, text):
-    """The error, and that it takes no longer than a request may wait for another."""
-    times = []
-    while min(times, default=1) >= 0.1:
-        assert len(times) < 3, times  # the best of three: neighbours on a processor slow it down
-        with own_time() as took_s:
-            with pytest.raises(QueryTooComplex) as caught:
-                check(text, LIMITS)
-            times.append(took_s())
+    """The error."""
+    with pytest.raises(QueryTooComplex) as caught:
+        check(text, LIMITS)
     assert (caught.value.status, caught.value.code) == (400, "too_complex")
     return str(caught.value)
 
@@ -56,6 +50,26 @@ def test_chains_of_20000_are_refused(check, around, family):
 def test_many_joins_are_refused(check, around, family, patterns):
     """They would be planned for seconds or minutes, and nobody could stop it."""
     refused_by(check, around(family(patterns)))
+
+
+@pytest.mark.slow
+@pytest.mark.alone
+@pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
+@pytest.mark.parametrize(
+    ("families", "size"),
+    [(EXPRESSIONS, 5000), (GROUPS, 5000), (TERMS, 5000), (OPERATORS, 20_000), (JOINS, 320)],
+    ids=["expressions", "groups", "terms", "operators", "joins"],
+)
+def test_a_refusal_takes_no_longer_than_a_request_may_wait(check, around, families, size):
+    """The best of three tries."""
+
+    def seconds(text):
+        with own_time() as took_s:
+            refused_by(check, text)
+            return took_s()
+
+    for name, family in families.items():
+        assert any(seconds(around(family(size))) < 0.1 for _ in range(3)), name
 
 
 @pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
@@ -159,18 +173,16 @@ def test_what_people_write_passes(body):
 @pytest.mark.parametrize(
     "text",
     [
-        "INSERT DATA { " + "".join(f"<http://example.org/s{number}> <p> '(v) {number}' . " for number in range(10_000)) + " }",
-        "INSERT DATA {};" * 20_000,
-        f"DELETE {{ {' . '.join(f'?s <p> {number}' for number in range(10_000))} }} WHERE {{ ?s ?p ?o }}",
-        "DELETE { ?s ?p ?o } INSERT { ?s ?p 1 } WHERE { ?s ?p ?o OPTIONAL { ?s <q> ?x } } ;\n" * 1000,
+        lambda size: "INSERT DATA { " + "".join(f"<http://example.org/s{number}> <p> '(v) {number}' . " for number in range(size)) + " }",
+        lambda size: "INSERT DATA {};" * 2 * size,
+        lambda size: f"DELETE {{ {' . '.join(f'?s <p> {number}' for number in range(size))} }} WHERE {{ ?s ?p ?o }}",
+        lambda size: "DELETE { ?s ?p ?o } INSERT { ?s ?p 1 } WHERE { ?s ?p ?o OPTIONAL { ?s <q> ?x } } ;\n" * (size // 10),
     ],
     ids=["data", "operations", "template", "modifications"],
 )  # fmt: skip
 def test_large_updates_pass(text):
     """Their size alone is no danger."""
-    started = time.process_time()
-    check_update(text, LIMITS)
-    assert time.process_time() - started < 1.0
+    assert is_linear(lambda size: check_update(text(size), LIMITS), 10_000)
 
 
 def sparql_of(document):

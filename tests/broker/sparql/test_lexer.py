@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
+from support.own_time import is_linear
 from support.sparql_strategies import PROLOGUE, data_blocks, queries, updates
 
 from triplewire.broker.sparql.lexer import is_variable_name, shape, splice, tokens
@@ -217,9 +218,11 @@ def test_comments_between_terminals_change_no_update(text):
 @pytest.mark.slow
 def test_a_text_costs_no_more_than_its_length(text):
     """Hundreds of kilobytes that begin something and never end it take a moment."""
-    started = time.process_time()
-    assert sum(1 for _ in tokens(text)) <= len(text)
-    assert time.process_time() - started < 1.0
+
+    def read(size):
+        assert sum(1 for _ in tokens(text[: size - 1] + text[-1])) <= size
+
+    assert is_linear(read, len(text))
 
 
 @pytest.mark.parametrize(("name", "is_one"), [("x", True), ("1", True), ("é_·", True), ("", False), ("a-b", False), ("a b", False), ("·a", False)])  # fmt: skip

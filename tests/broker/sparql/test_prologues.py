@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 from pyoxigraph import Store
+from support.own_time import is_linear
 
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.prologues import Prologue, with_one_prologue
@@ -86,17 +85,17 @@ def test_lines_remain():
 @pytest.mark.parametrize(
     "text",
     [
-        "INSERT DATA {} ;" + "#;\n" * 50_000,
-        "INSERT DATA {} " + ";\n#" * 50_000,
-        "".join(f"INSERT DATA {{}} ; PREFIX a: <http://x/{number}> " for number in range(3000)),
+        lambda size: "INSERT DATA {} ;" + "#;\n" * size,
+        lambda size: "INSERT DATA {} " + ";\n#" * size,
+        lambda size: "".join(
+            f"INSERT DATA {{}} ; PREFIX a: <http://x/{number}> " for number in range(size // 16)
+        ),
     ],
     ids=["comments", "semicolons", "prefixes"],
 )
 def test_a_text_costs_no_more_than_its_length(text):
     """Semicolons in comments, and one prefix declared again and again."""
-    started = time.process_time()
-    with_one_prologue(text)
-    assert time.process_time() - started < 0.5
+    assert is_linear(lambda size: with_one_prologue(text(size)), 50_000)
 
 
 def test_a_prefix_may_be_declared_again_and_again():
@@ -158,6 +157,8 @@ def test_an_iri_that_is_none_stays():
 
 def test_a_long_name_costs_no_more_than_its_length():
     """Though its ends are looked up too."""
-    started = time.process_time()
-    assert prologue().used_by(tokens(f"{'a' * 1_000_000}:b")) == ""
-    assert time.process_time() - started < 0.5
+
+    def look_up(size):
+        assert prologue().used_by(tokens(f"{'a' * size}:b")) == ""
+
+    assert is_linear(look_up, 1_000_000)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pyoxigraph
 import pytest
 from pyoxigraph import Store
-from support.own_time import own_time
+from support.own_time import is_linear
 
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.errors import MalformedRequest
@@ -159,22 +159,23 @@ def test_what_oxigraph_refuses_is_refused_in_its_words(text):
 
 
 @pytest.mark.parametrize(
-    "text",
+    ("start", "piece", "end"),
     [
-        "INSERT DATA { } " + " " * 50_000 + "x",
-        "INSERT DATA { GRAPH " + "a:" * 50_000 + " x { } }",
-        " " * 50_000 + "INSERT",
-        "PREFIX" + " " * 50_000 + "a <b> INSERT DATA {}",
-        "INSERT DATA {" + "} " * 50_000 + "x",
+        ("INSERT DATA { } ", " ", "x"),
+        ("INSERT DATA { GRAPH ", "a:", " x { } }"),
+        ("", " ", "INSERT"),
+        ("PREFIX", " ", "a <b> INSERT DATA {}"),
+        ("INSERT DATA {", "} ", "x"),
     ],
-    ids=lambda text: text[:20],
 )
-def test_a_text_costs_no_more_than_its_length(text):
+def test_a_text_costs_no_more_than_its_length(start, piece, end):
     """What looks like plain data for long, and is none."""
-    with own_time() as took_s:
+
+    def refuse(size):
         with pytest.raises(SyntaxError):
-            changed_by(Update(text))
-        assert took_s() < 0.5
+            changed_by(Update(start + piece * size + end))
+
+    assert is_linear(refuse, 50_000)
 
 
 @pytest.mark.parametrize(
@@ -190,10 +191,8 @@ def test_a_text_costs_no_more_than_its_length(text):
 @pytest.mark.slow
 def test_thousands_of_operations_and_prefixes(text, name):
     """Each operation is read with the declarations that it uses, not with all of them."""
-    whole = " ; ".join(text.format(name=name, number=number) for number in range(4000))
-    with own_time() as took:
-        changed_by(Update(whole))
-        assert took() < 3
+    operations = [text.format(name=name, number=number) for number in range(4000)]
+    assert is_linear(lambda size: changed_by(Update(" ; ".join(operations[:size]))), 4000)
 
 
 def test_a_planner_remembers_no_constants():

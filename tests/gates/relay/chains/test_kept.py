@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.chained import CHAIN, chain_of, unsigned
 from support.examples import examples
+from support.own_time import own_time
 
 from triplewire.gates.relay.chains.kept import Kept
 
@@ -140,11 +139,10 @@ def test_many_chains_can_be_forgotten_at_once(are_old):
     for number in range(30_000):
         kept.add(unsigned(number + 1), 100.0 if are_old else 0.0)
 
-    began = time.process_time()
-    for number in range(10_000):
-        kept.forget(chain_of(number))
-
-    assert time.process_time() - began < 2
+    with own_time() as took_s:
+        for number in range(10_000):
+            kept.forget(chain_of(number))
+        assert took_s() < 2
     assert (len(kept), kept.size, kept.head(CHAIN)) == (30_000, 3_000_000, (1, 30_000))
 
 
