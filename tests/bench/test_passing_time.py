@@ -22,6 +22,7 @@ SENSORS = int(os.environ.get("TRIPLEWIRE_SENSORS", "10000"))
 WITHIN_S = float(os.environ.get("TRIPLEWIRE_WITHIN_S", "60"))
 LEAD_S = 15.0
 MANY = 100_000
+TURNS = 15
 OTHER = 'return string.format("INSERT DATA { <urn:other%d> <urn:value> 1 }", math.random(1, 1e15))'
 SEEN = "http://example.org/seen"
 SILENT = "FILTER(?t < NOW() - 'PT5M'^^xsd:duration)"
@@ -89,21 +90,36 @@ async def test_each_sensor_at_its_moment(subscriptions, table):
 
 
 async def test_updates_of_other_things():
-    """With a subscription over very many sensors, and without; in turns, so that both see the same machine."""
-    broker = RunningBroker.start("--set", "log.level=WARNING")
-    took = {True: [], False: []}
+    """Two brokers with very many sensors, one with a subscription over them; in turns, so that both see the same machine.
+
+    The first turn stands apart: a subscription starts a reader process, and after that the system copies each page of
+    memory once, when it is first written.
+    """
+    times = [datetime.now(UTC) + timedelta(seconds=3600 + number / 100) for number in range(MANY)]
+    watched, other = brokers = [RunningBroker.start("--set", "log.level=WARNING") for _ in range(2)]
     try:
-        insert(broker, [datetime.now(UTC) + timedelta(seconds=3600 + number / 100) for number in range(MANY)])
-        for seed, held in enumerate([False, True] * 5):
-            async with websockets.connect(broker.ws, compression=None, max_size=None) as socket:
-                if held:
-                    query = f"SELECT ?s {{ ?s <{SEEN}> ?t {SILENT} }}"
-                    await socket.send(json.dumps({"subscribe": {"sparql": query}}))
-                    await socket.recv()
-                took[held].append(load(broker.http, "update", OTHER, 1, seed).median_us / 1e6)
+        for broker in brokers:
+            insert(broker, times)
+        async with websockets.connect(
+            watched.ws, compression=None, max_size=None, ping_interval=None
+        ) as socket:
+            await socket.send(
+                json.dumps({"subscribe": {"sparql": f"SELECT ?s {{ ?s <{SEEN}> ?t {SILENT} }}"}})
+            )
+            await socket.recv()
+            turns = [
+                [
+                    (await asyncio.to_thread(load, broker.http, "update", OTHER, 1, seed)).median_us
+                    for broker in (watched, other)
+                ]
+                for seed in range(TURNS)
+            ]
+            assert httpx.get(f"{watched.http}/units").json()["units"], "the subscription has ended"
     finally:
-        broker.stop()
-    with_it, without = (median(took[held]) * 1e3 for held in (True, False))
-    found = Table(f"an update, {MANY:,} sensors, ms", "with a subscription", "without", "ratio")
-    found.add(with_it, without, with_it / without)
+        for broker in brokers:
+            broker.stop()
+    found = Table(f"an update, {MANY:,} sensors, us", "turns", "with a subscription", "without", "ratio")
+    for name, some in (("the first", turns[:1]), ("median of all", turns)):
+        with_it, without = map(median, zip(*some, strict=True))
+        found.add(name, with_it, without, median(one / other for one, other in some))
     found.print()
