@@ -42,6 +42,16 @@ STRING = (
     r'|"(?:[^"\\\r\n]++|\\.)*+"'
     r"|'(?:[^'\\\r\n]++|\\.)*+'"
 )
+# One call of a regular expression holds Python's lock until it is done: a long string is read in steps, by its quotes.
+_STEPS = {
+    quotes: re.compile(rf"(?:{inner}){{0,64}}+", re.DOTALL)
+    for quote in "\"'"
+    for quotes, inner in (
+        (quote * 3, rf"[^{quote}\\]{{1,4096}}+|\\.|{quote}(?!{quote * 2})"),
+        (quote, rf"[^{quote}\\\r\n]{{1,4096}}+|\\."),
+    )
+}
+_SHORT_STRING = "(?!\"{3}|'{3})(?:" + "|".join(one + _STEPS[one].pattern + one for one in "\"'") + ")"
 IRI = r'<[^<>"{}|^`\\\x00-\x20]*+(?:\\[uU][^<>"{}|^`\\\x00-\x20]*+)*+>'
 
 # A term that is no variable and no blank node, as in VALUES; the longest that there is, or none.
@@ -54,7 +64,8 @@ CONSTANT_TERM = (
 _TERMINALS = (
     ("space", r"[ \t\r\n]+"),
     ("comment", r"#[^\r\n]*"),
-    ("string", STRING),
+    ("string", _SHORT_STRING),
+    ("quotes", "[\"']"),  # of any other string
     ("iri", IRI),
     ("variable", f"[?$]{_VARNAME}"),
     ("bnode", f"_:[{_PN_CHARS_U}0-9](?:[{_PN_CHARS}.]*[{_PN_CHARS}])?"),
@@ -66,7 +77,7 @@ _TERMINALS = (
         f"{_PN_PREFIX}|_[A-Za-z0-9_]*",
     ),  # all that could be a prefix: what it is made of is seen to below
     ("symbol", r"<<\(|\)>>|<<|>>|\{\||\|\}|\^\^|&&|\|\||!=|<=|>=|[{}()\[\].;,*/|^!=<>+\-?@&~]"),
-    ("other", r"[\"'].*|."),  # a string that never ends takes all the rest, so that nobody scans it again
+    ("other", "."),
 )
 _WORDS = """
     A ABS ADD ADJUST ALL AS ASC ASK AVG BASE BIND BNODE BOUND BY CEIL CLEAR COALESCE CONCAT CONSTRUCT CONTAINS COPY
@@ -134,13 +145,34 @@ class Token(NamedTuple):
 
 def tokens(text: str, start: int = 0) -> Iterator[Token]:
     """The terminals of `text` in order, from `start` on, without white space and comments."""
-    for match in _SCANNER.finditer(text, start):
-        kind = match.lastgroup
-        if kind == "word" and (match.group().upper() not in _KEYWORDS or not match.group().isascii()):
-            for part in _PARTS.finditer(text, match.start(), match.end()):
-                yield _token(part)
-        elif kind not in {"space", "comment"}:
-            yield _token(match)
+    while True:
+        for match in _SCANNER.finditer(text, start):
+            kind = match.lastgroup
+            if kind == "word" and (match.group().upper() not in _KEYWORDS or not match.group().isascii()):
+                for part in _PARTS.finditer(text, match.start(), match.end()):
+                    yield _token(part)
+            elif kind == "quotes":
+                string = _string(text, match.start())
+                yield string
+                start = string.end
+                break
+            elif kind not in {"space", "comment"}:
+                yield _token(match)
+        else:
+            return
+
+
+def _string(text: str, start: int) -> Token:
+    """The string that begins there; one that never ends takes all the rest, so that nobody scans it again."""
+    for quotes, step in _STEPS.items():
+        if text.startswith(quotes, start):
+            end = start + len(quotes)
+            while (more := step.match(text, end)) is not None and more.end() > end:
+                end = more.end()
+            if text.startswith(quotes, end):
+                end += len(quotes)
+                return Token("string", text[start:end], start, end)
+    return Token("other", text[start:], start, len(text))
 
 
 def _token(match: re.Match[str]) -> Token:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 import time
 from itertools import pairwise
 
@@ -14,7 +15,7 @@ from support.examples import examples
 from support.own_time import is_linear
 from support.sparql_strategies import PROLOGUE, data_blocks, queries, updates
 
-from triplewire.broker.sparql.lexer import is_variable_name, shape, splice, tokens
+from triplewire.broker.sparql.lexer import STRING, is_variable_name, shape, splice, tokens
 
 SKIPPED = re.compile(r"(?:[ \t\r\n]+|#[^\r\n]*)*")
 PIECES = st.sampled_from(
@@ -377,3 +378,31 @@ def test_a_shape_costs_no_more_than_its_text(piece):
     started = time.process_time()
     shape((piece * 4096)[:4096])
     assert time.process_time() - started < 0.05
+
+
+@given(
+    st.lists(
+        st.sampled_from(['"', "'", '"""', "'''", "\\", "\n", " ", "a" * 5000, "\\n" * 70, "'x" * 70]),
+        max_size=12,
+    )
+)
+@settings(max_examples=examples(2000))
+def test_a_string_that_is_read_in_steps_is_what_one_expression_finds(parts):
+    """And one that never ends is all the rest."""
+    text = "".join(parts)
+    for token in tokens(text):
+        if token.text[0] in "\"'":
+            found = re.compile(STRING, re.DOTALL).match(text, token.start)
+            assert (token.kind, token.end) == (("string", found.end()) if found else ("other", len(text)))
+
+
+def test_other_threads_go_on_while_a_long_string_is_read():
+    """Python changes threads between calls only."""
+    calls = []
+    sys.setprofile(lambda _, event, called: event == "c_call" and calls.append(called.__name__))
+    try:
+        (string,) = tokens("'" + "a" * 3_000_000 + "'")
+    finally:
+        sys.setprofile(None)
+    assert (string.kind, string.end) == ("string", 3_000_002)
+    assert calls.count("match") >= 10
