@@ -223,7 +223,14 @@ def pytest_collection_modifyitems(items):
     )
 
 
+def pytest_sessionstart(session):
+    """To look for garbage among the tests while they are collected takes a sixth of that time."""
+    if not session.config.pluginmanager.has_plugin("dsession"):  # xdist's controller collects nothing
+        gc.disable()
+
+
 def pytest_collection_finish():
     """Thousands of tests are never garbage: no collection is to look at them again, within some test's measured time."""
     gc.collect()
     gc.freeze()
+    gc.enable()

@@ -15,12 +15,16 @@ SETTINGS = {
 
 
 @pytest.fixture(scope="session")
-def spark(tmp_path_factory):
+def spark(tmp_path_factory, pytestconfig):
     """A session with two threads and few partitions."""
     from triplewire.clients.historic.spark.session import spark_session
 
     folder = tmp_path_factory.mktemp("spark")
     settings = {**SETTINGS, "spark.local.dir": str(folder), "spark.sql.warehouse.dir": str(folder / "tables")}
+    if (
+        pytestconfig.option.markexpr == "not slow"
+    ):  # for a few jobs, Java's second compiler costs more than it saves
+        settings["spark.driver.extraJavaOptions"] = "-XX:TieredStopAtLevel=1"
     session = spark_session("local[2]", "tests", settings)
     yield session
     with warnings.catch_warnings():
