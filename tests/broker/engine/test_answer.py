@@ -167,8 +167,8 @@ async def test_an_answer_that_runs_too_long_is_ended():
             reading.write(PART * 4)
             time.sleep(0.005)
 
-    reading = Reading(slow, limit_s=0.2)
     started = time.monotonic()
+    reading = Reading(slow, limit_s=0.2)
     with pytest.raises(DeadlineExceeded, match=r"longer than 0.2 s \(limits.query_s\)"):
         await reading.taken()
     assert 0.15 < time.monotonic() - started < 2
