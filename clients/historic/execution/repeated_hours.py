@@ -1,7 +1,8 @@
 """Which of two hours a time is in, where clocks showed both alike: in the night when summer time ends.
 
 The order of the rows tells it.  In the rows of one series (a sensor and what it observes), a time that is not later than the
-one before is in the second hour.  Only rows of such nights are looked at for that, and found with their places.
+one before is in the second hour, and so are those behind it; in rows that are sorted by their clock, the second of each pair.
+Only rows of such nights are looked at for that, and found with their places.
 """
 
 from __future__ import annotations
@@ -89,10 +90,9 @@ def second_hours(rows: Iterable[Row]) -> tuple[set[Row], list[Row]]:
     unclear: list[Row] = []
     for found in series.values():
         for night in _nights(found):
-            later = _later_half(night)
+            later, left = _later_half(night)
             second.update(later)
-            if not later:
-                unclear += [row for row in night if row.is_repeated]
+            unclear += left
     return second, unclear
 
 
@@ -125,10 +125,14 @@ def _nights(rows: Sequence[Row]) -> Iterable[list[Row]]:
         yield night
 
 
-def _later_half(night: list[Row]) -> list[Row]:
-    """The rows of the second hour; a file may have its newest row first."""
+def _later_half(night: list[Row]) -> tuple[list[Row], list[Row]]:
+    """The rows of the second hour, and those that may be of either; a file may have its newest row first."""
     steps = [(later.shown > one.shown) - (later.shown < one.shown) for one, later in pairwise(night)]
     ordered = night[::-1] if sum(steps) < 0 else night
+    twice = [row for row in ordered if row.is_repeated]
+    pairs = {row.shown: row for one, row in pairwise(twice) if row.shown == one.shown}
+    if len(pairs) > 1 and all(one.shown <= row.shown for one, row in pairwise(twice)):
+        return list(pairs.values()), [row for row in twice if row.shown not in pairs]
     found: list[Row] = []
     before: Row | None = None
     for row in ordered:
@@ -138,7 +142,7 @@ def _later_half(night: list[Row]) -> list[Row]:
         if found or (before is not None and row.shown <= before.shown):
             found.append(row)
         before = row
-    return found
+    return found, [] if found else twice
 
 
 def _times(mapping: Mapping, source: str) -> list[tuple[Reference, Moment, tuple[Reference, ...]]]:

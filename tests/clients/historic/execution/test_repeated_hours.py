@@ -32,10 +32,13 @@ def night(*clocks, file="a", series="", first=0):
         ((2.13, 2.41, 2.05, 2.33), {2, 3}, 0),
         ((1.30, 2.00, 2.30, 3.00), set(), 2),
         ((1.30, 3.00), set(), 0),
+        ((1.30, 2.00, 2.00, 2.30, 2.30, 3.00), {2, 4}, 0),
+        ((3.00, 2.30, 2.30, 2.00, 2.00, 1.30), {1, 3}, 0),
+        ((2.00, 2.00, 2.15, 2.30, 2.30), {1, 4}, 1),
     ],
 )
 def test_a_time_that_is_not_later_than_the_one_before_is_in_the_second_hour(clocks, second, unclear):
-    """Whatever the distance of rows, oldest or newest first; one pass alone does not tell."""
+    """Whatever the distance of rows, oldest or newest first, or sorted by the clock; one pass alone does not tell."""
     found, left = second_hours(night(*clocks))
     assert {row.place for row in found} == second
     assert len(left) == unclear
