@@ -189,6 +189,16 @@ def _entry(
             yield warning(at(where, "type"), "missing; taken for a literal")
     yield from entry_problems(entry, namespaces, is_update=kind == "updates")
     yield from _unreachable(entry, general, namespaces, is_update=kind == "updates")
+    if kind == "updates":
+        yield from _two_datasets(entry, general)
+
+
+def _two_datasets(entry: parts.Entry, general: parts.Graphs) -> Iterator[Problem]:
+    # SPARQL 1.1 Protocol 2.2.3
+    own = next((token for token in tokens(entry.sparql) if token.is_word("WITH", "USING")), None)
+    if own is not None and any(entry.graphs.of_update(general)):
+        reason = f"{own.text} is refused beside using-graph-uri or using-named-graph-uri in `graphs`"
+        yield error(at(entry.path, "sparql"), reason, *place(entry.sparql, own.start))
 
 
 def _unreachable(

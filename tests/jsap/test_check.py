@@ -26,6 +26,18 @@ def test_a_profile_as_it_should_be_has_no_problems(problems):
     assert problems({"host": "h", "queries": {"Q": {"sparql": "SELECT * {?s ?p ?o}"}}}) == []
 
 
+@pytest.mark.parametrize("graphs", ["using-graph-uri", "using-named-graph-uri"])
+def test_an_update_has_its_dataset_in_one_place(problems, graphs):
+    """A broker refuses one that has it in its text and in the request."""
+    updates = {
+        "A": {"sparql": "WITH <urn:g> INSERT {<urn:a> <urn:b> 1} WHERE {}"},
+        "B": {"sparql": "INSERT {<urn:a> <urn:b> 'with'} WHERE {}"},
+    }
+    assert problems({"host": "h", "updates": updates}) == []
+    (problem,) = problems({"host": "h", "graphs": {graphs: ["urn:g"]}, "updates": updates})
+    assert problem.startswith("error: updates.A.sparql, line 1, column 1: WITH is refused beside")
+
+
 def test_syntax_errors_have_their_line(problems, tmp_path):
     """In JSON and in YAML, by the name of the file."""
     assert problems('{"host": "h",\n "queries" {}}') == [
