@@ -82,6 +82,13 @@ def test_a_remote_context_is_named_as_the_cause(fake, tmp_path, capsys):
     assert "its @context is a document on the Web" in capsys.readouterr().err
 
 
+def test_an_undeclared_prefix_is_named(fake, tmp_path, capsys):
+    """With its line."""
+    (tmp_path / "a.ttl").write_text("\nex:s ex:p 1 .", encoding="utf-8")
+    assert cli.run(["load", "--url", fake.http, str(tmp_path / "a.ttl")]) == 1
+    assert "prefix ex: has not been declared (line 2)" in capsys.readouterr().err
+
+
 def test_a_query_in_a_file_may_have_a_mark(fake, tmp_path, capsys):
     """Notepad and PowerShell write one."""
     for encoding in ("utf-8-sig", "utf-16"):

@@ -10,7 +10,10 @@ from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import Reference, Source
 from triplewire.clients.historic.sources.table import Table, before_all
 
-ROW = "named_struct('x', 'NA', 'y', named_struct('z', array(10, 20)), 'j', parse_json('{\"k\": [7]}'))"
+ROW = (
+    "named_struct('x', 'NA', 'y', named_struct('z', array(10, 20), 'd', array(-999.0D, double('NaN'), 1.5D)),"
+    " 'j', parse_json('{\"k\": [7]}'))"
+)
 
 
 @pytest.fixture(scope="module")
@@ -20,7 +23,7 @@ def table(spark):
 
 
 def test_references_go_into_the_columns(spark, table):
-    """By name, into structs, arrays and JSON; texts that stand for null are null."""
+    """By name, into structs, arrays and JSON; texts and numbers that stand for null are null."""
     references = {
         "text": Reference("x"),
         "struct": Reference("y.z[1]", ("y", "z", 1)),
@@ -28,9 +31,10 @@ def test_references_go_into_the_columns(spark, table):
         "json": Reference("j.k[0]", ("j", "k", 0)),
     }
     cells = {name: table.cell(reference) for name, reference in references.items()}
-    (row,) = (
-        table.frame.limit(1).select(*[column.alias(name) for name, (column, _) in cells.items()]).collect()
-    )
+    numbers = [table.cell(Reference("y.d", ("y", "d", place), missing=("-999",)))[0] for place in range(3)]
+    columns = [column.alias(name) for name, (column, _) in cells.items()]
+    (row,) = table.frame.limit(1).select(*columns, *numbers).collect()
+    assert row[-3:] == (None, None, 1.5)
     assert (row.text, row.struct, row.over, json.loads(row.json.toJson())) == (None, 20, None, 7)
     assert [type_.typeName() for _, type_ in cells.values()] == ["string", "integer", "integer", "variant"]
 
