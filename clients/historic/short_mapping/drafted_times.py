@@ -20,10 +20,12 @@ if TYPE_CHECKING:
 _SHARE: Final = 0.9
 _DATE: Final = r"(?P<a>[0-9]{1,4})(?P<mark>[-./])(?P<b>[0-9]{1,2}|[A-Za-z]{3})(?P=mark)(?P<c>[0-9]{2,4})"
 _CLOCK: Final = (
-    r"(?P<hour>[0-9]{1,2}):[0-9]{2}(?P<second>:[0-9]{2})?(?P<fraction>[.,][0-9]+)?(?P<half> ?[AaPp][Mm])?"
+    r"(?P<hour>[0-9]{1,2})(?P<tick>[:.])[0-9]{2}(?P<second>(?P=tick)[0-9]{2})?"
+    r"(?P<fraction>[.,][0-9]+)?(?P<half> *[AaPp][Mm])?"
 )
 _TIME: Final = re.compile(rf"{_DATE}(?:(?P<gap>[T ]+){_CLOCK}(?P<offset> ?{OFFSET})?)?")
 _ALONE: Final = re.compile(_CLOCK)
+_HOUR_MINUTE: Final = re.compile(r"(?:[01][0-9]|2[0-3])[0-5][0-9]|2400")
 _COMPACT: Final = {8: "yyyyMMdd", 10: "yyyyMMddHH", 12: "yyyyMMddHHmm", 14: "yyyyMMddHHmmss"}
 _EPOCHS: Final = {10: "epoch_s", 13: "epoch_ms", 16: "epoch_us", 19: "epoch_ns"}
 _GMT: Final = re.compile(
@@ -44,6 +46,9 @@ _SHORT_ZONES: Final = {
 _SHORT: Final = re.compile(rf"(?:^|[(\[])({'|'.join(_SHORT_ZONES)})(?:$|[)\]])")
 _ZONES: Final = re.compile(r"(?i)\s*(?:tz|tz_?cd|time ?zone)\b")
 _HOUR: Final = re.compile(r"(?i)(?:hh|h|hr|hour|heure|stunde|uur|hora|ora)")
+_CLOCKS: Final = re.compile(
+    r"(?i)(?:(?:utc|lst)[ _])?(?:time|zeit|uhrzeit|tijd|tid|klo|hhmm|heure|hora|ora)(?: utc)?"
+)
 _ISO_FORM: Final = "iso"
 _PARTS: Final = {
     "yyyy": re.compile(r"(?i)year|yyyy|yr|jahr|jaar|ann[\u00e9e]e"),
@@ -113,7 +118,8 @@ def _in_columns(names: Sequence[str], columns: Sequence[Sequence[str]]) -> Times
     }
     if clocks:
         place = _preferred(names, list(clocks))
-        form = f"{days.format or 'yyyy-MM-dd'} {clocks[place]}"
+        iso = "yyyy/MM/dd" if "/" in "".join(columns[days.places[0]]) else "yyyy-MM-dd"
+        form = f"{days.format or iso} {clocks[place]}"
         days = replace(days, places=(days.places[0], place), format=form)
     return days
 
@@ -128,9 +134,21 @@ def _clock_alone(name: str, cells: Sequence[str]) -> str:
     filled = [cell for cell in cells if cell]
     matches = [_ALONE.fullmatch(cell) for cell in filled]
     if filled and matches[0] is not None and all(matches):
-        return _clock(matches[0])
-    may_be = _HOUR.fullmatch(name) or (name.startswith("column ") and len(set(filled)) > 1)
+        # 18.50 may be half past six.
+        return _clock(matches[0]) if matches[0]["tick"] == ":" or matches[0]["second"] else ""
+    is_unnamed = name.startswith("column ") and len(set(filled)) > 1
+    if filled and all(map(_HOUR_MINUTE.fullmatch, filled)):
+        return "HHmm" if _CLOCKS.fullmatch(name) or (is_unnamed and _is_even(filled)) else ""
+    may_be = _HOUR.fullmatch(name) or is_unnamed
     return "H" if filled and may_be and all(cell.isdigit() and int(cell) <= 24 for cell in filled) else ""
+
+
+def _is_even(clocks: Sequence[str]) -> bool:
+    """Whether most of them follow each other by the same step, as 1013 and 1015 hectopascal do not."""
+    minutes = [int(clock[:2]) * 60 + int(clock[2:]) for clock in clocks]
+    steps = Counter((later - one) % (24 * 60) for one, later in pairwise(minutes))
+    ((step, count),) = steps.most_common(1)
+    return step > 0 and count > 1 and count >= _SHARE * steps.total()
 
 
 def _has_clock(cells: Sequence[str], found: Times) -> bool:
@@ -149,7 +167,7 @@ def _times(place: int, cells: Sequence[str]) -> Times | None:
         return Times((place,), "", has_zone=has_zone and any(":" in cell for cell in cells))
     if "?" not in form:
         return Times((place,), form, has_zone=form.startswith("epoch") or "XXX" in form)
-    found = [match for cell in cells if (match := _TIME.fullmatch(cell))]
+    found = [match for cell in cells if (match := _TIME.fullmatch(cell)) and _is_date(match)]
     is_day_first, is_unsure = _is_day_first(found)
     first, second = ("dd", "MM") if is_day_first else ("MM", "dd")
     return Times(
@@ -175,7 +193,7 @@ def _form(text: str) -> str | None:
     if re.search(ISO, _spelled(text)):
         return _ISO_FORM
     found = _TIME.fullmatch(text)
-    if found is None or (len(found["a"]) > 2 and not found["b"].isdigit()):
+    if found is None or not _is_date(found):
         return None
     mark, year = found["mark"], "yyyy" if len(found["c"]) == 4 else "yy"
     if len(found["a"]) == 4:
@@ -194,12 +212,22 @@ def _form(text: str) -> str | None:
     )
 
 
+def _is_date(found: re.Match[str]) -> bool:
+    """Whether there is such a day, by any order: 18.00.00 is a time."""
+    if len(found["a"]) > 2:
+        return found["b"].isdigit()
+    if found["b"].isalpha():
+        return True
+    month, day = sorted((int(found["a"]), int(found["b"])))
+    return 1 <= month <= 12 and day <= 31
+
+
 def _clock(found: re.Match[str]) -> str:
-    half = found["half"]
-    form = ("hh" if half else "HH") + ":mm" + (":ss" if found["second"] else "")
+    half, tick = found["half"], found["tick"]
+    form = ("hh" if half else "HH") + f"{tick}mm" + (f"{tick}ss" if found["second"] else "")
     if found["fraction"]:
         form += found["fraction"][0] + "S" * (len(found["fraction"]) - 1)
-    return form + (" a" if half and half.startswith(" ") else "a" if half else "")
+    return form + (f"{half[:-2]}a" if half else "")
 
 
 def _is_day_first(found: Sequence[re.Match[str]]) -> tuple[bool, bool]:

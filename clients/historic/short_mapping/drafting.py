@@ -16,6 +16,8 @@ from .sheet import NUMBER, sheet_of
 from .units import SYMBOLS
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from .drafted_times import Times
     from .roles import Roles
     from .sheet import Sheet
@@ -29,6 +31,8 @@ _CERTAIN: Final = frozenset(
 )
 # In a column of units they are what they are nowhere else.
 _IN_COLUMN: Final = {"C": "unit:DEG_C", "F": "unit:DEG_F"}
+_BY_COMMAS: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?")
+_BY_POINTS: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:\.[0-9]{3})+(?:,[0-9]+)?")
 
 
 def draft(path: Path, base: str = "http://example.org/") -> str:
@@ -61,21 +65,29 @@ def _mapping(path: Path, sheet: Sheet, base: str) -> str:
     named: set[str] = set()
     for place in roles.values:
         lines += ["", *_observation(sheet, place, roles, named)]
-    if differing := clash_in(sheet, times.places, roles):
+    if clash := clash_in(sheet, times.places, roles):
+        time, differing = clash
         lines += [
             "",
             f"# rows with the same sensor, property and time differ in {', '.join(map(repr, differing))}:",
-            "# if a column tells them apart, name it as `sensor`, as `property` or in [time]",
+            "# if a column tells them apart, name it as `sensor`, as `property` or in [time];",
+            f"# if {time} is in the hour that comes twice in autumn, name the `zone`",
         ]
     for places, why in (
         (roles.beside, "a row has one property"),
         (roles.empty, "the first rows have no value"),
+        (roles.rest, "they seem to have no readings"),
     ):
         if places:
             lines += ["", f"# left out, as {why}: {', '.join(repr(sheet.names[place]) for place in places)}"]
     for place in roles.mixed:
         example = next(filter(None, sheet.column(place)))
         lines += ["", f"# left out: {sheet.names[place]!r} has text beside its numbers, as {example!r}"]
+    if not sheet.is_whole:
+        lines += [
+            "",
+            f"# by the first {len(sheet.rows) + len(sheet.later):,} rows: other codes for no value may stand further down",
+        ]
     return "\n".join(lines) + "\n"
 
 
@@ -142,16 +154,33 @@ def _observation(sheet: Sheet, place: int, roles: Roles, named: set[str]) -> lis
         lines.append(f"# unit: the file says {symbol!r}, which is not known: write its IRI, as unit:DEG_C")
     elif maybe := _maybe_unit(name):
         lines.append(f"# unit = {_quoted(maybe)}, if that is what the name means")
-    cells = sheet.column(place)
-    if any("," in cell for cell in cells if NUMBER.fullmatch(cell)):
-        lines.append('decimal = ","')
-    if codes := gaps_in(cells):
+    lines += _marks(sheet, sheet.column(place))
+    cells = sheet.cells(place)
+    if codes := gaps_in(cells, roles.codes):
         lines.append(f"nulls = [{', '.join(codes)}]")
-    if code := doubtful_in(cells):
+    if (code := doubtful_in(cells)) and code not in codes:
         lines.append(
             f"# nulls = [{', '.join([*codes, code])}], if {code} stands for no value: no other is below zero"
         )
     return lines
+
+
+def _marks(sheet: Sheet, cells: Sequence[str]) -> list[str]:
+    """1,013 is a thousand where commas are between cells, and 1.013 where other numbers have a decimal comma."""
+    commas, points = ([cell for cell in cells if mark in cell and NUMBER.fullmatch(cell)] for mark in ",.")
+    if commas and all(map(_BY_COMMAS.fullmatch, commas)):
+        if points:
+            return ['grouping = ","']
+        if sheet.delimiter == ",":
+            return [f'grouping = ","  # or decimal = ",", if {commas[0]} is no thousands']
+        return [f'decimal = ","  # or grouping = ",", if {commas[0]} is thousands']
+    if points and all(map(_BY_POINTS.fullmatch, points)):
+        if commas:
+            return ['decimal = ","', 'grouping = "."']
+        others = (cell.strip() for row in sheet.rows for cell in row if "," in cell)
+        if any(NUMBER.fullmatch(cell) and not _BY_COMMAS.fullmatch(cell) for cell in others):
+            return ['decimal = ","', f'grouping = "."  # or neither, if {points[0]} is no thousands']
+    return ['decimal = ","'] if commas else []
 
 
 def _maybe_unit(name: str) -> str:

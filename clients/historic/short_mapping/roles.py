@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
@@ -13,13 +14,15 @@ from .readings import NO_NUMBERS
 from .sheet import NUMBER
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
+    from decimal import Decimal
 
     from .sheet import Sheet
 
 _SENSOR: Final = re.compile(
-    r"(?i)(?:# ?)?(?:stations?(?:[ _]?(?:id|name))?|stn|numer_sta|sensor(?:[ _]?id)?|device(?:[ _]?id)?|entity_id|host"
-    r"|site(?:[ _]?(?:id|no|name))?|meter(?:[ _]?id)?|locatie_code|location|name|series|id)"
+    r"(?i)(?:# ?)?(?:stations?(?:[ _]?(?:id|name))?|.*station number|stn|numer_sta|sensor(?:[ _]?id)?|device(?:[ _]?id)?|entity_id|host"
+    r"|site(?:[ _]?(?:id|no|name))?|meter(?:[ _]?(?:id|number|nummer))?|contador"
+    r"|locatie_code|location|name|series|id)"
 )
 _PROPERTY: Final = re.compile(
     r"(?i)_?(?:property|parameter(?: name)?|param|field|variable|measure|measurement|kind|type|metric"
@@ -37,11 +40,11 @@ _NO_VALUE: Final = re.compile(
     r"|year|month|day|hour|minute|second|hh|jahr|monat|tag|stunde|ann[\u00e9e]e|mois|jour|heure)"
 )
 _MISSING: Final = re.compile(pattern_of(NO_NUMBERS))
-# A number of nines, as -999, 9999.9 or -99.99, or the code of Campbell's loggers.
-_CODE: Final = re.compile(r"[+-]?(?:9{2,}(?:[.,]9*0*)?|7999(?:[.,]0*)?)")
+# A number of nines, as -999, 9999.9 or -99.99, the codes of Campbell's loggers and of ceilings, and the ends of 16 bits.
+_CODE: Final = re.compile(r"[+-]?(?:9{2,}(?:[.,]9*0*)?|(?:[67]999|77777|88888|3276[78]|65535)(?:[.,]0*)?)")
 _WORD: Final = re.compile(r"[A-Za-z]{1,12}")
 _MIXED: Final = re.compile(r"[+-]?[0-9]+(?:[.,][0-9]+)? ?[^0-9.,:/\s-][^0-9]{0,9}")
-_NAMED: Final = re.compile(r"0[0-9]+")  # 07005 is a station, and no number
+_NAMED: Final = re.compile(r"0[0-9]+|[0-9]{13,}")  # 07005 is a station, and what is so long a meter
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +61,10 @@ class Roles:
     """Further numbers of a row that names one property."""
     empty: tuple[int, ...] = ()
     """Without a value in the rows that were looked at."""
+    rest: tuple[int, ...] = ()
+    """Texts, flags and numbers that name something."""
+    codes: tuple[Decimal, ...] = ()
+    """The numbers that stand for no value in this file."""
 
     def unit_of(self, value: int) -> int | None:
         """The column with the unit of that value: the next one, else the first."""
@@ -76,15 +83,29 @@ def roles_of(sheet: Sheet, times: Sequence[int]) -> Roles:
     # A sensor that was out of order at first has no numbers yet, while its detection limit has.
     named = tuple(place for place in (*values, *empty) if _VALUE.fullmatch(sheet.names[place]))
     taken = values if kind is None else (named or values)[:1]
+    units = tuple(place for place in texts if _UNIT.fullmatch(sheet.names[place]))
+    sensor = next((place for place in texts if _is_sensor(sheet, place, times)), None)
+    mixed = tuple(place for place in texts if all(map(_MIXED.fullmatch, filter(None, sheet.column(place)))))
+    used = {*values, *units, *mixed, *empty, sensor, kind}
     return Roles(
         taken,
-        tuple(place for place in texts if _UNIT.fullmatch(sheet.names[place])),
-        next((place for place in texts if _SENSOR.fullmatch(sheet.names[place])), None),
+        units,
+        sensor,
         kind,
-        tuple(place for place in texts if all(map(_MIXED.fullmatch, filter(None, sheet.column(place))))),
+        mixed,
         beside=tuple(place for place in values if place not in taken),
         empty=tuple(empty) if kind is None else (),
+        rest=tuple(place for place in others if place not in used),
+        codes=_codes([sheet.cells(place) for place in taken]),
     )
+
+
+def _is_sensor(sheet: Sheet, place: int, times: Sequence[int]) -> bool:
+    """An `id` with another number at each time is that of the row."""
+    name, cells = sheet.names[place], sheet.column(place)
+    moments = {tuple(row[one] for one in times) for row in sheet.rows}
+    is_of_rows = all(map(str.isdigit, cells)) and 2 < len(cells) == len(set(cells)) == len(moments)
+    return bool(_SENSOR.fullmatch(name)) and not (name.casefold() == "id" and is_of_rows)
 
 
 def is_missing(cell: str) -> bool:
@@ -98,25 +119,39 @@ def _is_empty(sheet: Sheet, place: int) -> bool:
     return may_be and all(map(is_missing, sheet.column(place)))
 
 
-def clash_in(sheet: Sheet, times: Sequence[int], roles: Roles) -> list[str]:
-    """The columns in which two rows differ that would give one observation two values; none where no rows do."""
+def clash_in(sheet: Sheet, times: Sequence[int], roles: Roles) -> tuple[str, list[str]] | None:
+    """The time of two rows that would give one observation two values, and the columns in which they differ."""
     keys = [place for place in (*times, roles.sensor, roles.kind) if place is not None]
     seen: dict[tuple[str, ...], tuple[str, ...]] = {}
-    for row in sheet.rows:
+    for row in (*sheet.rows, *sheet.later):
         other = seen.setdefault(tuple(row[place] for place in keys), row)
+        if other is row:
+            continue
         places = [place for place, cell in enumerate(row) if cell != other[place]]
         if any(
             not is_missing(row[one]) and not is_missing(other[one]) for one in places if one in roles.values
         ):
-            return [sheet.names[place] for place in places]
-    return []
+            return " ".join(row[place].strip() for place in times), [sheet.names[place] for place in places]
+    return None
 
 
 def doubtful_in(cells: Sequence[str]) -> str:
     """A number that may stand for no value, as -200: whole hundreds, and the only one below zero; or nothing."""
-    below = {number for cell in cells if (number := number_of(cell.replace(",", "."))) and number < 0}
+    below = {number for number in _numbers(cells) if number < 0}
     found = re.fullmatch(r"(-[0-9]+00)(?:\.0*)?", str(min(below))) if len(below) == 1 else None
     return found[1] if found else ""
+
+
+def _codes(columns: Sequence[Sequence[str]]) -> tuple[Decimal, ...]:
+    """Those that are sure in one column, or doubtful in several; -99 and -100 are too often measured."""
+    doubtful = Counter(filter(None, map(doubtful_in, columns)))
+    sure = [code for cells in columns for code in gaps_in(cells)]
+    found = _numbers((*sure, *(code for code, count in doubtful.items() if count > 1)))
+    return tuple(code for code in found if code <= -200)
+
+
+def _numbers(cells: Iterable[str]) -> list[Decimal]:
+    return [number for cell in cells if (number := number_of(cell.replace(",", "."))) is not None]
 
 
 def _is_value(sheet: Sheet, place: int) -> bool:
@@ -142,19 +177,16 @@ def _is_counter(cells: Sequence[str]) -> bool:
     )
 
 
-def gaps_in(cells: Sequence[str]) -> list[str]:
-    """What stands for no value there, as in `nulls`: words, and numbers of nines far from all others."""
+def gaps_in(cells: Sequence[str], known: Sequence[Decimal] = ()) -> list[str]:
+    """What stands for no value there, as in `nulls`: words, and numbers of nines far from all others.
+
+    The codes that are `known` of the file count where no reading is near them: this column may have them further down.
+    """
     words = {cell for cell in cells if _WORD.fullmatch(cell) and not is_missing(cell)}
-    numbers = [number for cell in cells if (number := number_of(cell.replace(",", "."))) is not None]
-    codes = {
-        number for cell in cells if _CODE.fullmatch(cell) and (number := number_of(cell.replace(",", ".")))
-    }
-    limit = 3 * max((abs(number) for number in numbers if number not in codes), default=0)
-    return [
-        *(f'"{word}"' for word in sorted(words)),
-        *(
-            f"{code}"
-            for code in sorted(codes)
-            if abs(code) > limit or (code < 0 and min(numbers) == code <= -99)
-        ),
-    ]
+    numbers = _numbers(cells)
+    codes = set(_numbers(filter(_CODE.fullmatch, cells)))
+    readings = [number for number in numbers if number not in codes and number not in known]
+    limit = 3 * max(map(abs, readings), default=0)
+    found = {code for code in codes if abs(code) > limit or min(numbers) == code <= -99}
+    found |= {code for code in known if all(code < 3 * number for number in readings)}
+    return [*(f'"{word}"' for word in sorted(words)), *map(str, sorted(found))]

@@ -6,23 +6,25 @@ import csv
 import gzip
 import re
 from collections import Counter
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from itertools import islice, pairwise
 from typing import TYPE_CHECKING, Final
 
 from triplewire.broker.wire.marked_text import encoding_of
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.sources.csv_layout import DELIMITERS, names_of
+from triplewire.clients.historic.sources.csv_layout import DELIMITERS, WHITESPACE, names_of, reader_of
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
     from pathlib import Path
 
 NUMBER: Final = re.compile(
     r"(?![+-][0-9]{4},[0-9]$)[+-]?(?:[0-9]+(?:[.,][0-9]*)?|[.,][0-9]+)(?:[eE][+-]?[0-9]+)?"
+    r"|[+-]?[0-9]{1,3}(?:(?:,[0-9]{3})+(?:\.[0-9]+)?|(?:\.[0-9]{3})+,[0-9]+)"
 )
-"""A number with either decimal mark; `+0093,1` of NOAA's hourly files is one with a code behind it."""
-_READ: Final = 512 << 10
+"""A number with either decimal mark, and the other between thousands; `+0093,1` of NOAA's hourly files is one with a code behind it."""
+_READ: Final = 4 << 20  # a year of quarters of an hour, with its autumn
 _MOST_ROWS: Final = 1000
 _GZIP: Final = b"\x1f\x8b"
 _TIME: Final = re.compile(
@@ -43,10 +45,18 @@ class Sheet:
     has_header: bool = True
     facts: tuple[tuple[str, str], ...] = ()
     """What the lines above the header say, as names and values."""
+    later: tuple[tuple[str, ...], ...] = ()
+    """The rows behind the first, which only tell what is rare: codes for no value, and times that come twice."""
+    is_whole: bool = True
+    """Whether the file has no further ones."""
 
     def column(self, place: int) -> list[str]:
         """The cells of one column, without white space around them."""
         return [row[place].strip() for row in self.rows if place < len(row)]
+
+    def cells(self, place: int) -> list[str]:
+        """The different cells of one column, in the later rows too."""
+        return list(dict.fromkeys(row[place].strip() for row in (*self.rows, *self.later)))
 
 
 def sheet_of(path: Path) -> Sheet:
@@ -63,9 +73,10 @@ def sheet_of(path: Path) -> Sheet:
                 data = unpacked.read(_READ)
     except (OSError, EOFError) as error:
         raise SourceError(f"{path}: {error}") from error
+    is_whole = len(data) < _READ
     encoding, mark = encoding_of(data)
     data = data[mark:]
-    end = data.rfind("\n".encode(encoding)) if len(data) > _READ // 2 else len(data)
+    end = len(data) if is_whole else data.rfind("\n".encode(encoding))
     try:
         text = data[: end if end > 0 else len(data)].decode(encoding)
     except UnicodeDecodeError:
@@ -76,14 +87,24 @@ def sheet_of(path: Path) -> Sheet:
     found = [_cut(text, delimiter, encoding) for delimiter in DELIMITERS]
     sheet = max(found, key=lambda one: (len(one.rows) * (len(one.names) - 1), one.has_header))
     if len(sheet.names) < 2 or not sheet.rows:
+        sheet = _cut(text, WHITESPACE, encoding)
+    if len(sheet.names) < 2 or not sheet.rows:
         raise SourceError(f"{path}: there is no table in it: no rows with the same number of cells")
-    return sheet
+    return replace(sheet, later=tuple(_later(text, sheet)), is_whole=is_whole)
+
+
+def _later(text: str, sheet: Sheet) -> Iterator[tuple[str, ...]]:
+    reader = reader_of(text.splitlines(keepends=True), sheet.delimiter)
+    with suppress(csv.Error):
+        for record in islice(reader, _MOST_ROWS, None):
+            if len(record) == len(sheet.names) and any(map(NUMBER.fullmatch, map(str.strip, record))):
+                yield tuple(record)
 
 
 def _cut(text: str, delimiter: str, encoding: str) -> Sheet:
     """The longest rows of one width, and as names the fullest line above them."""
     try:
-        reader = csv.reader(text.splitlines(keepends=True), delimiter=delimiter)
+        reader = reader_of(text.splitlines(keepends=True), delimiter)
         records = [tuple(record) for record in islice(reader, _MOST_ROWS) if any(map(str.strip, record))]
     except csv.Error:
         records = []
@@ -100,7 +121,8 @@ def _cut(text: str, delimiter: str, encoding: str) -> Sheet:
     # What a station is like may stand in a table of its own above.
     others = [place for place, record in enumerate(above, start=1) if _numbers(record)]
     above = above[others[-1] :] or above if others else above
-    rows = tuple(wide[first:])
+    last = max(place for place, record in enumerate(wide) if _numbers(record) or _times(record))
+    rows = tuple(wide[first : last + 1])  # without a greeting below them
     if not above:
         names = tuple(f"column {place + 1}" for place in range(width))
         return Sheet(delimiter, encoding, names, rows=rows, has_header=False)

@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.clients.historic.plan import Source
+from triplewire.clients.historic.sources.csv_layout import WHITESPACE
 from triplewire.clients.historic.sources.json_paths import json_path
 
 if TYPE_CHECKING:
@@ -51,7 +52,7 @@ def read_source(table: Table, directory: Path) -> Source:
         path=written if "://" in written else str(directory / written),
         format=format_,
         iterator=iterator,
-        delimiter=_character(table, "delimiter", "\t" if stem.endswith(".tsv") else ","),
+        delimiter=_character(table, "delimiter", "\t" if stem.endswith(".tsv") else ",", WHITESPACE),
         quote=_character(table, "quote", '"') if table.text("quote", '"') else "",  # "" is no quoting at all
         encoding=table.text("encoding", "UTF-8"),
         header=header,
@@ -64,9 +65,9 @@ def read_source(table: Table, directory: Path) -> Source:
     return source
 
 
-def _character(table: Table, name: str, default: str) -> str:
+def _character(table: Table, name: str, default: str, *words: str) -> str:
     found = table.text(name, default)
-    if len(found) != 1:
+    if len(found) != 1 and found not in words:
         table.problem(name, f"must be one character, and is {found!r}")
         return default
     return found

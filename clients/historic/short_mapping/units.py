@@ -5,7 +5,7 @@ from __future__ import annotations
 UNIT = "http://qudt.org/vocab/unit/"
 
 _NAMES: dict[str, tuple[str, ...]] = {
-    "DEG_C": ("°C", "℃", "*C", "degC", "deg C", "Deg C", "celsius", "Celsius"),
+    "DEG_C": ("°C", "℃", "*C", "oC", "degC", "deg C", "Deg C", "Degree C", "celsius", "Celsius"),
     "DEG_F": ("°F", "℉", "*F", "degF", "deg F", "Deg F", "fahrenheit", "Fahrenheit"),
     "K": ("K", "kelvin"),
     "PERCENT": ("%", "percent", "pct"),
@@ -23,7 +23,7 @@ _NAMES: dict[str, tuple[str, ...]] = {
     "KN": ("kn", "kt", "knot", "knots"),
     "DEG": ("°", "deg", "degree", "degrees", "Degree", "Degrees"),
     "RAD": ("rad",),
-    "MilliM": ("mm",),
+    "MilliM": ("mm", "millimetres", "millimeters"),
     "CentiM": ("cm",),
     "M": ("m",),
     "KiloM": ("km",),

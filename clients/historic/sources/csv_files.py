@@ -21,7 +21,7 @@ from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.reasons import Reason
 
 from .charsets import LOST, UTF_8, charset_of
-from .csv_layout import Layout, Wanted, layout_of
+from .csv_layout import WHITESPACE, Layout, Wanted, layout_of
 from .files import files_at, paths_of, shown, size_of, start_of
 from .line_sample import sampled_lines
 from .table import BLOCK, FAULT, FILE, HEIGHT, PLACE, RAW, ROW, Table
@@ -74,6 +74,8 @@ def csv_table(spark: SparkSession, source: Source, wanted: Wanted) -> Table:
     marked = {encoding_of(start)[0] for start in starts.values()} - {"utf-8"}
     if marked and charset == UTF_8:
         source = replace(source, multiline=True)
+    if source.multiline and source.delimiter == WHITESPACE:
+        raise SourceError(f"{source.name}: aligned columns can't be read with multiline, or from UTF-16")
     kinds: dict[_Kind, _Files] = defaultdict(_Files)
     for uri, start in starts.items():
         told, mark = encoding_of(start)
@@ -187,9 +189,11 @@ def _some(spark: SparkSession, source: Source, uris: list[str], fraction: float)
 def _by_line(
     frame: DataFrame, source: Source, columns: tuple[str, ...], head: list[str], names: list[str]
 ) -> DataFrame:
-    cells = F.from_csv(F.col(RAW), _schema(columns), _options(source))
-    frame = frame.withColumn("_cells", cells)
-    fault = _fault(source, F.col(RAW), F.col("_cells").getField(_BAD), len(columns))
+    line = F.col(RAW)
+    if source.delimiter == WHITESPACE:
+        line, source = F.btrim(F.regexp_replace(line, "[ \t]+", " ")), replace(source, delimiter=" ")
+    frame = frame.withColumn("_cells", F.from_csv(line, _schema(columns), _options(source)))
+    fault = _fault(source, line, F.col("_cells").getField(_BAD), len(columns))
     fault = F.when(F.col("_encoding"), Reason.BAD_ENCODING.value).otherwise(fault)
     row = _in_order(source, F.col("_cells"), columns, names)
     in_head = F.col(RAW).isin(head) if head else F.lit(False)

@@ -14,11 +14,14 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
+    from _csv import Reader
     from collections.abc import Collection, Iterable, Iterator, Sequence
 
     from triplewire.clients.historic.plan import Source
 
 DELIMITERS: Final = (",", ";", "\t", "|")
+WHITESPACE: Final = "whitespace"
+"""The delimiter of columns that are aligned: any run of spaces and tabs."""
 _MOST_LINES: Final = 200
 _MOST_BELOW: Final = 5
 _DIGIT: Final = re.compile(r"[0-9]")
@@ -80,13 +83,20 @@ def layout_of(text: str, source: Source, wanted: Wanted = Wanted()) -> Layout:
 
 def _records(lines: Sequence[str], delimiter: str, quote: str) -> Iterator[_Record]:
     quotes: dict[str, Any] = {"quotechar": quote} if quote else {"quoting": csv.QUOTE_NONE}
-    reader = csv.reader((f"{line}\n" for line in lines), delimiter=delimiter, **quotes)
+    reader = reader_of((f"{line}\n" for line in lines), delimiter, **quotes)
     try:
         for cells in islice(reader, _MOST_LINES):
             if cells:
                 yield _Record(tuple(cells), reader.line_num)
     except csv.Error:
         return
+
+
+def reader_of(lines: Iterable[str], delimiter: str, **options: Any) -> Reader:
+    """Python's reader of CSV, for aligned columns too."""
+    if delimiter == WHITESPACE:
+        lines, delimiter = (re.sub(r"[ \t]+", " ", line.strip()) for line in lines), " "
+    return csv.reader(lines, delimiter=delimiter, **options)
 
 
 def tidy(name: str) -> str:

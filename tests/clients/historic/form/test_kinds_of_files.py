@@ -5,15 +5,13 @@ The values are made up.  What a draft makes of them is carried out in plain Pyth
 
 from __future__ import annotations
 
-import csv
-
 import pytest
 from support.plain_mapping import plain_mapping
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.short_mapping.drafting import draft
-from triplewire.clients.historic.sources.csv_layout import layout_of
+from triplewire.clients.historic.sources.csv_layout import layout_of, reader_of
 from triplewire.clients.historic.sources.wanted import wanted_of
 
 NEW_YEAR = "2024-01-01T00:00:00Z"
@@ -272,6 +270,69 @@ KINDS = {
         "1-Wire/iButton Part Number: DS1922L\nIs Mission Active?  false\n\nDate/Time,Unit,Value\n13/02/24 10:00:01,C,21.5\n",
         [("data", "Value", "2024-02-13T10:00:01Z", 21.5, "DEG_C")],
     ),
+    "SMHI, without its header": (
+        "2023-12-31,18:00:00,1\n2024-01-01,00:00:00,-0.5\n",
+        [("data", "column-3", "2023-12-31T18:00:00Z", 1, ""), ("data", "column-3", NEW_YEAR, -0.5, "")],
+    ),
+    "Bureau of Meteorology": (
+        "Product,Bureau station number,Year,Month,Day,Rain (millimetres),Quality\n"
+        "P1,012345,2023,12,31,,\nP1,012345,2024,01,01,2.4,Y\n",
+        [("012345", "Rain", NEW_YEAR, 2.4, "MilliM")],
+    ),
+    "NREL, a clock that is named by its zone": (
+        "DATE (MM/DD/YYYY),MST,Sun [W/m^2]\n12/31/2023,17:00,-1.5\n",
+        [("data", "Sun", NEW_YEAR, -1.5, "W-PER-M2")],
+    ),
+    "TMY3, a sky without a ceiling": (
+        '700001,"FIELD",XX,0.0,40.0,0.0,12\nDate (MM/DD/YYYY),Time (HH:MM),Ceiling (m)\n'
+        "12/31/2023,23:00,77777\n12/31/2023,24:00,900\n",
+        [("data", "Ceiling", NEW_YEAR, 900, "M")],
+    ),
+    "US Climate Reference Network, aligned": (
+        "20231231 2350 -9999.0 C\n20231231 2355 -9999.0 C\n20240101 0000     2.5 C\n",
+        [("data", "column-3", NEW_YEAR, 2.5, "")],
+    ),
+    "air quality, points in the clock and -200": (
+        "Date,Time,CO,NO2,,\n31/12/2023,23.00.00,-200,-200,,\n01/01/2024,00.00.00,1.5,80,,\n",
+        [("data", "CO", NEW_YEAR, 1.5, ""), ("data", "NO2", NEW_YEAR, 80, "")],
+    ),
+    "air quality, hours in a column": (
+        '"No","year","month","day","hour","O3","wd","station"\n1,2023,12,31,22,NA,"N","Park"\n'
+        '2,2023,12,31,23,NA,"N","Park"\n3,2024,1,1,0,40,"N","Park"\n',
+        [("Park", "O3", NEW_YEAR, 40, "")],
+    ),
+    "PurpleAir, numbered rows": (
+        "time,id,PM10\n2023-12-31 23:56:00 UTC,501,\n2023-12-31 23:58:00 UTC,502,\n2024-01-01 00:00:00 UTC,503,6.5\n",
+        [("data", "PM10", NEW_YEAR, 6.5, "")],
+    ),
+    "TEOM": (
+        "Serial Number,Version,\n14A1,1.5,\n,,\nDate,Time,Mass\n2024/1/1,00:00:00,20.5\n",
+        [("data", "Mass", NEW_YEAR, 20.5, "")],
+    ),
+    "E-REDES": (
+        "Intervalo,15 min,,\nContador,Data,Hora,Consumo (kW)\n0042,2024/01/01,00:00,1.25\n",
+        [("0042", "Consumo", NEW_YEAR, 1.25, "KiloW")],
+    ),
+    "Liander": (
+        "ean,meternummer,date,reading1   \n870000000000000001,E01,01-01-2024,120.5   \n",
+        [("E01", "reading1", NEW_YEAR, 120.5, "")],
+    ),
+    "TOMST": (
+        "0;2023.12.31 23:30;\n1;2023.12.31 23:45;\n2;2024.01.01 00:00;4.125\n",
+        [("data", "column-3", NEW_YEAR, 4.125, "")],
+    ),
+    "PME miniDOT": (
+        "1000-000001\nREV: 1.0\nTime (sec),  T (deg C)\n1704067200, +8.250\n",
+        [("data", "T", NEW_YEAR, 8.25, "DEG_C")],
+    ),
+    "HOBO TidbiT": (
+        'Title,,\n#,"Date Time, GMT-07:00",Temp\n1,12/31/23 05:00:00  PM,9.5\n',
+        [("data", "Temp", NEW_YEAR, 9.5, "")],
+    ),
+    "EMS Brno": (
+        "DATE TIME;Air [oC];\r\n2024-01-01 00:00:00;-0,75;\r\n",
+        [("data", "Air", NEW_YEAR, -0.75, "DEG_C")],
+    ),
 }
 
 
@@ -287,7 +348,7 @@ def readings(path):
         (layout.columns, layout.head, layout.delimiter) if layout else (source.columns, (), source.delimiter)
     )
     lines = [line for line in text.splitlines() if line.strip() and line not in head]
-    rows = [[cell.strip() for cell in row] for row in csv.reader(lines, delimiter=delimiter)]
+    rows = [[cell.strip() for cell in row] for row in reader_of(lines, delimiter)]
     assert all(len(row) == len(columns) for row in rows)
     cells = [dict(zip(columns, (cell or None for cell in row), strict=True)) for row in rows]
     made, broken = plain_mapping(cells, mapping)
@@ -311,6 +372,25 @@ def test_a_draft_reads_the_file_as_it_is(tmp_path, kind):
     text, expected = KINDS[kind]
     (tmp_path / "data.csv").write_text(text, encoding="utf-8", newline="")
     assert readings(tmp_path / "data.csv") == (expected, [])
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        ('t,v\n2024-01-01,"1,013"\n', 1013),
+        ('t,v\n2024-01-01,"1,013.5"\n', 1013.5),
+        ('t,v\n2024-01-01,"0,013"\n', 0.013),
+        ("t;v\n2024-01-01;1,013\n", 1.013),
+        ("t;v\n2024-01-01;1.013\n", 1.013),
+        ("t;v\n2024-01-01;1.013,5\n", 1013.5),
+        ("t;v;w\n2024-01-01;1.013;0,5\n", 1013),
+    ],
+)
+def test_thousands_are_told_from_fractions(tmp_path, text, value):
+    """By the other marks in the file."""
+    (tmp_path / "data.csv").write_text(text)
+    found, rejected = readings(tmp_path / "data.csv")
+    assert (found[0], rejected) == (("data", "v", NEW_YEAR, value, ""), [])
 
 
 def test_numbers_with_codes_behind_them_are_none(tmp_path):

@@ -20,6 +20,7 @@ HOBO = (
     '"Plot Title: HF"\n"#","Date Time, GMT-04:00","Temp, \u00b0F (LGR S/N: 1)"\n'
     "1,07/01/25 12:00:00 AM,68.0\n2,07/01/25 12:15:00 AM,67.9\n"
 )
+LONG = "t,v\n" + "2024-01-01 00:00,3\n" * 1000
 INFLUX = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01T00:00:00Z,21.5,t,roof\n"
 
 
@@ -60,6 +61,12 @@ INFLUX = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01T00:0
         ("t,v\n03/04/2024,1\n03/05/2024,2\n03/06/2024,2\n", ['formats = ["MM/dd/yyyy"]']),
         ("t,v\n03/03/2024,1\n", ['formats = ["dd/MM/yyyy"]  # or the month first: no row tells']),
         ("id;day; T\n 7;20230101;  12\n 7;20230102;-999\n", ['sensor = { column = "id" }', "nulls = [-999]"]),
+        ("t,v\n13.01.2024 18.30,1\n", ['formats = ["dd.MM.yyyy HH.mm"]']),
+        ("t;v\n13.01.24;1\nGoodbye;\n", ['formats = ["dd.MM.yy"]']),
+        ("day,time,v\n2024-01-01,0930,1\n", ['formats = ["yyyy-MM-dd HHmm"]']),
+        ("day,time,v\n2024-01-01,18.50,1\n", ['column = "day"']),
+        ("2024-01-01,1013\n2024-01-02,1015\n2024-01-03,1009\n", ['column = "column 1"']),
+        ("t,id,v\n2024-01-01,1,5\n2024-01-01,2,5\n2024-01-01,3,5\n", ['sensor = { column = "id" }']),
     ],
 )
 def test_a_mapping_says_what_the_rows_show(tmp_path, text, lines):
@@ -118,6 +125,13 @@ def test_what_is_left_out_is_said(tmp_path):
         ("t,room,v\n2024-01-01,a,3\n2024-01-01,b,4\n", "differ in 'room', 'v'"),
         ("t,v,w\n2024-01-01,3,NaN\n", "the first rows have no value: 'w'"),
         ("t,kind,depth,value\n2024-01-01,a,3,4\n", "a row has one property: 'depth'"),
+        ("t,v,sky\n2024-01-01,3,blue\n", "they seem to have no readings: 'sky'"),
+        pytest.param(f"{LONG}2024-10-27 02:00,-999\n", "nulls = [-999]", id="a late code"),
+        pytest.param(
+            f"{LONG}2024-10-27 02:00,1\n2024-10-27 02:00,2\n",
+            "if 2024-10-27 02:00 is in the hour that comes twice",
+            id="a late autumn",
+        ),
         ("t GMT+05:30,v\n2024-01-01 10:00,3\n", "the file says 't GMT+05:30'"),
         ("t GMT +0530,v\n2024-01-01 10:00,3\n", "the file says 't GMT +0530'"),
         ("timezone,Asia/Tokyo,\nt,v,w\n2024-01-01 10:00,3,4\n", "the file says 'Asia/Tokyo'"),
@@ -127,6 +141,21 @@ def test_what_is_not_sure_is_said(tmp_path, text, said):
     """In a comment, for the user to decide."""
     (tmp_path / "data.csv").write_text(text, encoding="utf-8")
     assert said in draft(tmp_path / "data.csv")
+
+
+def test_a_code_of_one_column_counts_for_those_without_readings_near_it(tmp_path):
+    """They may have it further down; a meter that feeds in may measure it."""
+    text = "t,rain,air,power\n2024-01-01,-999,-5,-800\n2024-01-02,2,3,400\n"
+    (tmp_path / "data.csv").write_text(text, encoding="utf-8")
+    observations = draft(tmp_path / "data.csv").split("[[observation]]")[1:]
+    assert ["nulls = [-999]" in one for one in observations] == [True, True, False]
+
+
+def test_a_file_that_is_not_read_to_its_end_is_said(tmp_path, monkeypatch):
+    """With how many rows were."""
+    monkeypatch.setattr("triplewire.clients.historic.short_mapping.sheet._READ", 50)
+    (tmp_path / "data.csv").write_text(LONG, encoding="utf-8")
+    assert "by the first 2 rows: other codes" in draft(tmp_path / "data.csv")
 
 
 def test_the_number_of_a_repeated_name_is_no_unit(tmp_path):

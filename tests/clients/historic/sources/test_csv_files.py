@@ -104,6 +104,7 @@ def test_quotes(spark, tmp_path):
         ("x;y\n'a;b';2\n", {"delimiter": ";", "quote": "'"}, {"x": "a;b", "y": "2"}),
         ("x\ty\na \t2,5\n", {"delimiter": "\t"}, {"x": "a ", "y": "2,5"}),
         ('x|y\n"a|2\n', {"delimiter": "|", "quote": ""}, {"x": '"a', "y": "2"}),
+        (' x    y\n  "a b" \t-2 \n', {"delimiter": "whitespace", "trimmed": True}, {"x": "a b", "y": "-2"}),
         ("a,1\n", {"header": False, "columns": ("x", "y")}, {"x": "a", "y": "1"}),
         (
             "gr\u00f6\u00dfe,y\n\u00b0C,2\n".encode("iso-8859-1"),
@@ -156,6 +157,7 @@ def test_cells_with_ends_of_lines(spark, tmp_path):
         ({"a": "x\n"}, {"encoding": "UTF-16LE"}, "UTF-16LE is not read by lines"),
         ({"a": "x\n"}, {"encoding": "klingon"}, "klingon"),
         ({"a": "x\n"}, {"encoding": "klingon", "multiline": True}, "klingon"),
+        ({"a": "x\n"}, {"delimiter": "whitespace", "multiline": True}, "aligned columns can't be read"),
         ({"a": "x\n"}, {"header": False}, "must name the columns"),
         ({"a": "x" * (1 << 20)}, {}, r"a\.csv: the first line does not end within"),
     ],
