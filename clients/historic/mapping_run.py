@@ -177,4 +177,5 @@ def _report(told: Report, found: Summary) -> Report:
         last=found.last,
         sensor_count=found.sensor_count,
         sensors=found.sensors,
+        notes=(*told.notes, *found.notes),
     )

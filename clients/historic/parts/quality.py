@@ -16,7 +16,7 @@ from triplewire.clients.historic.execution.records import SENSOR, SUBJECT, TIME,
 from .parts import Part, number_of
 from .report import Coverage
 from .shares import MOST_PARTS
-from .subjects import NUMBERS, TOLD, told_of
+from .subjects import CONFLICT, NUMBERS, TOLD, told_of
 
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame, SparkSession
@@ -42,6 +42,7 @@ class Summary:
     last: str | None = None
     sensor_count: int = 0
     sensors: tuple[Coverage, ...] = ()
+    notes: tuple[str, ...] = ()
 
 
 def summary(spark: SparkSession, written: Written) -> Summary:
@@ -54,7 +55,8 @@ def summary(spark: SparkSession, written: Written) -> Summary:
         .groupingSets([["file"], ["sensor"], []], "file", "sensor")
         .agg(
             F.grouping_id().alias("set"),
-            *[F.sum(name).alias(name) for name in (*NUMBERS, "observations", "made")],
+            *[F.sum(name).alias(name) for name in (*NUMBERS, "observations", "made", "conflicts")],
+            F.min(CONFLICT).alias(CONFLICT),
             _written(F.min("first")).alias("first"),
             _written(F.max("last")).alias("last"),
         )
@@ -77,6 +79,14 @@ def summary(spark: SparkSession, written: Written) -> Summary:
         last=all_["last"],
         sensor_count=sensors.get["count"],
         sensors=tuple(Coverage(row["sensor"], row["made"], row["first"], row["last"]) for row in found),
+        notes=(_conflicts(all_["conflicts"], all_[CONFLICT]),) if all_["conflicts"] else (),
+    )
+
+
+def _conflicts(count: int, example: str) -> str:
+    return (
+        f"observations with more than one value: {count:,}, as {example}.  Rows have the same sensor, property and"
+        " time: name the column that tells them apart, or the `zone` if it is the hour that comes twice in autumn"
     )
 
 
@@ -85,6 +95,8 @@ def _by_file_and_sensor(subjects: DataFrame) -> DataFrame:
         *[F.sum(name).alias(name) for name in NUMBERS],
         F.count_if(TYPED).alias("observations"),
         F.count(SENSOR).alias("made"),
+        F.count(CONFLICT).alias("conflicts"),
+        F.min(CONFLICT).alias(CONFLICT),
         F.min(TIME).alias("first"),
         F.max(TIME).alias("last"),
     )
@@ -100,7 +112,7 @@ def _subjects(texts: DataFrame, *, has_large: bool) -> DataFrame:
         .groupBy("file", SUBJECT)
         .agg(
             *[F.sum(name).alias(name) for name in NUMBERS],
-            *[F.max(name).alias(name) for name in (TYPED, TIME, SENSOR)],
+            *[F.max(name).alias(name) for name in (TYPED, TIME, SENSOR, CONFLICT)],
         )
     )
     return told.where(F.col(SUBJECT).isNull()).unionByName(large)

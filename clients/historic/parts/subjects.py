@@ -15,6 +15,7 @@ from triplewire.clients.historic.execution.records import (
     QUADS,
     ROWS,
     SENSOR,
+    SOSA,
     SUBJECT,
     TIME,
     TYPED,
@@ -33,6 +34,8 @@ TOLD: Final = "told"
 """A row for each subject, of what its quads tell: see `told_of`."""
 NUMBERS: Final = ("lines", "bytes", "again", ROWS)
 """What is told of each subject in numbers that are added up."""
+CONFLICT: Final = "conflict"
+"""The subject, where several rows give it different results; else null."""
 _BUCKET: Final = "bucket"
 _END: Final = "\n"
 _TAB: Final = "\t"
@@ -84,6 +87,7 @@ def told_of(texts: DataFrame) -> DataFrame:
         (fields[5] == "1").alias(TYPED),
         F.nullif(fields[6], F.lit("")).alias(SENSOR),
         F.nullif(fields[7], F.lit("")).alias(SUBJECT),
+        F.nullif(fields[8], F.lit("")).alias(CONFLICT),
     )
 
 
@@ -109,8 +113,10 @@ def _once(grouped: DataFrame, more: list[str]) -> DataFrame:
     found = grouped.withColumn("sorted", F.when(~is_same, F.sort_array(F.array_distinct(split))))
     text = F.when(is_same, F.get("each", F.lit(0))).otherwise(F.array_join("sorted", _END))
     lines = F.when(is_same, F.expr("total div times")).otherwise(F.size("sorted"))
+    result = F.concat(F.col(SUBJECT), F.lit(f" <{SOSA}hasSimpleResult> "))
+    conflict = F.when(F.size(F.filter("sorted", lambda line: line.startswith(result))) > 1, F.col(SUBJECT))
     kept = [SUBJECT, "total", ROWS, TYPED, SENSOR, TIME, *more]
-    return found.select(*kept, text.alias("text"), lines.alias("lines"))
+    return found.select(*kept, text.alias("text"), lines.alias("lines"), conflict.alias(CONFLICT))
 
 
 def _told(more: list[str]) -> Column:
@@ -125,5 +131,6 @@ def _told(more: list[str]) -> Column:
         F.col(SENSOR),
         # What is told of its lines has to be put together.
         F.when(F.col(LINE) != "", subject) if more else F.lit(""),
+        F.col(CONFLICT),
     ]
     return F.concat_ws(_TAB, *[F.coalesce(one.cast("string"), F.lit("")) for one in told])

@@ -46,12 +46,22 @@ def test_a_hand_made_data_set(spark, tmp_path):
     assert (part.lines, part.bytes) == (len(LINES), sum(len(line.encode()) + 1 for line in LINES))
     assert (found.observations, found.rows, found.duplicates) == (5, 2 * len(LINES), 0)
     assert (found.first, found.last) == ("2018-01-01T00:00:00Z", "2026-06-01T00:00:00Z")
-    assert found.sensor_count == 3
+    assert (found.sensor_count, found.notes) == (3, ())
     assert found.sensors == (
         Coverage("http://e/s1", 3, "2019-12-31T23:00:00.25Z", "2020-01-01T00:00:00Z"),
         Coverage("http://e/s2", 1, None, None),
         Coverage("http://e/s3", 1, "2018-01-01T00:00:00Z", "2018-01-01T00:00:00Z"),
     )
+
+
+def test_rows_that_give_one_observation_two_values(spark, tmp_path):
+    """Are counted, with an example; the same value again is a duplicate."""
+    lines = [*LINES, *observation("a"), *(observation(name)[0].replace('"1"', '"2"') for name in "bd")]
+    frame = spark.createDataFrame([(line,) for line in lines], "line string")
+    found = summary(spark, write_records(records_of(frame), str(tmp_path), PartSettings(), None))
+    (note,) = found.notes
+    assert note.startswith("observations with more than one value: 2, as <http://e/b>.")
+    assert found.duplicates == 2
 
 
 def test_nothing_was_made(spark, tmp_path):
