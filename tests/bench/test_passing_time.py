@@ -8,7 +8,10 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import time
+from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
+from socket import create_connection
 from statistics import median
 
 import httpx
@@ -16,14 +19,14 @@ import pytest
 import websockets
 from support.benchmarks import Table, quantile
 from support.running import RunningBroker
-from support.wrk import load
+from support.subscriber import Subscriber
 
 SENSORS = int(os.environ.get("TRIPLEWIRE_SENSORS", "10000"))
 WITHIN_S = float(os.environ.get("TRIPLEWIRE_WITHIN_S", "60"))
 LEAD_S = 15.0
 MANY = 100_000
-TURNS = 15
-OTHER = 'return string.format("INSERT DATA { <urn:other%d> <urn:value> 1 }", math.random(1, 1e15))'
+UPDATES, TURN = 40_000, 50
+HEAD = b"POST /update HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/sparql-update\r\nContent-Length: %d\r\n\r\n"
 SEEN = "http://example.org/seen"
 SILENT = "FILTER(?t < NOW() - 'PT5M'^^xsd:duration)"
 pytestmark = pytest.mark.timeout(900)
@@ -89,37 +92,42 @@ async def test_each_sensor_at_its_moment(subscriptions, table):
         broker.stop()
 
 
-async def test_updates_of_other_things():
-    """Two brokers with very many sensors, one with a subscription over them; in turns, so that both see the same machine.
+def updates(connection, numbers):
+    """The microseconds of each; a bare socket costs a small part of them."""
+    for number in numbers:
+        body = b"INSERT DATA { <urn:other%d> <urn:value> 1 }" % number
+        request = HEAD % len(body) + body
+        began = time.perf_counter()
+        connection.sendall(request)
+        response = connection.recv(4096)
+        yield (time.perf_counter() - began) * 1e6
+        assert response.startswith(b"HTTP/1.1 200") and response.endswith(b"}}")
 
-    The first turn stands apart: a subscription starts a reader process, and after that the system copies each page of
-    memory once, when it is first written.
+
+def test_updates_of_other_things():
+    """Brokers with very many sensors: one with a subscription over them, and two without, whose ratio shows the noise.
+
+    They take turns of milliseconds, as a machine's speed changes within seconds.  The first updates stand apart: a
+    subscription starts a reader process, and then the system copies each page of memory once, when it is written.
     """
     times = [datetime.now(UTC) + timedelta(seconds=3600 + number / 100) for number in range(MANY)]
-    watched, other = brokers = [RunningBroker.start("--set", "log.level=WARNING") for _ in range(2)]
-    try:
+    with ExitStack() as stack:
+        brokers = [RunningBroker.start("--set", "log.level=WARNING") for _ in range(3)]
+        for broker in brokers:
+            stack.callback(broker.stop)
         for broker in brokers:
             insert(broker, times)
-        async with websockets.connect(
-            watched.ws, compression=None, max_size=None, ping_interval=None
-        ) as socket:
-            await socket.send(
-                json.dumps({"subscribe": {"sparql": f"SELECT ?s {{ ?s <{SEEN}> ?t {SILENT} }}"}})
-            )
-            await socket.recv()
-            turns = [
-                [
-                    (await asyncio.to_thread(load, broker.http, "update", OTHER, 1, seed)).median_us
-                    for broker in (watched, other)
-                ]
-                for seed in range(TURNS)
-            ]
-            assert httpx.get(f"{watched.http}/units").json()["units"], "the subscription has ended"
-    finally:
-        for broker in brokers:
-            broker.stop()
-    found = Table(f"an update, {MANY:,} sensors, us", "turns", "with a subscription", "without", "ratio")
-    for name, some in (("the first", turns[:1]), ("median of all", turns)):
-        with_it, without = map(median, zip(*some, strict=True))
-        found.add(name, with_it, without, median(one / other for one, other in some))
+        subscriber = stack.enter_context(Subscriber(brokers[0].ws))
+        subscriber.say({"subscribe": {"sparql": f"SELECT ?s {{ ?s <{SEEN}> ?t {SILENT} }}"}})
+        assert "notification" in subscriber.hear(60)
+        places = [httpx.URL(broker.http) for broker in brokers]
+        took = {stack.enter_context(create_connection((url.host, url.port))): [] for url in places}
+        for first in range(0, UPDATES, TURN):
+            for connection, each in took.items():
+                each.extend(updates(connection, range(first, first + TURN)))
+        assert httpx.get(f"{brokers[0].http}/units").json()["units"], "the subscription has ended"
+    found = Table(f"an update, {MANY:,} sensors, us", "median of", "with one", "without", "ratio", "noise")
+    for count in (UPDATES // 20, UPDATES):
+        with_it, without, again = (median(each[:count]) for each in took.values())
+        found.add(f"the first {count:,}", with_it, without, with_it / without, again / without)
     found.print()
