@@ -89,7 +89,7 @@ class StagedChanges:
         for some in self._in_parts(there):
             if self._rights is not ALL:
                 _check(some, self._rights.may_write, "taken from")
-            self._deleted.update(some)
+            self._deleted.update(quad for quad in some)
         if self._inserted:
             self._inserted.difference_update([quad for quad in self._inserted if quad.graph_name == graph])
         if not isinstance(graph, BlankNode):
@@ -125,8 +125,8 @@ class StagedChanges:
         return found
 
     def _in_parts(self, quads: Iterable[Quad]) -> Iterator[list[Quad]]:
-        """Some at a time: whoever makes a large list of quads has Python's lock all the while."""
-        rest = iter(quads)
+        """Some at a time.  Other threads get Python's lock between a generator's items, not within `list` or `update`."""
+        rest = (quad for quad in quads)
         while some := list(islice(rest, _AT_ONCE)):
             yield some
             if len(some) < _AT_ONCE:
