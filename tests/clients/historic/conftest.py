@@ -21,9 +21,8 @@ def spark(tmp_path_factory, pytestconfig):
 
     folder = tmp_path_factory.mktemp("spark")
     settings = {**SETTINGS, "spark.local.dir": str(folder), "spark.sql.warehouse.dir": str(folder / "tables")}
-    if (
-        pytestconfig.option.markexpr == "not slow"
-    ):  # for a few jobs, Java's second compiler costs more than it saves
+    if pytestconfig.option.markexpr == "not slow":
+        # For a few jobs, Java's second compiler costs more than it saves.
         settings["spark.driver.extraJavaOptions"] = "-XX:TieredStopAtLevel=1"
     session = spark_session("local[2]", "tests", settings)
     yield session
