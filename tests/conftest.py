@@ -11,6 +11,7 @@ import httpx._transports.default
 import pytest
 from hypothesis import settings
 from support import examples  # noqa: F401 - which has the profiles
+from support.own_time import is_linear, own_time
 from support.running import RunningBroker, RunningOxigraph
 
 # `--hypothesis-profile=full` is read after this.
@@ -89,6 +90,29 @@ def quick():
     from triplewire.clients import ClientSettings
 
     return ClientSettings(backoff_first_s=0.02, backoff_longest_s=0.2)
+
+
+@pytest.fixture(
+    params=[False, pytest.param(True, marks=[pytest.mark.slow, pytest.mark.alone])], ids=["busy", "alone"]
+)
+def is_alone(request):
+    """A test runs twice: beside the others, and on the machine alone, where bounds in seconds hold."""
+    return request.param
+
+
+@pytest.fixture
+def check_cost(is_alone):
+    """Asserts that `work` of a size costs no more than that size, and on the machine alone less than `within_s`."""
+
+    def check(work, size, within_s):
+        if is_alone:
+            with own_time() as took_s:
+                work(size)
+                assert took_s() < within_s
+        else:
+            assert is_linear(work, size)
+
+    return check
 
 
 @pytest.fixture(scope="session")

@@ -112,10 +112,10 @@ def test_updates_of_other_things():
     """
     times = [datetime.now(UTC) + timedelta(seconds=3600 + number / 100) for number in range(MANY)]
     with ExitStack() as stack:
-        brokers = [RunningBroker.start("--set", "log.level=WARNING") for _ in range(3)]
-        for broker in brokers:
+        brokers = []
+        for _ in range(3):
+            brokers.append(broker := RunningBroker.start("--set", "log.level=WARNING"))
             stack.callback(broker.stop)
-        for broker in brokers:
             insert(broker, times)
         subscriber = stack.enter_context(Subscriber(brokers[0].ws))
         subscriber.say({"subscribe": {"sparql": f"SELECT ?s {{ ?s <{SEEN}> ?t {SILENT} }}"}})

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
-from support.own_time import is_linear, own_time
+from support.own_time import own_time
 from support.sparql_strategies import queries, updates
 from support.worst_texts import EXPRESSIONS, GROUPS, JOINS, OPERATORS, TERMS, TOGETHER, as_query, as_update
 
@@ -20,26 +20,36 @@ from triplewire.broker.sparql.guard import _check, check_query, check_update
 LIMITS = LimitsConfig()
 
 
-def refused_by(check, text):
-    """The error."""
-    with pytest.raises(QueryTooComplex) as caught:
-        check(text, LIMITS)
-    assert (caught.value.status, caught.value.code) == (400, "too_complex")
-    return str(caught.value)
+@pytest.fixture
+def refused_by(is_alone):
+    """Tells the error; on the machine alone, it takes no longer than a request may wait for another."""
+
+    def refuse(check, text):
+        times = []
+        while not times or (is_alone and min(times) >= 0.1):
+            assert len(times) < 3, times  # the best of three
+            with own_time() as took_s:
+                with pytest.raises(QueryTooComplex) as caught:
+                    check(text, LIMITS)
+                times.append(took_s())
+        assert (caught.value.status, caught.value.code) == (400, "too_complex")
+        return str(caught.value)
+
+    return refuse
 
 
 @pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
 @pytest.mark.parametrize(
     "family", [*EXPRESSIONS.values(), *GROUPS.values(), *TERMS.values()], ids=[*EXPRESSIONS, *GROUPS, *TERMS]
 )
-def test_what_nests_5000_deep_is_refused(check, around, family):
+def test_what_nests_5000_deep_is_refused(check, around, family, refused_by):
     """Oxigraph would overflow its stack and end the process."""
     refused_by(check, around(family(5000)))
 
 
 @pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
 @pytest.mark.parametrize("family", OPERATORS.values(), ids=OPERATORS)
-def test_chains_of_20000_are_refused(check, around, family):
+def test_chains_of_20000_are_refused(check, around, family, refused_by):
     """They are as deep a tree, though nothing nests in the text."""
     refused_by(check, around(family(20_000)))
 
@@ -47,29 +57,9 @@ def test_chains_of_20000_are_refused(check, around, family):
 @pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
 @pytest.mark.parametrize("family", JOINS.values(), ids=JOINS)
 @pytest.mark.parametrize("patterns", [160, 320])
-def test_many_joins_are_refused(check, around, family, patterns):
+def test_many_joins_are_refused(check, around, family, patterns, refused_by):
     """They would be planned for seconds or minutes, and nobody could stop it."""
     refused_by(check, around(family(patterns)))
-
-
-@pytest.mark.slow
-@pytest.mark.alone
-@pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
-@pytest.mark.parametrize(
-    ("families", "size"),
-    [(EXPRESSIONS, 5000), (GROUPS, 5000), (TERMS, 5000), (OPERATORS, 20_000), (JOINS, 320)],
-    ids=["expressions", "groups", "terms", "operators", "joins"],
-)
-def test_a_refusal_takes_no_longer_than_a_request_may_wait(check, around, families, size):
-    """The best of three tries."""
-
-    def seconds(text):
-        with own_time() as took_s:
-            refused_by(check, text)
-            return took_s()
-
-    for name, family in families.items():
-        assert any(seconds(around(family(size))) < 0.1 for _ in range(3)), name
 
 
 @pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
@@ -96,7 +86,7 @@ def test_many_scopes_together_are_refused(check, around, family):
     ],
     ids=lambda text: text[:40],
 )
-def test_updates_have_traps_of_their_own(text):
+def test_updates_have_traps_of_their_own(text, refused_by):
     """In data, in templates and in later operations."""
     refused_by(check_update, text)
 
@@ -114,7 +104,7 @@ def test_updates_have_traps_of_their_own(text):
     ],
     ids=lambda text: text[:40],
 )
-def test_queries_of_other_forms_are_refused_too(text):
+def test_queries_of_other_forms_are_refused_too(text, refused_by):
     """Whatever is made of the solutions."""
     refused_by(check_query, text)
 
@@ -128,7 +118,7 @@ def test_a_query_is_bounded_in_length():
     check_update(text, LIMITS)
 
 
-def test_an_error_names_its_setting():
+def test_an_error_names_its_setting(refused_by):
     """So that one who may can allow more."""
     told = {
         "nesting": refused_by(check_query, as_query(EXPRESSIONS["parentheses"](5000))),
@@ -180,9 +170,9 @@ def test_what_people_write_passes(body):
     ],
     ids=["data", "operations", "template", "modifications"],
 )  # fmt: skip
-def test_large_updates_pass(text):
+def test_large_updates_pass(text, check_cost):
     """Their size alone is no danger."""
-    assert is_linear(lambda size: check_update(text(size), LIMITS), 10_000)
+    check_cost(lambda size: check_update(text(size), LIMITS), 10_000, within_s=1.0)
 
 
 def sparql_of(document):
@@ -243,7 +233,7 @@ def test_the_short_way_lets_nothing_pass_that_the_long_way_would_not(family):
 
 
 @pytest.mark.parametrize("check", [check_query, check_update])
-def test_declarations_are_no_operators(check):
+def test_declarations_are_no_operators(check, refused_by):
     """However many there are; the IRIs of DESCRIBE are joined, with declarations before them or without."""
     declarations = " ".join(f"PREFIX p{number}: <http://x/{number}>" for number in range(3000))
     check(f"{declarations} DELETE WHERE {{ ?s p1:p ?o }}", LIMITS)
@@ -279,7 +269,7 @@ def test_a_remembered_verdict_is_that_of_the_text(text, most):
         assert verdict(_check, other, limits) == counted, other
 
 
-def test_brackets_where_an_iri_could_be_are_counted_each_time():
+def test_brackets_where_an_iri_could_be_are_counted_each_time(refused_by):
     """Oxigraph reads `1<((2))&&3>0` as two comparisons: what is in it is not the same for all texts of a shape."""
     around = "SELECT * {{ ?s ?p ?o FILTER(1<{0}2{1}&&3>0) }}".format
     for _ in range(2):

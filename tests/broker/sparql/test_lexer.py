@@ -12,7 +12,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
-from support.own_time import is_linear
 from support.sparql_strategies import PROLOGUE, data_blocks, queries, updates
 
 from triplewire.broker.sparql.lexer import STRING, is_variable_name, shape, splice, tokens
@@ -217,13 +216,13 @@ def test_comments_between_terminals_change_no_update(text):
     ids=lambda text: repr(text[:8]),
 )  # fmt: skip
 @pytest.mark.slow
-def test_a_text_costs_no_more_than_its_length(text):
+def test_a_text_costs_no_more_than_its_length(text, check_cost):
     """Hundreds of kilobytes that begin something and never end it take a moment."""
 
     def read(size):
         assert sum(1 for _ in tokens(text[: size - 1] + text[-1])) <= size
 
-    assert is_linear(read, len(text))
+    check_cost(read, len(text), within_s=1.0)
 
 
 @pytest.mark.parametrize(("name", "is_one"), [("x", True), ("1", True), ("é_·", True), ("", False), ("a-b", False), ("a b", False), ("·a", False)])  # fmt: skip

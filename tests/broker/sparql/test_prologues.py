@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 from pyoxigraph import Store
-from support.own_time import is_linear
 
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.prologues import Prologue, with_one_prologue
@@ -93,9 +92,9 @@ def test_lines_remain():
     ],
     ids=["comments", "semicolons", "prefixes"],
 )
-def test_a_text_costs_no_more_than_its_length(text):
+def test_a_text_costs_no_more_than_its_length(text, check_cost):
     """Semicolons in comments, and one prefix declared again and again."""
-    assert is_linear(lambda size: with_one_prologue(text(size)), 50_000)
+    check_cost(lambda size: with_one_prologue(text(size)), 50_000, within_s=0.5)
 
 
 def test_a_prefix_may_be_declared_again_and_again():
@@ -155,10 +154,10 @@ def test_an_iri_that_is_none_stays():
     assert "PREFIX a: <http://[> PREFIX b: <//[>" in made.text
 
 
-def test_a_long_name_costs_no_more_than_its_length():
+def test_a_long_name_costs_no_more_than_its_length(check_cost):
     """Though its ends are looked up too."""
 
     def look_up(size):
         assert prologue().used_by(tokens(f"{'a' * size}:b")) == ""
 
-    assert is_linear(look_up, 1_000_000)
+    check_cost(look_up, 1_000_000, within_s=0.5)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pyoxigraph
 import pytest
 from pyoxigraph import Store
-from support.own_time import is_linear
 
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.errors import MalformedRequest
@@ -168,14 +167,14 @@ def test_what_oxigraph_refuses_is_refused_in_its_words(text):
         ("INSERT DATA {", "} ", "x"),
     ],
 )
-def test_a_text_costs_no_more_than_its_length(start, piece, end):
+def test_a_text_costs_no_more_than_its_length(start, piece, end, check_cost):
     """What looks like plain data for long, and is none."""
 
     def refuse(size):
         with pytest.raises(SyntaxError):
             changed_by(Update(start + piece * size + end))
 
-    assert is_linear(refuse, 50_000)
+    check_cost(refuse, 50_000, within_s=0.5)
 
 
 @pytest.mark.parametrize(
@@ -189,10 +188,10 @@ def test_a_text_costs_no_more_than_its_length(start, piece, end):
 )
 @pytest.mark.parametrize("name", ["p", "p" * 70], ids=["short", "long"])
 @pytest.mark.slow
-def test_thousands_of_operations_and_prefixes(text, name):
+def test_thousands_of_operations_and_prefixes(text, name, check_cost):
     """Each operation is read with the declarations that it uses, not with all of them."""
     operations = [text.format(name=name, number=number) for number in range(4000)]
-    assert is_linear(lambda size: changed_by(Update(" ; ".join(operations[:size]))), 4000)
+    check_cost(lambda size: changed_by(Update(" ; ".join(operations[:size]))), 4000, within_s=3)
 
 
 def test_a_planner_remembers_no_constants():
