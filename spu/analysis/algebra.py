@@ -168,14 +168,16 @@ class Reader:
         """WHERE and what is done with its solutions, but for the projection."""
         found = self._group(select.where, context, given)
         found.settle()
+        words = set().union(*(expression.words for expression in select.expressions))
+        aggregated = bool(select.grouped or words & AGGREGATES or select.having)
+        # Behind the grouping, an EXISTS sees nothing of a solution but its group's keys
+        known = found.certain & set(group_keys(select)) if aggregated else found.certain
         for expression in select.expressions:
-            self._expression(expression, found, context, given)
+            self._expression(expression, found, context, given, known)
             found.settle()
         aliases = {item.variable for item in [*select.items, *_items(select)] if item.expression is not None}
         found.unsafe |= aliases
         found.mentioned |= aliases
-        words = set().union(*(expression.words for expression in select.expressions))
-        aggregated = bool(select.grouped or words & AGGREGATES or select.having)
         if select.reduced:
             found.reasons["REDUCED"] = None
         if select.sliced:
@@ -215,15 +217,24 @@ class Reader:
             self._expression(expression, found, context, given)
         return found
 
-    def _expression(self, expression: Expression, found: Found, context: Context, given: set[str]) -> None:
+    def _expression(
+        self,
+        expression: Expression,
+        found: Found,
+        context: Context,
+        given: set[str],
+        known: set[str] | None = None,
+    ) -> None:
+        """An EXISTS in it is joined by the variables `known`, else by all that are surely bound."""
+        known = found.certain if known is None else known
         found.mentioned |= expression.variables
         found.filtered |= expression.variables
         found.volatile.update({f"{word}()": None for word in sorted(expression.words & VOLATILE)})
         for group in expression.groups:
             part = self._group(group, context, given)
-            part.settle(found.certain)
-            found.unsafe |= part.mentioned - found.certain
-            found.take(part, found.certain)
+            part.settle(known)
+            found.unsafe |= part.mentioned - known
+            found.take(part, known)
 
     def _element(self, element: Element, found: Found, context: Context, given: set[str]) -> None:  # noqa: C901 - a case for each kind
         match element:

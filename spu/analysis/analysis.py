@@ -184,6 +184,11 @@ class Analysis:
         """
         return self.regrouped("*")
 
+    @property
+    def has_exists_outside(self) -> bool:
+        """Whether it reads the dataset outside its WHERE: in a column, in HAVING, or the like."""
+        return self._template is not None and any(one.groups for one in self._template.select.expressions)
+
     def may_be_given(self, names: Iterable[Variable]) -> bool:
         """Whether all of these can be given to the store (`asking`), and tell which rows can change."""
         return self._template is not None and all(name.value in self._template.allowed for name in names)

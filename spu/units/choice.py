@@ -127,7 +127,7 @@ def _aggregate(
     general: Analysis, lifted: tuple[str, ...], analyse: Analyse, most_rows: int
 ) -> GroupedSpu | None:
     keys = general.group_keys
-    if keys is None or general.form is not QueryForm.SELECT:
+    if keys is None or general.form is not QueryForm.SELECT or general.has_exists_outside:
         return None
     solutions = analyse(general.ungrouped())
     if solutions.fickle or not _is_keyed(solutions):

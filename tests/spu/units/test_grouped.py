@@ -226,3 +226,20 @@ def test_many_groups_at_once_are_evaluated_together():
         assert message.delta.added.total() == 300
         bag = message.delta.apply(bag)
     assert bag == store.evaluate(query).bag()
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT ?s { ?s :q ?o } GROUP BY ?s HAVING EXISTS { ?o :p ?o }",
+        "SELECT ?s { ?s :q ?o } GROUP BY ?s HAVING EXISTS { ?s :p ?x }",
+        "SELECT ?s (MAX(?o) AS ?most) { ?s :q ?o } GROUP BY ?s HAVING NOT EXISTS { ?s :p ?x }",
+        "SELECT ?s (COUNT(*) AS ?n) (EXISTS { ?s :p ?x } AS ?has) { ?s :q ?o } GROUP BY ?s",
+        "SELECT ?s (SUM(IF(EXISTS { ?o :p ?x }, 1, 0)) AS ?n) { ?s :q ?o } GROUP BY ?s",
+        "SELECT (SUM(IF(EXISTS { ?o :p ?x }, 1, 0)) AS ?n) { ?s :q ?o }",
+    ],
+)
+def test_an_exists_outside_the_where_is_followed(query):
+    """What it looks for changes groups that gain and lose no solution."""
+    updates = [f"{verb} DATA {{ :a :p :a }}" for verb in ("DELETE", "INSERT")]
+    adds_up(ANALYSE, ":a :q :c . :b :q :a . :a :p :a", [PROLOGUE + query], updates)
