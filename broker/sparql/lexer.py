@@ -92,7 +92,7 @@ _WORDS = """
 _KEYWORDS = frozenset(_WORDS.split())
 # Parts of what could be a prefix and is none; keywords first, the longest before those that it begins with.
 _PARTS = re.compile(
-    f"(?P<word>(?ai:{'|'.join(sorted(_KEYWORDS, key=len, reverse=True))})|[A-Za-z_][A-Za-z0-9_]*)"
+    f"(?P<word>(?=[A-Za-z_][A-Za-z0-9_])(?ai:{'|'.join(sorted(_KEYWORDS, key=len, reverse=True))})|[A-Za-z_][A-Za-z0-9_]*)"
     f"|(?P<number>{_NUMBER})|(?P<symbol>[.-])|(?P<other>.)"
 )
 _SCANNER = re.compile("|".join(f"(?P<{kind}>{pattern})" for kind, pattern in _TERMINALS), re.DOTALL)
