@@ -97,7 +97,7 @@ def _later(text: str, sheet: Sheet) -> Iterator[tuple[str, ...]]:
     reader = reader_of(text.splitlines(keepends=True), sheet.delimiter)
     with suppress(csv.Error):
         for record in islice(reader, _MOST_ROWS, None):
-            if len(record) == len(sheet.names) and any(map(NUMBER.fullmatch, map(str.strip, record))):
+            if len(record) == len(sheet.names) and _numbers(record):
                 yield tuple(record)
 
 
