@@ -200,6 +200,7 @@ _ALONE = (
     "/browser/test_frames",
     "/test_expensive_requests",
     "/test_runaway_queries",
+    "::test_a_broker_that_is_there_is_used",
     "::test_a_flood_of_statuses_is_refused",
     "::test_hundreds_of_copies",
     "::test_memory_grows_by_readers_that_stall",

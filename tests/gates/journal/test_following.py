@@ -70,7 +70,11 @@ def test_updates_may_be_refused(pair):
 def test_its_subscribers_hear_what_the_leaders_hear(pair):
     """Change for change, over random updates."""
     rng = random.Random(5)
-    follower = pair.follow()
+    # A reader process that gets the processor late would move the query beside the core, where changes come composed
+    patient = "--set=scheduler.evaluation_s=5"
+    pair.leader.stop()
+    pair.leader = pair.lead(patient)
+    follower = pair.follow(patient)
     heard = {}
     query = "PREFIX : <http://example.org/> SELECT ?s ?o { ?s :p ?o OPTIONAL { ?o :q ?x } FILTER NOT EXISTS { ?s :no ?o } }"
     subscribers = []
