@@ -6,7 +6,6 @@ Meanwhile `/health` says what does not work, and nothing that was acknowledged i
 from __future__ import annotations
 
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -18,7 +17,7 @@ import httpx
 import pytest
 from support import preloaded
 from support.faults import Asking, fill, leftovers, no_descriptors, small_disk, tracebacks, until
-from support.running import RunningBroker, RunningOxigraph
+from support.running import RunningBroker, RunningOxigraph, free_port
 
 
 def started(folder, *settings, engine="memory", env=None):
@@ -87,12 +86,6 @@ def test_a_full_disk(tmp_path, stopping, engine):
             assert asking.numbers() == there | {number}
         assert again.stop() == 0
         assert not leftovers(disk)
-
-
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
 
 
 def test_a_follower_is_there_before_its_leader(tmp_path, stopping):

@@ -3,6 +3,7 @@ from dataclasses import replace
 
 import pytest
 from pyoxigraph import Literal, NamedNode, Triple
+from support.running import free_port
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost, ProfileError
 from triplewire.broker.model import Bindings, Query, Update
@@ -23,12 +24,6 @@ def client(fake):
 async def async_client(fake):
     async with AsyncSparqlClient(fake.http) as client:
         yield client
-
-
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
 
 
 @pytest.mark.parametrize("method", [Method.POST, Method.URL_ENCODED_POST])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 import subprocess
 import time
 from dataclasses import dataclass
@@ -10,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import httpx
 from foreign.installs import environment, install, program, run
+from support.running import free_port
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -152,13 +152,6 @@ def from_maven(name: str, *artifacts: str) -> list[Path]:
 
     place = install(name, " ".join(artifacts), make)
     return [place / "{1}-{2}.{3}".format(*artifact.split(":")) for artifact in artifacts]
-
-
-def free_port() -> int:
-    """One that nobody has just now."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 def _started(command: list[str], folder: Path) -> subprocess.Popen[bytes]:

@@ -17,10 +17,9 @@ from urllib.parse import unquote
 import httpx
 import pytest
 from foreign.installs import conda_program, environment, program
-from foreign.sparql_stores import free_port
 from support.book_blocks import blocks_of
 from support.certificates import LocalAuthority
-from support.running import RunningBroker
+from support.running import RunningBroker, free_port
 
 from triplewire.clients import ClientSettings, Subscriber
 from triplewire.clients.streams import (

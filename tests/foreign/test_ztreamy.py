@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import socket
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager
@@ -19,7 +18,7 @@ import psutil
 import pytest
 from foreign.foreigner import Foreigner
 from foreign.installs import HERE, environment, install, python2, run
-from support.running import RunningBroker
+from support.running import RunningBroker, free_port
 
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.wire.items import Item
@@ -74,14 +73,6 @@ def serving(*settings: str, data: Path | None = None, port: int = 0) -> Iterator
         assert "Traceback" not in broker.log, broker.log[-3000:]
     finally:
         broker.stop()
-
-
-def free_port() -> int:
-    """One that nobody listens on."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port: int = probe.getsockname()[1]
-        return port
 
 
 def item(number: object, **more: Any) -> Item:

@@ -18,6 +18,8 @@ from foreign.installs import environment, missing, program, run
 from triplewire.clients.historic.errors import NoJava
 from triplewire.clients.historic.spark.java import java_home
 
+from .running import free_port
+
 if TYPE_CHECKING:
     from .certificates import LocalAuthority
 
@@ -93,10 +95,7 @@ class RunningKafka:
     def start(cls, folder: Path, authority: LocalAuthority | None = None) -> RunningKafka:
         """A new one, with its data and its log in `folder`; with an `authority` over TLS, and for USER only."""
         folder.mkdir(parents=True, exist_ok=True)
-        with socket.socket() as one, socket.socket() as other:
-            for probe in (one, other):
-                probe.bind(("127.0.0.1", 0))
-            port, controller = one.getsockname()[1], other.getsockname()[1]
+        port, controller = free_port(), free_port()
         settings = _SETTINGS.format(port=port, controller=controller, data=folder / "data")
         if authority is not None:
             keys = folder / "keys.pem"
@@ -163,8 +162,8 @@ def _started(folder: Path, port: int) -> subprocess.Popen[bytes]:
     while not _answers(port):
         if process.poll() is not None or time.monotonic() > until:
             process.kill()
-            process.wait()
-            raise RuntimeError(f"Kafka does not answer: {(folder / 'out.log').read_text()[-2000:]}")
+            said = (folder / "out.log").read_text()[-2000:]
+            raise RuntimeError(f"Kafka does not answer at {port}, exit status {process.wait()}: {said}")
         time.sleep(0.1)
     return process
 

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import socket
-
 import httpx
 import pytest
 from support.certificates import LocalAuthority
 from support.identity_provider import RunningProvider
-from support.running import RunningBroker
+from support.running import RunningBroker, free_port
 
 ASK = {"query": "ASK {}"}
 
@@ -24,9 +22,7 @@ def status_of(broker, token, path="/query", **form):
 
 @pytest.fixture
 def port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    return free_port()
 
 
 def test_a_second_broker_is_a_provider(tmp_path, port):

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 from pathlib import Path
 
 import httpx
 import pytest
-from support.running import RunningBroker
+from support.running import RunningBroker, free_port
 from support.secured import SecuredBroker
 from support.streams import until
 
@@ -44,12 +43,6 @@ scopes = ["subscribe"]
 
 def registry_of(url, **settings):
     return Registry(TrackerConfig(registry=url, **settings), PathsConfig())
-
-
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
 
 
 async def change(broker, text):
