@@ -20,6 +20,8 @@ import re
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
+from .long_texts import PIECE, joined, sliced
+
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
@@ -171,7 +173,7 @@ def _string(text: str, start: int) -> Token:
                 end = more.end()
             if text.startswith(quotes, end):
                 end += len(quotes)
-                return Token("string", text[start:end], start, end)
+                return Token("string", sliced(text, start, end), start, end)
     return Token("other", text[start:], start, len(text))
 
 
@@ -190,10 +192,10 @@ def splice(text: str, changes: list[tuple[int, int, str]]) -> str:
     parts: list[str] = []
     done = 0
     for start, end, replacement in changes:
-        parts += (text[done:start], replacement)
+        parts += (sliced(text, done, start), replacement)
         done = end
-    parts.append(text[done:])
-    return "".join(parts)
+    parts.append(sliced(text, done, len(text)))
+    return joined(parts) if changes and len(text) > PIECE else "".join(parts)
 
 
 class Shape(NamedTuple):

@@ -1,4 +1,4 @@
-"""Looking through a text of many megabytes, piece by piece.
+"""Looking through a text of many megabytes, and copying it, piece by piece.
 
 One call of `str.upper` or of a regular expression holds Python's lock until it is done, and nobody is answered meanwhile.
 """
@@ -9,7 +9,7 @@ import io
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
 
 PIECE = 64 * 1024  # characters
 _OVERLAP = 64  # longer than any word that is looked for
@@ -37,6 +37,35 @@ def occurrences(text: str, *marks: str) -> int:
     if len(text) <= PIECE:
         return sum(map(text.count, marks))
     return sum(piece.count(mark) for mark in marks for piece in pieces(text, len(mark) - 1))
+
+
+def joined(texts: Iterable[str]) -> str:
+    """`"".join(texts)`.  A text that nobody else has grows where it is, so no step copies more than what it adds."""
+    whole = ""
+    for step in _steps(texts):
+        whole += step
+    return whole
+
+
+def _steps(texts: Iterable[str]) -> Iterator[str]:
+    """The texts, cut anew.  Each step is a share of those before it: few enough for a Python that copies the whole each time."""
+    some: list[str] = []
+    size = due = 0
+    for text in texts:
+        for piece in pieces(text, 0):
+            some.append(piece)
+            size += len(piece)
+            if size > due + PIECE:
+                yield "".join(some)
+                some, due = [], size + size // 16
+    yield "".join(some)
+
+
+def sliced(text: str, start: int, end: int) -> str:
+    """`text[start:end]`, where neither is negative."""
+    if end - start <= PIECE or end - start == len(text):
+        return text[start:end]
+    return joined(text[at : min(at + PIECE, end)] for at in range(start, end, PIECE))
 
 
 class Encoded(io.RawIOBase):

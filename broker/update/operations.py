@@ -20,6 +20,7 @@ from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.sparql.lexer import shape, tokens
+from triplewire.broker.sparql.long_texts import sliced
 from triplewire.broker.sparql.names import in_full
 from triplewire.broker.sparql.prologues import Prologue, prefixes_in, with_one_prologue
 
@@ -408,7 +409,8 @@ class _Reader:
     def _template(self, *, variables: bool = True, blanks: bool = True) -> Template:
         start = self._at
         self._group()
-        template = Template.read(self._text(start)[1:-1], self._used(start), self._base_iri)
+        body = sliced(self._sparql, self._tokens[start].end, self._tokens[self._at - 1].start)
+        template = Template.read(body, self._used(start), self._base_iri)
         if (template.variables and not variables) or (template.blanks and not blanks):
             raise _NotAnUpdateError
         return template
@@ -423,7 +425,7 @@ class _Reader:
             raise _NotAnUpdateError
 
     def _text(self, start: int) -> str:
-        return self._sparql[self._tokens[start].start : self._tokens[self._at - 1].end]
+        return sliced(self._sparql, self._tokens[start].start, self._tokens[self._at - 1].end)
 
     def _used(self, start: int) -> str:
         return self.prologue.used_by(self._tokens[start : self._at])

@@ -25,7 +25,7 @@ from triplewire.broker.errors import (
 from triplewire.broker.model import GraphEdit, GraphWrite, QuadDelta, Update
 from triplewire.broker.rights import ALL, name_of
 from triplewire.broker.sparql.lexer import tokens
-from triplewire.broker.sparql.long_texts import PIECE
+from triplewire.broker.sparql.long_texts import PIECE, sliced
 from triplewire.broker.sparql.prologues import declarations, with_one_prologue
 
 from .canonical import canonical
@@ -229,7 +229,7 @@ def plain_data_quads(sparql: str, declared: str, base_iri: str) -> tuple[bool, l
 def _plain_data(sparql: str, declared: str, base_iri: str) -> tuple[bool, Generator[Quad]] | None:
     """The same, with quads that are parsed as they are taken, and raise SparqlSyntaxError then."""
     match = _PLAIN.fullmatch(sparql)
-    body = plain_data(match["body"]) if match is not None else None
+    body = plain_data(sliced(sparql, *match.span("body"))) if match is not None else None
     if match is None or body is None:
         return None
     # To read the declarations takes as long as two triples do

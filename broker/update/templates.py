@@ -21,7 +21,7 @@ from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNod
 
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.sparql.lexer import splice, tokens
-from triplewire.broker.sparql.long_texts import PIECE, Encoded, mentions, occurrences, pieces
+from triplewire.broker.sparql.long_texts import PIECE, Encoded, joined, mentions, occurrences, pieces
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
@@ -273,7 +273,9 @@ def _is_directive(token: Token) -> bool:
 
 def _with_dot(body: str) -> str:
     # After a comment, a dot needs a line of its own.
-    return body if _last(body) in {".", ""} else f"{body}\n."
+    if _last(body) in {".", ""}:
+        return body
+    return f"{body}\n." if len(body) <= PIECE else joined((body, "\n."))
 
 
 def _last(body: str) -> str:

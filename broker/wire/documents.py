@@ -13,6 +13,7 @@ import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, RdfFormat
 
 from triplewire.broker.errors import MalformedRequest, RequestError, RequestTooLarge, TermTooLong
+from triplewire.broker.sparql.long_texts import joined
 
 from .depth import check_depth
 from .marked_text import in_utf_8
@@ -104,10 +105,11 @@ def to_nquads(documents: list[Document], base: str, nesting: int) -> str:
 
 def _written(statements: Iterator[Triple] | Iterator[Quad], format_: RdfFormat) -> str:
     """Some at a time: each copy of the whole would hold Python's lock."""
-    texts = []
-    while some := pyoxigraph.serialize(islice(statements, 1000), format=format_):  # type: ignore[arg-type]  # of one kind
-        texts.append(some.decode())
-    return "".join(texts)
+
+    def some() -> bytes | None:
+        return pyoxigraph.serialize(islice(statements, 1000), format=format_)  # type: ignore[arg-type]  # of one kind
+
+    return joined(data.decode() for data in iter(some, b"") if data)
 
 
 def _named(quads: Iterable[Quad]) -> Iterator[Quad]:

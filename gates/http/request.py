@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import codecs
 import re
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -14,6 +15,7 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import DeadlineExceeded, MalformedRequest, RequestTooLarge, UnsupportedMediaType
 from triplewire.broker.rights import OPEN
+from triplewire.broker.sparql.long_texts import joined
 from triplewire.broker.wire.marked_text import decoded, encoding_of
 from triplewire.broker.wire.media import essence, parameter
 from triplewire.gates.bearer import bearer_of
@@ -36,6 +38,7 @@ if TYPE_CHECKING:
 FORM = "application/x-www-form-urlencoded"
 _HOST = re.compile(r"[A-Za-z0-9._~%:\[\]-]+")
 _MAX_FIELDS = 1000
+_LARGE_BYTES = 4 * 1024 * 1024  # to copy so much takes the event loop some milliseconds
 _UTF_8 = frozenset({"utf-8", "utf8", "us-ascii"})
 _BULK = re.compile(r"(?:^|,)\s*u=[567]\s*(?:,|;|$)")
 
@@ -222,7 +225,9 @@ class HttpRequest:
                         await asyncio.sleep(REST_S)  # little data can be much work
         if inflating is not None:
             inflating.finish()
-        return b"".join(parts)
+        if self.size <= _LARGE_BYTES:
+            return b"".join(parts)
+        return await asyncio.to_thread(b"".join, parts)  # which lets go of Python's lock meanwhile
 
     def _keep(self, parts: list[bytes], part: bytes) -> None:
         self.size += len(part)
@@ -256,7 +261,12 @@ class HttpRequest:
             UnsupportedMediaType, MalformedRequest: see `decoded`.
         """
         self._check_charset()  # before anything is read
-        return self.decoded(await self.body())
+        body = await self.body()
+        if len(body) > _LARGE_BYTES:
+            pieces = (body[at : at + PIECE] for at in range(0, len(body), PIECE))
+            with suppress(UnicodeDecodeError):
+                return await asyncio.to_thread(joined, codecs.iterdecode(pieces, "utf-8"))
+        return self.decoded(body)
 
     def decoded(self, body: bytes) -> str:
         """A body as text.

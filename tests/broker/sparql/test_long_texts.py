@@ -21,3 +21,11 @@ def test_wherever_it_is_cut(text, other, size):
         assert long_texts.occurrences(text, "{", "<<") == text.count("{") + text.count("<<")
         file = long_texts.Encoded([text, "", other])
         assert b"".join(iter(partial(file.read, 3), b"")) == (text + other).encode()
+
+
+@given(st.lists(texts), st.integers(0, 40), st.integers(0, 40), st.integers(1, 9))
+def test_copies_are_those_made_at_once(parts, start, end, size):
+    whole = "".join(parts)
+    with patch.object(long_texts, "PIECE", size):
+        assert long_texts.joined(parts) == whole
+        assert long_texts.sliced(whole, start, end) == whole[start:end]

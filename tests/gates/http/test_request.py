@@ -222,6 +222,21 @@ async def test_the_text_is_utf_8(charset):
     assert await request_of(b"x", content_type=f"text/plain; charset={charset}").text() == "x"
 
 
+async def test_a_large_text_is_read_like_a_small_one():
+    """Characters are cut in two on the way; an error names its place in the whole."""
+
+    def text_of(body):
+        parts = [body[at : at + 100_000] for at in range(0, len(body), 100_000)]
+        return replace(request_of(*parts), http=HttpConfig(), limits=LimitsConfig()).text()
+
+    text = "x" * 3_000_000 + "é😀x" * 300_000
+    body = text.encode()
+    assert await text_of(body) == text
+    assert await text_of(text.encode("utf-16")) == text
+    with pytest.raises(MalformedRequest, match=f"byte {len(body)} is wrong"):
+        await text_of(body + b"\xc3")
+
+
 def test_headers_of_one_name_are_one_list():
     """RFC 9110, 5.3."""
     request = request_of(accept="text/csv")
