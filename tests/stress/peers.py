@@ -78,8 +78,9 @@ class Listener:
 
     async def hears(self, count: int) -> None:
         """Wait until `count` notifications have come in all, and find that there are not more."""
-        await until(lambda: len(self.heard) >= count)
-        assert len(self.heard) == count
+        known = len(self.errors)
+        await until(lambda: len(self.heard) >= count or len(self.errors) > known or self._reading.done())
+        assert len(self.heard) == count, (self.errors, self.closed_with)
 
     async def close(self) -> None:
         """Close the connection as the protocol wants it."""
