@@ -189,6 +189,11 @@ class Analysis:
         """Whether it reads the dataset outside its WHERE: in a column, in HAVING, or the like."""
         return self._template is not None and any(one.groups for one in self._template.select.expressions)
 
+    @property
+    def has_groups_without_columns(self) -> bool:
+        """Whether it is an ASK or a `SELECT *` with groups.  The store refuses those, but not what they are rewritten to."""
+        return self.group_keys is not None and not (self._template and self._template.select.items)
+
     def may_be_given(self, names: Iterable[Variable]) -> bool:
         """Whether all of these can be given to the store (`asking`), and tell which rows can change."""
         return self._template is not None and all(name.value in self._template.allowed for name in names)

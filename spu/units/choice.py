@@ -66,7 +66,7 @@ def chosen(analysis: Analysis, analyse: Analyse, most_rows: int) -> Choice | Non
     """The unit for an analysed query, None where it must be evaluated whole; `most_rows` may change with one update."""
     query = analysis.query
     timing = analysis.timing
-    if timing is not None and not timing.is_by_times:
+    if (timing is not None and not timing.is_by_times) or analysis.has_groups_without_columns:
         return None
     if analysis.form in {QueryForm.SELECT, QueryForm.ASK}:
         if analysis.lifted is not None:
@@ -76,7 +76,7 @@ def chosen(analysis: Analysis, analyse: Analyse, most_rows: int) -> Choice | Non
             if unit is not None:
                 return Choice(shared_key(analysis), unit, general)
         plain = replace(analysis, lifted=None)
-        unit = _shaped(analysis.form, plain, (), analyse, most_rows)
+        unit = _shaped(analysis.form, plain, None, analyse, most_rows)
         if unit is not None:
             return Choice(query, unit, plain)
         if "LIMIT or OFFSET" in analysis.wellness:
@@ -96,25 +96,28 @@ def _sliced(analysis: Analysis, analyse: Analyse, most_rows: int) -> Choice | No
     plain = analyse(replace(analysis.query, sparql=text))
     if plain.form is not QueryForm.SELECT or plain.distinct or plain.fickle or plain.group_keys is not None:
         return None
-    rows = analyse(plain.asking((Variable(part.variable),)))
-    if not _is_keyed(rows):
+    variable = Variable(part.variable)
+    rows = analyse(plain.asking((variable,)))
+    is_unbound = rows.is_plain and rows.pattern is not None and variable not in rows.certain
+    if is_unbound or not _is_keyed(rows):
         return None
     return Choice(analysis.query, SlicedSpu(analysis.query, part, rows, _way(rows, most_rows)), analysis)
 
 
 def _shaped(
-    form: QueryForm, general: Analysis, lifted: tuple[str, ...], analyse: Analyse, most_rows: int
+    form: QueryForm, general: Analysis, lifted: tuple[str, ...] | None, analyse: Analyse, most_rows: int
 ) -> ShapedSpu | None:
+    """`lifted` is None for a query that shares nothing, and empty for those that differ in their FILTERs' numbers only."""
     timing = general.timing
     if timing is not None and timing.outside and general.group_keys is not None:
-        return _kept(general) if not lifted else None
+        return _kept(general) if lifted is None else None
     if general.group_keys is not None and (general.aggregates is not None or not general.wellness):
-        unit = _aggregate(general, lifted, analyse, most_rows)
+        unit = _aggregate(general, lifted or (), analyse, most_rows)
         if unit is not None:
             return unit
     if general.fickle:
         is_select = form is QueryForm.SELECT and general.group_keys is None
-        return _kept(general) if is_select and not lifted else None
+        return _kept(general) if is_select and lifted is None else None
     if lifted:
         whole_in_keys = _WHOLE_SHAPE_IN_KEYS
         return (
