@@ -202,8 +202,10 @@ _ALONE = (
     "/test_runaway_queries",
     "::test_a_broker_that_is_there_is_used",
     "::test_a_flood_of_statuses_is_refused",
+    "::test_a_hundred_readers_that_stall_and_wake",
     "::test_hundreds_of_copies",
     "::test_memory_grows_by_readers_that_stall",
+    "::test_others_are_answered_as_if_nobody_meant_harm",
 )
 # Of those that start Spark, which takes seconds a job, this one goes through most of what it does.
 _SPARK = ("test_parts",)
