@@ -15,7 +15,6 @@ import os
 import resource
 import signal
 import socket
-import sys
 import threading
 import time
 import warnings
@@ -40,6 +39,7 @@ _NULL = "/dev/null"
 FILE = 4
 # Looked up here: after a fork it is too late for a lock of the loader's.
 _prctl = getattr(ctypes.CDLL(None), "prctl", None)
+_FORKING = threading.Lock()
 _KILL_WAIT_S = 1.0
 # How a process ended is known a moment after its socket closed; on a busy machine its low priority makes that a long one.
 _STATUS_WAIT_S = 10.0
@@ -137,12 +137,20 @@ def fork(run: Callable[[Channel], object], file: int | None = None) -> tuple[Cop
 
 
 def _fork() -> int:
-    if sys.version_info < (3, 12):
-        return os.fork()
-    with warnings.catch_warnings():
+    """The copy never collects garbage, not even while Python's own hooks run in it.
+
+    What is garbage of the parent's must not be finalized there: a store on disk would wait for its threads for ever.
+    """
+    with _FORKING, warnings.catch_warnings():
         # The warning that a copy of many threads may wait for a lock for ever: see above why not this one.
         warnings.simplefilter("ignore", DeprecationWarning)
-        return os.fork()
+        collects, parent = gc.isenabled(), os.getpid()
+        gc.disable()
+        try:
+            return os.fork()
+        finally:
+            if collects and os.getpid() == parent:
+                gc.enable()
 
 
 def _be_child(
@@ -151,7 +159,6 @@ def _be_child(
     """Never returns: whatever stands below on the stack is the parent's."""
     try:
         os.close(ours)
-        gc.disable()  # what of the parent's is garbage must not be finalized here
         run(Channel(alone(its, parent, file)))
     except BaseException:  # noqa: BLE001, S110 - nobody is left to tell
         pass

@@ -55,9 +55,10 @@ class Tracer:
         resource = Resource.create({"service.name": config.service, "service.version": version("triplewire")})
         # Whoever asks decides for the whole trace; those that begin here are sampled.
         sampler = ParentBased(TraceIdRatioBased(config.sample))
-        self._provider = TracerProvider(sampler, resource, shutdown_on_exit=False)
-        self._provider.add_span_processor(self._sender)
-        self._tracer = self._provider.get_tracer("triplewire", version("triplewire"))
+        # Not kept: while a provider lives, it starts threads in each process that is forked, and readers are.
+        provider = TracerProvider(sampler, resource, shutdown_on_exit=False)
+        provider.add_span_processor(self._sender)
+        self._tracer = provider.get_tracer("triplewire", version("triplewire"))
 
     def begin(self, traceparent: str | None, tracestate: str | None) -> Course | None:
         """A course within the trace of the request's headers, or a new one; None where it is not sampled."""
@@ -88,7 +89,7 @@ class Tracer:
 
     def close(self) -> None:
         """Send what waits, for tracing.timeout_s at most."""
-        self._provider.shutdown()
+        self._sender.shutdown()
 
 
 class Sender(SpanProcessor):

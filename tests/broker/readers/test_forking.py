@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 import socket
@@ -89,6 +90,24 @@ def test_a_snapshot_by_a_copy(tmp_path):
     store.extend([quad(f"n{n}", str(n)) for n in range(1000)])
     copy(lambda: str(write_draft(tmp_path, store, 5).path).encode())
     assert list(tmp_path.rglob("*.gz"))
+
+
+def test_a_copy_collects_no_garbage():
+    """Not in Python's own first steps there either: to close a store on disk would wait for threads that are not there."""
+    collecting = set()
+
+    def note(_phase, _info):
+        collecting.add(os.getpid())
+
+    before = gc.get_threshold()
+    gc.callbacks.append(note)
+    gc.set_threshold(1)
+    try:
+        assert copy(lambda: b"%d" % (os.getpid() in collecting)) == b"0"
+    finally:
+        gc.set_threshold(*before)
+        gc.callbacks.remove(note)
+    assert collecting == {os.getpid()} and gc.isenabled()
 
 
 def test_descriptors():

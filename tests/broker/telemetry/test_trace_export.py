@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import threading
 
 import pytest
 from opentelemetry.sdk.trace.export import SpanExporter, SpanExportResult
 
 from triplewire.broker.config import TracingConfig
+from triplewire.broker.readers.forking import run_forked
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.trace_export import Tracer, traces_url
 
@@ -117,15 +117,14 @@ def test_there_is_an_end_to_what_waits():
     assert since(before) == {"dropped": 10, "sent": 10}
 
 
-def test_a_process_that_is_forked_has_no_thread_of_it():
-    """Readers are forked: they send nothing."""
+def test_a_process_that_is_forked_starts_no_thread(monkeypatch):
+    """Readers are forked: they send nothing, and may take no lock that another thread held."""
     tracer = Tracer(config(interval_s=60.0), Kept())
+    started = []
+    start = threading.Thread.start
+    monkeypatch.setattr(threading.Thread, "start", lambda thread: (started.append(thread), start(thread)))
     try:
-        child = os.fork()
-        if not child:
-            os._exit(any(thread.name == "traces" for thread in threading.enumerate()))
-        assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
-        assert any(thread.name == "traces" for thread in threading.enumerate())
+        assert run_forked(threading.Lock(), lambda: b"%d" % len(started), lambda: None) == b"0"
     finally:
         tracer.close()
 
