@@ -15,8 +15,7 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import BrokerError, ShuttingDown, StoreError
 
-from .copied import StoreCopy
-from .process import NoRoom, Unsorted
+from .process import NoRoom, StoreCopy, Unsorted
 from .question import Boolean
 from .usage import Usage
 from .wire import POLL_S

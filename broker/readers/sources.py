@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from triplewire.broker.model import QuadDelta
     from triplewire.broker.runtime.threads import FairLock
 
-    from .copied import StoreCopy
+    from .process import StoreCopy
     from .question import Check
     from .wire import Channel, Frame
 

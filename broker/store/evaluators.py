@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from triplewire.broker.config import LimitsConfig
     from triplewire.broker.dataset.dataset import Dataset
     from triplewire.broker.model import Bindings, Given, Match, QuadDelta, Query, Term
-    from triplewire.broker.readers.copied import StoreCopy
     from triplewire.broker.readers.pool import ReaderProcesses
+    from triplewire.broker.readers.process import StoreCopy
     from triplewire.broker.readers.question import Check
 
 _FEW_BYTES = 1024 * 1024  # of an answer that the core waits for
