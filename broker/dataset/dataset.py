@@ -119,7 +119,7 @@ class Dataset:
         self._swapped: list[Callable[[], None]] = []
         self._missed: deque[QuadDelta] | None = None
         self._retired: pyoxigraph.Store | None = None
-        self._spent: list[pyoxigraph.Quad] = []
+        self._spent: list[object] = []
         self._written_at = self._retired_at = self._spent_at = 0.0
         self._failed = False
         self._revive_at = 0.0
@@ -320,8 +320,11 @@ class Dataset:
         self.churn.count(delta)
         if len(delta.inserted) + len(delta.deleted) > _MANY:
             self._free_spent()
-            loose = [quads for quads in (delta.inserted, delta.deleted) if isinstance(quads, set | frozenset)]
-            self._spent = [quad for quads in loose for quad in quads]
+            spent: list[object] = []
+            for quads in (delta.inserted, delta.deleted):
+                # The sets that are made for large changes free themselves in steps, on the thread that has them last
+                spent += (quad for quad in quads) if isinstance(quads, set | frozenset) else [quads]
+            self._spent = spent
             self._spent_at = time.monotonic()
         self._written_at = time.monotonic()
         for told in self._listeners:

@@ -14,8 +14,9 @@ import gc
 
 # So many new subscriptions take about 15 ms to collect.
 _STEP = 20_000
-# Python's own are 700, 10, 10: one bulk update would be collected over and over.
-_THRESHOLDS = (20_000, 20, 50)
+# Python's own are 700, 10, 10: one bulk update would be collected over and over.  The first two bound what the middle
+# generation holds, and so the pause for it while a large change is worked out: 60,000 quads take 30 ms.
+_THRESHOLDS = (20_000, 2, 150)
 # mallopt(3): glibc's numbers for its parameters, and its own sizes, which it else raises with each large block that is freed.
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 _LARGE_BYTES = 128 * 1024

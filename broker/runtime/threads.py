@@ -97,3 +97,4 @@ class Workers:
                 work()
             except BaseException:  # a panic inside Oxigraph is one; the next work comes
                 log.exception("! %s", threading.current_thread().name)
+            del work  # what it holds may be large, and is not to wait for the next one

@@ -1,4 +1,4 @@
-"""The quads of a very large insertion, as compressed text: as objects they would take as much memory again as the store."""
+"""Sets for the quads of a very large change: one plain set would hold Python's lock whenever it grows, and when it is freed."""
 
 from __future__ import annotations
 
@@ -15,10 +15,56 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator
 
 _T = TypeVar("_T")
+_SHARDS = 251
 
 
-class PackedQuads(AbstractSet[Quad]):
-    """A set of quads, which are parsed again whenever it is gone through."""
+class _Quads(AbstractSet[Quad]):
+    @classmethod
+    def _from_iterable(cls, items: Iterable[_T]) -> frozenset[_T]:
+        """What the operators of sets give."""
+        return frozenset(items)
+
+
+class ShardedQuads(_Quads):
+    """Quads that go, in many small sets; the store may have some that no text can name."""
+
+    def __init__(self) -> None:
+        self._shards: list[set[Quad]] = [set() for _ in range(_SHARDS)]
+
+    def update(self, quads: Iterable[Quad]) -> None:
+        """Add some quads."""
+        for quad in quads:
+            self._shards[hash(quad) % _SHARDS].add(quad)
+
+    def difference_update(self, quads: Iterable[Quad]) -> None:
+        """Remove those of the quads that are here."""
+        for quad in quads:
+            self._shards[hash(quad) % _SHARDS].discard(quad)
+
+    def __contains__(self, quad: object) -> bool:
+        return quad in self._shards[hash(quad) % _SHARDS]
+
+    def __iter__(self) -> Iterator[Quad]:
+        for shard in self._shards:
+            yield from shard
+
+    def __len__(self) -> int:
+        return sum(map(len, self._shards))
+
+    def __bool__(self) -> bool:
+        return any(self._shards)
+
+    def __del__(self) -> None:
+        """Free them in steps, between which other threads go on."""
+        for shard in self._shards:
+            shard.clear()
+
+
+class PackedQuads(_Quads):
+    """Quads that come, as compressed text that is parsed again whenever they are gone through.
+
+    As objects they would take as much memory again as the store.
+    """
 
     def __init__(self) -> None:
         self._blocks: list[bytes] = []
@@ -62,10 +108,6 @@ class PackedQuads(AbstractSet[Quad]):
         """Free them in steps, between which other threads go on."""
         for digests in self._digests:
             digests.clear()
-
-    @classmethod
-    def _from_iterable(cls, items: Iterable[_T]) -> frozenset[_T]:
-        return frozenset(items)
 
 
 def _digest(line: bytes) -> bytes:

@@ -12,7 +12,7 @@ from triplewire.broker.model import QuadDelta
 from triplewire.broker.rights import ALL, name_of
 
 from .canonical import canonical
-from .packed import PackedQuads
+from .packed import PackedQuads, ShardedQuads
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -44,7 +44,7 @@ class StagedChanges:
         self._rights = rights
         self._pause = pause
         self._inserted: set[Quad] | PackedQuads = set()
-        self._deleted: set[Quad] = set()
+        self._deleted: set[Quad] | ShardedQuads = set()
         self._created: set[NamedNode] = set()
         self._dropped: set[NamedNode] = set()
         self._emptied: set[GraphName] = set()
@@ -79,7 +79,7 @@ class StagedChanges:
             stored = canonical(some)
             if self._rights is not ALL:
                 _check(stored, self._rights.may_write, "taken from")
-            self._deleted.update([quad for quad in stored if quad in self._store])
+            self._take([quad for quad in stored if quad in self._store])
             if self._inserted:
                 self._inserted.difference_update(stored)
 
@@ -89,11 +89,17 @@ class StagedChanges:
         for some in self._in_parts(there):
             if self._rights is not ALL:
                 _check(some, self._rights.may_write, "taken from")
-            self._deleted.update(quad for quad in some)
+            self._take(some)
         if self._inserted:
             self._inserted.difference_update([quad for quad in self._inserted if quad.graph_name == graph])
         if not isinstance(graph, BlankNode):
             self._emptied.add(graph)
+
+    def _take(self, stored: list[Quad]) -> None:
+        self._deleted.update(stored)
+        if isinstance(self._deleted, set) and len(self._deleted) > _MANY:
+            loose, self._deleted = self._deleted, ShardedQuads()
+            self._deleted.update(loose)
 
     def quads(self, graph: GraphName) -> list[Quad]:
         """The quads of one graph."""

@@ -328,10 +328,10 @@ def _place(term: Term | DefaultGraph, names: dict[str, str], variables: dict[str
 
 
 def _literal(term: Literal) -> Place:
-    number = term.value.removeprefix(_CONSTANT_MARK)
-    if len(number) == len(term.value):
+    text = term.value  # each look is a copy
+    if not text.startswith(_CONSTANT_MARK):
         return term
-    datatype = term.datatype
+    number, datatype = text.removeprefix(_CONSTANT_MARK), term.datatype
     if term.language is not None:
         return Constant(int(number), None, term.language, term.direction)
     return Constant(int(number), None if datatype in _IMPLIED else datatype)

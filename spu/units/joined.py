@@ -43,8 +43,8 @@ _SUBJECT, _OBJECT, _NAMED, _PREDICATE = 8, 4, 3, 2
 # A subject's quads are read all at once, where there are no more, and several patterns are about it.
 _MUCH = 32
 _NO_SUBJECT = (Literal, Triple)
-# What a join may go through, and for each changed quad: about a tenth of a second.
-_STEPS, _STEPS_A_QUAD = 20_000, 20
+# What a join may go through, and for each changed quad: about as long as the core has for a query.
+_STEPS, _STEPS_A_QUAD = 10_000, 20
 
 
 class _Place(NamedTuple):
@@ -260,7 +260,7 @@ class _Join:
         """
         self._steps += 1
         if self._steps > self._most_steps:
-            raise OverBudget(f"to join what has changed takes more than {self._most_steps} steps")
+            raise self._over_budget()
         if depth == len(steps):
             self._take(slots)
             return
@@ -293,7 +293,24 @@ class _Join:
         ]
         if isinstance(subject, _NO_SUBJECT) or not (predicate is None or isinstance(predicate, NamedNode)):
             return ()
-        return self._match(subject, predicate, object_, graph)
+        found = self._match(subject, predicate, object_, graph)
+        return self._counted(found) if subject is None and object_ is None else found
+
+    def _counted(self, quads: Iterable[Quad]) -> list[Quad]:
+        """Those of a pattern of which neither end is known: to count them first takes half as long as to join them.
+
+        Raises:
+            OverBudget: they are too many.
+        """
+        left = self._most_steps - self._steps
+        # Other threads get Python's lock within a comprehension, not within `list`
+        found = [quad for quad in islice(quads, left + 1)]  # noqa: C416
+        if len(found) > left:
+            raise self._over_budget()
+        return found
+
+    def _over_budget(self) -> OverBudget:
+        return OverBudget(f"to join what has changed takes more than {self._most_steps} steps")
 
     def _extend_by(
         self,

@@ -61,9 +61,7 @@ def table():
 
 @pytest.fixture
 def broker():
-    running = RunningBroker.start(
-        "--set=log.level=WARNING", "--set=limits.update_s=300", "--set=limits.query_s=5"
-    )
+    running = RunningBroker.start("--set=log.level=WARNING", "--set=limits.update_s=300")
     yield running
     assert running.stop() == 0
 
@@ -150,7 +148,7 @@ def test_an_endless_subscription(broker, table):
         Subscriber(broker.ws) as client,
     ):
         client.say({"subscribe": {"sparql": PRODUCT}})
-        assert "limits.query_s" in client.hear(60)["error_description"]
+        assert "limits.query_s" in client.hear(90)["error_description"]
     for row in (queries, updates):
         table.add("a product, subscribed", *row, None)
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import gc
 import subprocess
 import sys
+from itertools import accumulate
+from operator import mul
 
 import pytest
 
@@ -70,12 +72,14 @@ def test_cycles_are_collected_before_they_would_be_frozen():
 
 
 def test_what_the_start_made_is_left_out():
-    """And there are fewer collections from then on."""
+    """And there are fewer collections from then on; those of the middle generation are short."""
     before = gc.get_threshold()
     try:
         settle()
         assert gc.get_freeze_count() > 10_000
-        assert all(new > old for new, old in zip(gc.get_threshold(), (700, 10, 10), strict=True))
+        now, usual = (list(accumulate(each, mul)) for each in (gc.get_threshold(), (700, 10, 10)))
+        assert all(new > old for new, old in zip(now, usual, strict=True))
+        assert now[1] <= 50_000
     finally:
         gc.set_threshold(*before)
 

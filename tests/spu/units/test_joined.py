@@ -13,7 +13,7 @@ from support.examples import examples
 from support.stores import EX, PROLOGUE, embedded
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.broker.errors import RequestTooLarge
+from triplewire.broker.errors import OverBudget, RequestTooLarge
 from triplewire.broker.model import QuadDelta, Query, Replay, Update
 from triplewire.spu.analysis.analysis import analyse
 from triplewire.spu.units.joined import JoinedRows
@@ -284,6 +284,17 @@ def test_an_update_that_was_not_written_leaves_nothing():
     way.before(QuadDelta(frozenset([four]), frozenset([one])), store)
     ((came, went),) = replayed(store, inserted(five), way)
     assert (came, went) == (Counter([(A, Literal(5), Literal(3))]), Counter())
+
+
+@pytest.mark.parametrize("where", ["?a :p ?b . ?c :q ?d", "?a :p ?b . ?c :q ?c"])
+def test_no_more_is_read_than_the_core_has_time_for(where):
+    """Nor where nothing that is read fits."""
+    store, way = embedded(), joined(Query(f"{PROLOGUE} SELECT * {{ {where} }}"), 100_000)
+    store.replay(Replay(inserted(*(Quad(A, Q, Literal(n)) for n in range(12_000))), 0, leap=True))
+    counting = Counting(store)
+    with pytest.raises(OverBudget):
+        way.having({Quad(A, P, B)}, counting)
+    assert counting.taken < 11_000
 
 
 @pytest.mark.parametrize("comes", [True, False])
