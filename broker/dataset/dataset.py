@@ -33,9 +33,16 @@ from triplewire.broker.runtime.threads import FairLock
 from .churn import Churn
 from .copying import copy_from, copy_of
 from .delta_writer import with_implied, write_alone, write_delta
-from .disk import catch_up, check_room, open_for_reading, open_store
+from .disk import (
+    catch_up,
+    check_room,
+    open_for_reading,
+    open_store,
+    read_position,
+    remove_position,
+    write_position,
+)
 from .keeping import Keeper
-from .position import read_position, remove_position, write_position
 
 if TYPE_CHECKING:
     from collections.abc import Callable

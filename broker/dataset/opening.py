@@ -25,10 +25,9 @@ from triplewire.broker.journal.snapshot_writer import write_draft
 from .churn import Churn
 from .copying import copy_of
 from .dataset import Dataset, Kept
-from .disk import catch_up, open_store
+from .disk import catch_up, open_store, read_position, remove_position, write_position
 from .epochs import Epochs
 from .outgoing import Outgoing
-from .position import read_position, remove_position, write_position
 
 if TYPE_CHECKING:
     from triplewire.broker.config import JournalConfig, StoreConfig

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import BrokerError, ShuttingDown, StoreError
 
+from .memory import Usage
 from .process import NoRoom, StoreCopy, Unsorted
 from .question import Boolean
-from .usage import Usage
 from .wire import POLL_S
 
 if TYPE_CHECKING:

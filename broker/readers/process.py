@@ -215,7 +215,7 @@ class ReaderProcess:
 
 
 class StoreCopy:
-    """Answers for whichever thread uses it, until that closes it."""
+    """A reader process that keeps to one moment's dataset; it answers whichever thread uses it, until that closes it."""
 
     def __init__(
         self, process: ReaderProcess, before: tuple[Frame, ...], give_back: Callable[[ReaderProcess], None]

@@ -35,10 +35,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Hashable
 
     from triplewire.broker.model import Query
-    from triplewire.spu.analysis.analysis import Analysis
+    from triplewire.spu.analysis.analysis import Analysis, Lifted
 
-    from .changes import Changes
-    from .unit import Spu
+    from .unit import Changes, Spu
 
     Analyse = Callable[[Query], Analysis]
 
@@ -71,8 +70,7 @@ def chosen(analysis: Analysis, analyse: Analyse, most_rows: int) -> Choice | Non
     if analysis.form in {QueryForm.SELECT, QueryForm.ASK}:
         if analysis.lifted is not None:
             general = analyse(analysis.lifted.query)
-            lifted = tuple(variable.value for variable in analysis.lifted.variables)
-            unit = _shaped(analysis.form, general, lifted, analyse, most_rows)
+            unit = _shaped(analysis.form, general, analysis.lifted, analyse, most_rows)
             if unit is not None:
                 return Choice(shared_key(analysis), unit, general)
         plain = replace(analysis, lifted=None)
@@ -105,19 +103,20 @@ def _sliced(analysis: Analysis, analyse: Analyse, most_rows: int) -> Choice | No
 
 
 def _shaped(
-    form: QueryForm, general: Analysis, lifted: tuple[str, ...] | None, analyse: Analyse, most_rows: int
+    form: QueryForm, general: Analysis, shared: Lifted | None, analyse: Analyse, most_rows: int
 ) -> ShapedSpu | None:
-    """`lifted` is None for a query that shares nothing, and empty for those that differ in their FILTERs' numbers only."""
+    """`shared` is None for a query that shares its unit with none; those that differ in numbers only lift no variable."""
+    lifted = () if shared is None else tuple(variable.value for variable in shared.variables)
     timing = general.timing
     if timing is not None and timing.outside and general.group_keys is not None:
-        return _kept(general) if lifted is None else None
+        return _kept(general) if shared is None else None
     if general.group_keys is not None and (general.aggregates is not None or not general.wellness):
-        unit = _aggregate(general, lifted or (), analyse, most_rows)
+        unit = _aggregate(general, lifted, analyse, most_rows)
         if unit is not None:
             return unit
     if general.fickle:
         is_select = form is QueryForm.SELECT and general.group_keys is None
-        return _kept(general) if is_select and lifted is None else None
+        return _kept(general) if is_select and shared is None else None
     if lifted:
         whole_in_keys = _WHOLE_SHAPE_IN_KEYS
         return (

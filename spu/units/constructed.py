@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from triplewire.broker.model import Dataset, QuadDelta, Query, Row
     from triplewire.spu.cases import Case
 
-    from .changes import Changes
     from .construct import Template
+    from .unit import Changes
 
 _NAMES = ("subject", "predicate", "object")
 

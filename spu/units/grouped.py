@@ -19,10 +19,10 @@ from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Bindings, BindingsDelta, QueryForm
 
 from .best import Unknown
-from .costs import Costs
-from .measures import Group, Measures
+from .keyed import Costs
 from .reached import TouchedKeys
 from .shaped import ShapedSpu, picker
+from .totals import Group, Measures
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from triplewire.spu.analysis.analysis import Analysis
     from triplewire.spu.cases import Case
 
-    from .changes import Changes
+    from .unit import Changes
 
     Key: TypeAlias = tuple[Term | None, ...]
     # How many solutions more, or less, there are with these values of what is aggregated.

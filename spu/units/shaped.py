@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from triplewire.broker.model import Dataset, QuadDelta, Query, Row, Term
     from triplewire.spu.analysis.analysis import Analysis
 
-    from .changes import Changes
+    from .unit import Changes
 
 _TRUE, _FALSE = (Literal(True),), (Literal(False),)
 _BOOLEAN = ("boolean",)

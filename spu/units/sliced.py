@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from triplewire.spu.analysis.analysis import Analysis
     from triplewire.spu.cases import Case
 
-    from .changes import Changes
+    from .unit import Changes
 
 
 class Slice(NamedTuple):

@@ -11,7 +11,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta
+    from collections import Counter
+    from collections.abc import Mapping
+
+    from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Row
 
 
 class Spu(Protocol):
@@ -36,5 +39,34 @@ class Spu(Protocol):
 
         Raises:
             BrokerError: the query can no longer be evaluated; the unit is of no more use.
+        """
+        ...
+
+
+class Changes(Protocol):
+    """Finds the rows of a query that come and go with an update, without keeping its answer; it lives on the core thread."""
+
+    @property
+    def places(self) -> Mapping[str, int]:
+        """Where each variable is in a row."""
+        ...
+
+    @property
+    def words(self) -> str:
+        """How they are found, for people."""
+        ...
+
+    def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
+        """An update is about to be written: exactly `delta`, or None where the change is not known.
+
+        Raises:
+            BrokerError: the query can't be evaluated.
+        """
+
+    def after(self, delta: QuadDelta | None, dataset: Dataset) -> tuple[Counter[Row], Counter[Row]]:
+        """The rows that came, and those that went, with the update just written; a row may be in both, and cancels.
+
+        Raises:
+            BrokerError: the query can't be evaluated.
         """
         ...

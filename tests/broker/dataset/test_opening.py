@@ -14,7 +14,7 @@ from pyoxigraph import BlankNode, NamedNode, Quad
 from support.deltas import replacement
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.dataset import position
+from triplewire.broker.dataset import disk
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.inspection import dump, verify
@@ -132,11 +132,11 @@ def test_a_half_made_store_is_made_anew(tmp_path, caplog):
     write(dataset, range(1, 10))
     before = content(dataset)
     dataset.close()
-    position.remove_position(tmp_path)
+    disk.remove_position(tmp_path)
     again = opened(tmp_path, "disk")
     assert content(again) == before
     again.close()
-    assert position.read_position(tmp_path).sequence == 9
+    assert disk.read_position(tmp_path).sequence == 9
 
 
 def test_a_store_that_is_too_old_is_made_anew(tmp_path):
@@ -178,7 +178,7 @@ def test_a_store_that_outlived_its_journal_has_the_word(tmp_path):
 def test_after_a_loss_of_power_the_store_has_the_word(tmp_path, monkeypatch):
     """It may have what the journal has lost: a snapshot says what there is."""
     die(tmp_path, "disk", "dataset.flush(); dataset.store.add(BLANK); dataset.store.flush()")
-    monkeypatch.setattr(position, "this_boot", lambda: "another")
+    monkeypatch.setattr(disk, "this_boot", lambda: "another")
     again = opened(tmp_path, "disk")
     assert BLANK in again.store
     again.close()

@@ -10,7 +10,7 @@ from support.faults import until
 from support.readers import quad
 
 from triplewire.broker.errors import Overloaded
-from triplewire.broker.readers.usage import Usage, private_bytes
+from triplewire.broker.readers.memory import Usage, private_bytes
 
 COUNT = 150_000
 ALL = "SELECT (COUNT(*) AS ?n) { ?s ?p ?o }"

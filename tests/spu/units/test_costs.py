@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.spu.units.costs import Costs
+from triplewire.spu.units.keyed import Costs
 
 seconds = st.floats(1e-6, 10)
 
