@@ -1,6 +1,7 @@
 """Seeded queries that put each construct wherever the grammar lets it stand, held against `NaiveSpu`.
 
-EXISTS in any expression, sub-SELECTs with groups and slices, variables that nothing binds, and what is no query.
+EXISTS in any expression, sub-SELECTs with groups and slices, variables that nothing binds, and what is no query; over
+values of several kinds, datasets that a request names, and graphs that its client may not read.
 TRIPLEWIRE_EXAMPLES is how many are tried.
 """
 
@@ -14,11 +15,14 @@ import pytest
 from support.equivalence import Disagreement, Judged, Tally, reproduction, shrunk
 from support.examples import examples
 from support.sparql_strategies import PROLOGUE
+from support.stores import EX
 
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.model import Query, Update
+from triplewire.broker.rights import DEFAULT
 
 EXAMPLES = int(os.environ.get("TRIPLEWIRE_EXAMPLES", examples(500)))
+XSD = "http://www.w3.org/2001/XMLSchema#"
 # A name in capitals behind $ is replaced by one of its choices, which " | " divides; deep down, by the first.
 RULES = {
     "THING": ":a | :b | :c | :d",
@@ -61,12 +65,24 @@ RULES = {
     "OTHER": "ASK { $GROUP } | CONSTRUCT { ?s :y ?v . ?o :z ?s } { $GROUP } | DESCRIBE $WHO { $GROUP }"
     " | CONSTRUCT { ?s :y ?v } { $GROUP } ORDER BY ?s ?v LIMIT 2 | SELECT $WHO $WHAT { $GROUP } GROUP BY $WHO",
     "QUERY": "$SELECT | $SELECT | $SELECT | $SELECT | $OTHER | SELECT ?s ?v { $LATEST } | SELECT ?s ?v { $LATEST FILTER($WHAT $OP $N) }",
-    "SAID": "$THING $LINK $THING . | $THING $HAS $N .",
+    # No two are equal, so none tie in an order
+    "ODD": f"0.5 | 2.50 | -1 | 'a' | 'b'@en | true | :a | '07'^^<{XSD}int> | 'x'^^<{XSD}integer>"
+    f" | '2020-01-01T00:00:00Z'^^<{XSD}dateTime>",
+    "VALUE": "$N | $N | $N | $N | $ODD",
+    "SAID": "$THING $LINK $THING . | $THING $HAS $VALUE .",
     "QUAD": "$SAID | $SAID | $SAID | $SAID | $SAID | GRAPH :g { $SAID } | GRAPH :h { $SAID }",
     "UPDATE": "INSERT DATA { $QUAD } | INSERT DATA { $QUAD $QUAD $QUAD } | DELETE DATA { $QUAD $QUAD $QUAD }"
     " | DELETE WHERE { $THING :v ?v } ; INSERT DATA { $THING :v $N } | DELETE WHERE { $THING $LINK ?o }"
     " | DELETE WHERE { $THING :t ?t } ; INSERT DATA { $QUAD $QUAD }",
 }
+G, H = f"{EX}g", f"{EX}h"
+DATASETS = [
+    *[{}] * 6,
+    {"default_graphs": (G, H)},
+    {"default_graphs": (G,), "named_graphs": (H,)},
+    {"readable": frozenset({DEFAULT, G})},
+    {"readable": frozenset({G, H})},
+]
 _RECURSIVE, _DEEP = {"PATH", "TEST", "NUMBER", "PART", "GROUP"}, 7
 pytestmark = pytest.mark.timeout(0 if "TRIPLEWIRE_EXAMPLES" in os.environ else 300)
 
@@ -79,19 +95,20 @@ def drawn(rng, name, depth=0):
 
 def play(tally, rng, text):
     """The query, and one with other constants, over random data and updates; whether it was accepted."""
-    judged = Judged(tally)
+    union, dataset = rng.choice([False, False, True]), rng.choice(DATASETS)
+    judged = Judged(tally, union=union)
     like = re.sub(r":[abcd]\b", lambda _: drawn(rng, "THING"), text)
     like = re.sub(r"(?<=[<>=] )\d\b", lambda _: drawn(rng, "N"), like)
     data = " ".join(drawn(rng, "QUAD") for _ in range(rng.choice([4, 15, 25])))
     try:
         judged.take(Update(f"{PROLOGUE}INSERT DATA {{ {data} }}"))
-        if not judged.take(Query(PROLOGUE + text)):
+        if not judged.take(Query(PROLOGUE + text, **dataset)):
             return False
-        judged.take(Query(PROLOGUE + like))
+        judged.take(Query(PROLOGUE + like, **dataset))
         for _ in range(20):
             judged.take(Update(PROLOGUE + drawn(rng, "UPDATE")))
     except Disagreement:
-        pytest.fail(reproduction(shrunk(judged.steps)), pytrace=False)
+        pytest.fail(reproduction(shrunk(judged.steps, union=union), union=union), pytrace=False)
     except SparqlSyntaxError:
         pytest.fail(f"it can be subscribed to, but not asked: {text}")
     finally:
