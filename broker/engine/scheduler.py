@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import threading
 import time
 from collections import deque
 from concurrent.futures import Future
@@ -72,6 +73,9 @@ log = logging.getLogger("triplewire.broker.scheduler")
 _R = TypeVar("_R")
 _T = TypeVar("_T")
 
+# So long the event loop stands back for the core: for each request that it hands over, and for all of one turn.
+_EACH_S, _TURN_S = 0.001, 0.005
+
 
 @dataclass(slots=True)
 class _Job:
@@ -117,6 +121,7 @@ class Scheduler:
         # What is enqueued is counted on the event loop, what has begun on the core thread.
         self._enqueued = self._begun = 0
         self._bulk: deque[_Job] = deque()
+        self._arrived: list[tuple[_Job, bool]] = []  # in this turn of the event loop, and whether it is bulk
         self._closing = False
         self._stopped = False
         self._busy_since: float | None = None
@@ -303,12 +308,32 @@ class Scheduler:
             self._answered_at = time.monotonic()
         self._admitted += 1
         self._idle.clear()
-        if bulk:
-            self._bulk.append(job)
-            self._lane.submit(self._run_bulk)
-        else:
-            self._enqueued += 1
-            self._lane.submit(lambda: self._run_next(job))
+        if not self._arrived:
+            self._loop.call_soon(self._hand_over)
+        self._arrived.append((job, bulk))
+
+    def _hand_over(self) -> None:
+        """Give the core what has come in one turn of the event loop, and wait a moment for it where it is free.
+
+        Two threads that both work pass Python's lock back and forth at each call of the system, which costs more than a
+        small request.  A disk that stalls, or a request that takes long, holds up the loop for that moment only.
+        """
+        arrived, self._arrived = self._arrived, []
+        is_free = self._busy_since is None and self._enqueued == self._begun
+        for job, bulk in arrived:
+            if bulk:
+                self._bulk.append(job)
+                self._lane.submit(self._run_bulk)
+            else:
+                self._enqueued += 1
+                self._lane.submit(partial(self._run_next, job))
+        if is_free:
+            done = threading.Lock()
+            done.acquire()
+            self._is_woken = True
+            self._lane.submit(done.release)
+            done.acquire(timeout=min(_EACH_S * len(arrived), _TURN_S))
+            self._deliver()
 
     async def query(self, query: Query, choose: Choose, *, compress: bool = False) -> Answer:
         """The answer to a query, its first bytes already there; close it when done.

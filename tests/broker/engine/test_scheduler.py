@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 
 import pytest
 from support.cores import insert, values
@@ -10,6 +11,7 @@ from support.scheduling import Inbox, turn
 from support.stores import EX
 
 from triplewire.broker.config import LimitsConfig
+from triplewire.broker.engine import scheduler
 from triplewire.broker.errors import (
     DeadlineExceeded,
     EngineError,
@@ -41,6 +43,21 @@ async def test_messages_come_before_the_reply(running):
     inbox, _ = await one.subscribed()
     assert await one.scheduler.submit(insert(1)) == Updated(notified=1)
     assert len(inbox.messages) == 2
+
+
+async def test_the_loop_waits_for_the_core_once_and_only_while_that_is_free(running, monkeypatch):
+    """A request that does not end, as on a disk that stalls, holds up the loop for a moment; those behind it not at all."""
+    monkeypatch.setattr(scheduler, "_EACH_S", 0.5)
+    monkeypatch.setattr(scheduler, "_TURN_S", 0.5)
+    one = running()
+    one.gate.clear()
+    began, waiting = time.monotonic(), []
+    for number in range(10):
+        waiting.append(one.submit(insert(number)))
+        await turn()
+    assert 0.5 <= time.monotonic() - began < 2.5
+    one.gate.set()
+    assert await asyncio.gather(*waiting) == [Updated()] * 10
 
 
 async def test_the_queue_is_bounded(running):
