@@ -12,7 +12,7 @@ sub-SELECT with an aggregate plans what is in it twice; a filter is copied into 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import QueryTooComplex
 
@@ -21,30 +21,13 @@ from .lexer import tokens
 if TYPE_CHECKING:
     from triplewire.broker.config import LimitsConfig
 
-    from .lexer import Token
-
 _OPENERS = frozenset({"(", "{", "[", "<<", "<<(", "{|"})
 _CLOSERS = frozenset({")", "}", "]", ">>", ")>>", "|}"})
 _OPERATORS = frozenset({"&&", "||", "!", "+", "-", "*", "/", "|", "^", "=", "!=", "<", ">", "<=", ">="})
 _SEPARATORS = frozenset({".", ";", ",", "~"})
 _PATH = frozenset({"|", "/", "^", "!"})
-_OPERATOR_WORDS = frozenset(
-    {
-        "UNION",
-        "OPTIONAL",
-        "MINUS",
-        "FILTER",
-        "BIND",
-        "AS",
-        "EXISTS",
-        "NOT",
-        "IN",
-        "SERVICE",
-        "SELECT",
-        "LATERAL",
-    }
-)
 _OWN_SCOPE = frozenset({"OPTIONAL", "UNION", "MINUS", "EXISTS", "SERVICE", "LATERAL"})
+_OPERATOR_WORDS = _OWN_SCOPE | {"FILTER", "BIND", "AS", "NOT", "IN", "SELECT"}
 _CLAUSES = frozenset({"SELECT", "GROUP", "HAVING", "ORDER"})
 _DATA_WORDS = frozenset({"DATA", "INSERT", "DELETE", "CONSTRUCT", "VALUES"})
 _TERM_WORDS = frozenset({"TRUE", "FALSE", "A"})
@@ -123,28 +106,27 @@ class Counter:
 
     def _tokens(self, sparql: str, start: int) -> int | None:
         """Walk on; the place where Oxigraph reads `<` where the standard's longest match reads an IRI, or None."""
-        for token in tokens(sparql, start):
+        for kind, text, at, _ in tokens(sparql, start):
             top = self.stack[-1]
             self.copied += top.copied
-            if token.kind == "symbol":
-                self._symbol(token.text)
-            elif token.kind == "word":
-                self._word(token)
-            elif token.kind == "iri" and top.expression and self._is_operand():
+            if kind == "symbol":
+                self._symbol(text)
+            elif kind == "word":
+                self._word(text.upper())
+            elif kind == "iri" and top.expression and self._is_operand():
                 self._symbol("<")  # `1<((2))&&3>0`
                 self.looked_into_iris = True
                 self.last, self.last_kind = "<", "symbol"
-                return token.start + 1
+                return at + 1
             else:
-                self._term(token.kind)
-            self.last, self.last_kind = token.text, token.kind
+                self._term(kind)
+            self.last, self.last_kind = text, kind
         return None
 
     def _is_operand(self) -> bool:
         return self.last_kind in _OPERANDS or self.last == ")" or self.last.upper() in _TERM_WORDS
 
     def _symbol(self, symbol: str) -> None:
-        top = self.stack[-1]
         if symbol in _OPENERS:
             self._open(symbol)
         elif symbol in _CLOSERS:
@@ -155,8 +137,8 @@ class Counter:
                 self._end_of_operation()
             else:
                 self._join(1)
-        elif symbol in _OPERATORS and not top.data:
-            self._operator(1)
+        elif symbol in _OPERATORS and not (top := self.stack[-1]).data:
+            self._operator()
             if not top.expression:
                 self._path(symbol)
 
@@ -170,12 +152,12 @@ class Counter:
                 bracket.scope = _Scope(above.scope.selects, optional=self.own == "OPTIONAL")
             self.own, self.clause, self.data, self.constraint = "", "", False, False
         elif symbol == "(":
-            bracket.expression = bool(
-                above.expression or self.clause or self.constraint or _is_call(self.last, self.last_kind)
-            )
+            # After `a`, the verb, it opens a list and no arguments
+            is_call = self.last_kind == "word" and self.last.upper() not in _TERM_WORDS
+            bracket.expression = bool(above.expression or self.clause or self.constraint or is_call)
             bracket.copied = above.copied or bracket.expression
             if self.clause not in {"", "SELECT"} and not above.expression:
-                self._operator(1)
+                self._operator()
             self.branching = self.branching or not bracket.expression
             self.constraint = False
         if symbol != "(":
@@ -184,7 +166,9 @@ class Counter:
         if not bracket.expression and not above.expression:
             self._join(_PAIR if above.kind == "(" or symbol in {"{|", "<<"} else 1)
         if len(self.stack) > self.limits.nesting:
-            self._refuse(f"brackets are nested more than {self.limits.nesting} deep (limits.nesting)")
+            raise QueryTooComplex(
+                f"brackets are nested more than {self.limits.nesting} deep (limits.nesting)"
+            )
 
     def _close(self, symbol: str) -> None:
         if symbol != ")":
@@ -207,11 +191,10 @@ class Counter:
         else:
             self._settle(scope)
 
-    def _word(self, token: Token) -> None:
-        word = token.text.upper()
+    def _word(self, word: str) -> None:
         self.declaring = word == "PREFIX"
         if word in _OPERATOR_WORDS:
-            self._operator(1)
+            self._operator()
             self.stack[-1].scope.nodes += 1
         if word in _OWN_SCOPE:
             self.own = word
@@ -226,7 +209,7 @@ class Counter:
         elif word == "WHERE":  # DELETE WHERE and CONSTRUCT WHERE are patterns
             self.data, self.clause = False, ""
         elif word in _TERM_WORDS:
-            self._term(token.kind)
+            self._term("word")
         if word in {"VALUES", "SERVICE"}:
             self._join(1)
         self.unions += word == "UNION"
@@ -243,7 +226,7 @@ class Counter:
                 self._join(1)
         elif kind in _NAMES and self.last_kind in _NAMES and len(self.stack) == 1:
             if not self.declaring:
-                self._operator(1)  # DESCRIBE <a> <b>: one join each
+                self._operator()  # DESCRIBE <a> <b>: one join each
             self.declaring = False
 
     def _path(self, symbol: str) -> None:
@@ -257,7 +240,7 @@ class Counter:
             level = self.closures + 1 if self.last == ")" else 1
             top.closures = max(top.closures, level)
             if level > _CLOSURES:
-                self._refuse(f"the * and + of a path are nested more than {_CLOSURES} deep")
+                raise QueryTooComplex(f"the * and + of a path are nested more than {_CLOSURES} deep")
 
     def _end_of_path(self) -> None:
         if self.branching and self.steps:
@@ -267,21 +250,21 @@ class Counter:
     def _end_of_operation(self) -> None:
         self._end_of_path()
         if self.copied * (self.unions + 1) > _COPIES:
-            self._refuse("a filter is too large to be copied into every branch of UNION")
+            raise QueryTooComplex("a filter is too large to be copied into every branch of UNION")
         self._settle(self.stack[0].scope)
         self.operators, self.copied, self.unions, self.stack = 0, 0, 0, [_Bracket("", _Scope())]
 
     def _settle(self, scope: _Scope) -> None:
         self.cost += scope.cost()
         if self.cost > _BUDGET * max(self.limits.joins, _FEW_JOINS) ** 4:
-            self._refuse(
+            raise QueryTooComplex(
                 "planning it would take too long: too many joins in or around each other (limits.joins)"
             )
 
-    def _operator(self, count: int) -> None:
-        self.operators += count
+    def _operator(self) -> None:
+        self.operators += 1
         if self.operators > self.limits.operators:
-            self._refuse(
+            raise QueryTooComplex(
                 f"one query or operation has more than {self.limits.operators} operators (limits.operators)"
             )
 
@@ -289,18 +272,11 @@ class Counter:
         top = self.stack[-1]
         if top.data or top.expression:
             return
-        top.scope.joins += count
-        top.scope.weight += count
-        top.scope.nodes += count
-        if top.scope.joins > self.limits.joins:
-            self._refuse(
+        scope = top.scope
+        scope.joins += count
+        scope.weight += count
+        scope.nodes += count
+        if scope.joins > self.limits.joins:
+            raise QueryTooComplex(
                 f"one group joins more than about {self.limits.joins} triple patterns (limits.joins)"
             )
-
-    def _refuse(self, description: str) -> NoReturn:
-        raise QueryTooComplex(description)
-
-
-def _is_call(word: str, kind: str) -> bool:
-    """Whether a round bracket after `word` opens arguments; after `a`, the verb, it opens a list."""
-    return kind == "word" and word.upper() not in _TERM_WORDS

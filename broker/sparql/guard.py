@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
 _FEW_BRACES = 8
 _FEW_CHARS = 1000
-_EXAMPLES = {'"': '""', "<": "<urn:x>", "0": "0", "+": "+0", "-": "-0", "#": " "}
 
 
 def check_query(sparql: str, limits: LimitsConfig) -> None:
@@ -74,5 +73,5 @@ def _passes(shape: Shape, limits: LimitsConfig) -> bool:
         QueryTooComplex: none is.
     """
     counter = Counter(limits)
-    counter.count(shape.filled(_EXAMPLES.get(kind, kind) for kind in shape.kinds))
+    counter.count(shape.filled(shape.examples()))
     return not counter.looked_into_iris  # what it found there is not the same for all

@@ -20,7 +20,7 @@ import re
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
-from .long_texts import PIECE, joined, sliced
+from .long_texts import joined, sliced
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -33,27 +33,25 @@ _PN_CHARS_U = f"{_PN_BASE}_"
 _PN_CHARS = f"{_PN_CHARS_U}\\-0-9\u00b7\u0300-\u036f\u203f-\u2040"
 _VARNAME = f"[{_PN_CHARS_U}0-9][{_PN_CHARS_U}0-9\u00b7\u0300-\u036f\u203f-\u2040]*"
 _PLX = r"%[0-9A-Fa-f]{2}|\\[_~.\-!$&'()*+,;=/?#@%]"
-_PN_PREFIX = f"[{_PN_BASE}](?:[{_PN_CHARS}.]*[{_PN_CHARS}])?"
+_PN_PREFIX = f"[{_PN_BASE}](?:[{_PN_CHARS}.]*[{_PN_CHARS}]|)"  # `|)` is `)?`, and faster
 _PN_LOCAL = f"(?:[{_PN_CHARS_U}0-9:]|{_PLX})(?:(?:[{_PN_CHARS}.:]|{_PLX})*(?:[{_PN_CHARS}:]|{_PLX}))?"
 _NUMBER = r"(?:[0-9]+\.[0-9]*|\.[0-9]+|[0-9]+)[eE][+-]?[0-9]+|[0-9]*\.[0-9]+|[0-9]+"
 
-# Possessive: else a place to go back to would be kept for each character of a long literal.
-STRING = (
-    r'"""(?:[^"\\]++|\\.|"(?!""))*+"""'
-    r"|'''(?:[^'\\]++|\\.|'(?!''))*+'''"
-    r'|"(?:[^"\\\r\n]++|\\.)*+"'
-    r"|'(?:[^'\\\r\n]++|\\.)*+'"
-)
-# One call of a regular expression holds Python's lock until it is done: a long string is read in steps, by its quotes.
-_STEPS = {
-    quotes: re.compile(rf"(?:{inner}){{0,64}}+", re.DOTALL)
+# What stands in a string, by the quotes around it: a run of plain characters, an escape, or a quote that does not end it.
+_IN_STRING = {
+    quotes: inner
     for quote in "\"'"
     for quotes, inner in (
         (quote * 3, rf"[^{quote}\\]{{1,4096}}+|\\.|{quote}(?!{quote * 2})"),
         (quote, rf"[^{quote}\\\r\n]{{1,4096}}+|\\."),
     )
 }
-_SHORT_STRING = "(?!\"{3}|'{3})(?:" + "|".join(one + _STEPS[one].pattern + one for one in "\"'") + ")"
+# Possessive: else a place to go back to would be kept for each character of a long literal.
+_STRINGS = {quotes: f"{quotes}(?:{inner})*+{quotes}" for quotes, inner in _IN_STRING.items()}
+STRING = "|".join(_STRINGS.values())
+# One call of a regular expression holds Python's lock until it is done: a long string is read in steps.
+_STEPS = {quotes: re.compile(f"(?:{inner}){{0,64}}+", re.DOTALL) for quotes, inner in _IN_STRING.items()}
+_SHORT_STRING = "|".join(f"{one}(?!{one * 2}){_STEPS[one].pattern}{one}" for one in "\"'")
 IRI = r'<[^<>"{}|^`\\\x00-\x20]*+(?:\\[uU][^<>"{}|^`\\\x00-\x20]*+)*+>'
 
 # A term that is no variable and no blank node, as in VALUES; the longest that there is, or none.
@@ -64,21 +62,18 @@ CONSTANT_TERM = (
 )
 
 _TERMINALS = (
-    ("space", r"[ \t\r\n]+"),
-    ("comment", r"#[^\r\n]*"),
+    ("space", r"[ \t\r\n]+|#[^\r\n]*"),  # comments, too
     ("string", _SHORT_STRING),
     ("quotes", "[\"']"),  # of any other string
     ("iri", IRI),
     ("variable", f"[?$]{_VARNAME}"),
-    ("bnode", f"_:[{_PN_CHARS_U}0-9](?:[{_PN_CHARS}.]*[{_PN_CHARS}])?"),
-    ("pname", f"(?:{_PN_PREFIX})?:(?:{_PN_LOCAL})?"),
     ("lang", r"@[A-Za-z]+(?:-[A-Za-z0-9]+)*(?:--[A-Za-z]+)?"),
     ("number", _NUMBER),
-    (
-        "word",
-        f"{_PN_PREFIX}|_[A-Za-z0-9_]*",
-    ),  # all that could be a prefix: what it is made of is seen to below
     ("symbol", r"<<\(|\)>>|<<|>>|\{\||\|\}|\^\^|&&|\|\||!=|<=|>=|[{}()\[\].;,*/|^!=<>+\-?@&~]"),
+    # Last, because it takes longest to see that something is no name
+    ("bnode", f"_:[{_PN_CHARS_U}0-9](?:[{_PN_CHARS}.]*[{_PN_CHARS}])?"),
+    ("pname", f"(?:{_PN_PREFIX}|):(?:{_PN_LOCAL}|)"),
+    ("word", f"{_PN_PREFIX}|_[A-Za-z0-9_]*"),  # all that could be a prefix: see `_PARTS`
     ("other", "."),
 )
 _WORDS = """
@@ -97,7 +92,12 @@ _PARTS = re.compile(
     f"(?P<word>(?=[A-Za-z_][A-Za-z0-9_])(?ai:{'|'.join(sorted(_KEYWORDS, key=len, reverse=True))})|[A-Za-z_][A-Za-z0-9_]*)"
     f"|(?P<number>{_NUMBER})|(?P<symbol>[.-])|(?P<other>.)"
 )
-_SCANNER = re.compile("|".join(f"(?P<{kind}>{pattern})" for kind, pattern in _TERMINALS), re.DOTALL)
+# An empty group behind each terminal tells its kind.  With a group around it, Python would enter each alternative instead of
+# passing over those that begin with another character.  The space behind a terminal is taken in the same call.
+_SCANNER = re.compile(
+    "(?:" + "|".join(f"(?:{pattern})(?P<{kind}>)" for kind, pattern in _TERMINALS) + r")[ \t\r\n]*+",
+    re.DOTALL,
+)
 # The names among what is between the constants of a shape: a group `pname`, and what could be taken for one.
 NAMES = re.compile(
     "|".join(
@@ -119,9 +119,8 @@ _EXPONENT = r"(?:[eE][+-]?[0-9]+)?"
 # A number is taken out where nothing else can be meant: after a space, a comma or a bracket, and before the like.
 _CONSTANT = re.compile(
     r"""(["'<#^+\-.0-9](?:"""
-    r'''(?<=")(?:""(?:[^"\\]++|\\.|"(?!""))*+"""|(?:[^"\\\r\n]++|\\.)*+")'''
-    r"""|(?<=')(?:''(?:[^'\\]++|\\.|'(?!''))*+\'''|(?:[^'\\\r\n]++|\\.)*+')"""
-    r"""|(?<=["']).*"""  # never ends: nobody scans the rest again
+    + "|".join(f"(?<={one})(?:{_STRINGS[one * 3][1:]}|{_STRINGS[one][1:]})" for one in "\"'")
+    + r"""|(?<=["']).*"""  # never ends: nobody scans the rest again
     rf"|(?<=<){IRI[1:]}"
     r"|(?<=\#)[^\r\n]*"
     rf"|(?<=\^)\^{IRI}"
@@ -130,6 +129,7 @@ _CONSTANT = re.compile(
     re.DOTALL,
 )
 _KINDS = {"'": '"', **dict.fromkeys("0123456789.", "0"), **{first: first for first in '"<#+-'}}
+_EXAMPLES = {'"': '""', "<": "<urn:x>", "0": "0", "+": "+0", "-": "-0", "#": " "}
 
 
 class Token(NamedTuple):
@@ -147,19 +147,24 @@ class Token(NamedTuple):
 
 def tokens(text: str, start: int = 0) -> Iterator[Token]:
     """The terminals of `text` in order, from `start` on, without white space and comments."""
+    new = tuple.__new__  # `Token(...)` is a function in Python around it, which takes as long as the scan
     while True:
         for match in _SCANNER.finditer(text, start):
-            kind = match.lastgroup
-            if kind == "word" and (match.group().upper() not in _KEYWORDS or not match.group().isascii()):
-                for part in _PARTS.finditer(text, match.start(), match.end()):
-                    yield _token(part)
-            elif kind == "quotes":
-                string = _string(text, match.start())
+            kind: str = match.lastgroup  # type: ignore[assignment]  # each terminal has a group
+            if kind == "space":
+                continue
+            start, end = match.start(), match.end(kind)
+            if kind == "quotes":
+                string = _string(text, start)
                 yield string
                 start = string.end
                 break
-            elif kind not in {"space", "comment"}:
-                yield _token(match)
+            found = text[start:end]
+            if kind != "word" or (found.upper() in _KEYWORDS and found.isascii()):
+                yield new(Token, (kind, found, start, end))
+            else:
+                for part in _PARTS.finditer(text, start, end):
+                    yield new(Token, (part.lastgroup, part.group(), *part.span()))
         else:
             return
 
@@ -177,11 +182,6 @@ def _string(text: str, start: int) -> Token:
     return Token("other", text[start:], start, len(text))
 
 
-def _token(match: re.Match[str]) -> Token:
-    assert match.lastgroup is not None
-    return Token(match.lastgroup, match.group(), match.start(), match.end())
-
-
 def is_variable_name(name: str) -> bool:
     """Whether `name` can follow the question mark of a variable (VARNAME)."""
     return _VARNAME_ONLY.fullmatch(name) is not None
@@ -195,7 +195,7 @@ def splice(text: str, changes: list[tuple[int, int, str]]) -> str:
         parts += (sliced(text, done, start), replacement)
         done = end
     parts.append(sliced(text, done, len(text)))
-    return joined(parts) if changes and len(text) > PIECE else "".join(parts)
+    return joined(parts)
 
 
 class Shape(NamedTuple):
@@ -208,6 +208,10 @@ class Shape(NamedTuple):
     declarations: str
     between: str
     kinds: tuple[str, ...]
+
+    def examples(self) -> list[str]:
+        """A constant for each of `kinds`, to read the shape as a text."""
+        return [_EXAMPLES.get(kind, kind) for kind in self.kinds]
 
     def filled(self, constants: Iterable[str]) -> str:
         """The text with other constants, one for each of `kinds`."""

@@ -41,6 +41,8 @@ def occurrences(text: str, *marks: str) -> int:
 
 def joined(texts: Iterable[str]) -> str:
     """`"".join(texts)`.  A text that nobody else has grows where it is, so no step copies more than what it adds."""
+    if isinstance(texts, list) and (len(texts) == 1 or sum(map(len, texts)) <= PIECE):
+        return "".join(texts)  # copies little or nothing
     whole = ""
     for step in _steps(texts):
         whole += step

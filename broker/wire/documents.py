@@ -90,7 +90,7 @@ def to_ntriples(documents: list[Document], base: str, nesting: int) -> str:
         RequestError: a document is not of its format, has named graphs, or is nested deeper than `nesting`.
     """
     triples = chain.from_iterable(_triples(document, base, nesting) for document in documents)
-    return _written(triples, RdfFormat.N_TRIPLES)
+    return joined(_written(triples, RdfFormat.N_TRIPLES))
 
 
 def to_nquads(documents: list[Document], base: str, nesting: int) -> str:
@@ -100,16 +100,13 @@ def to_nquads(documents: list[Document], base: str, nesting: int) -> str:
         RequestError: a document is not of its format, is nested deeper than `nesting`, or names a graph by a blank node.
     """
     quads = chain.from_iterable(_quads(document, base, nesting) for document in documents)
-    return _written(_named(quads), RdfFormat.N_QUADS)
+    return joined(_written(_named(quads), RdfFormat.N_QUADS))
 
 
-def _written(statements: Iterator[Triple] | Iterator[Quad], format_: RdfFormat) -> str:
+def _written(statements: Iterator[Triple] | Iterator[Quad], format_: RdfFormat) -> Iterator[str]:
     """Some at a time: each copy of the whole would hold Python's lock."""
-
-    def some() -> bytes | None:
-        return pyoxigraph.serialize(islice(statements, 1000), format=format_)  # type: ignore[arg-type]  # of one kind
-
-    return joined(data.decode() for data in iter(some, b"") if data)
+    while data := pyoxigraph.serialize(islice(statements, 1000), format=format_):  # type: ignore[arg-type]  # of one kind
+        yield data.decode()
 
 
 def _named(quads: Iterable[Quad]) -> Iterator[Quad]:

@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 
 # What one triple pattern alone names may be a value that many have.
 _LEAF = 10
-_EXAMPLES = {'"': '""', "<": "<urn:x>", "0": "0", "+": "+0", "-": "-0", "#": " "}
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +112,7 @@ def template(shape: Shape, prefixes: tuple[str, ...]) -> Template | str:
 
 
 def _template(shape: Shape, prefixes: tuple[str, ...]) -> Template:
-    examples = [_EXAMPLES.get(kind, kind) for kind in shape.kinds]
+    examples = shape.examples()
     text = shape.filled(examples)
     holes = tuple(_holes(shape, examples))
     parser = Parser(text, prefixes, {start: number for start, _, number in holes})
