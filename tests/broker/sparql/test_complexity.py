@@ -7,7 +7,7 @@ from support.worst_texts import TOGETHER, as_query
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import QueryTooComplex
-from triplewire.broker.sparql.complexity import Counter
+from triplewire.broker.sparql.guard import Counter
 
 FREE = LimitsConfig(nesting=10**6, operators=10**6, joins=10**4)
 

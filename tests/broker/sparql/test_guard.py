@@ -14,8 +14,7 @@ from support.worst_texts import EXPRESSIONS, GROUPS, JOINS, OPERATORS, TERMS, TO
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import QueryTooComplex, RequestTooLarge
-from triplewire.broker.sparql.complexity import Counter
-from triplewire.broker.sparql.guard import _check, check_query, check_update
+from triplewire.broker.sparql.guard import Counter, _check, check_query, check_update
 
 LIMITS = LimitsConfig()
 
