@@ -31,15 +31,14 @@ from triplewire.broker.rights import ALL
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.sparql.guard import check_query, check_update
 from triplewire.broker.sparql.network_access import allow_remote
-from triplewire.broker.sparql.prologues import with_one_prologue
+from triplewire.broker.sparql.prologues import declarations, with_one_prologue
 from triplewire.broker.sparql.texts import is_update, named_graphs, query_form
 from triplewire.broker.store.embedded import graph_update, named_node, nobody, unbounded
 from triplewire.broker.update.possible_changes import NOTHING, CandidateReader
 
 from .answers import accepted, is_true, read, write, write_truth
 from .connection import Connection
-from .patience import PatientDataset
-from .writes import Writes
+from .patience import PatientDataset, Writes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence, Sized
@@ -72,8 +71,7 @@ class EndpointStore:
         self._limits = limits
         self._wait_s = wait_s
         # One line, so that the line numbers in the endpoint's errors remain those of the sender's text.
-        declared = " ".join(f"PREFIX {prefix}: <{iri}>" for prefix, iri in sparql.prefixes.items())
-        self._prologue = f"BASE <{sparql.base_iri}> {declared} "
+        self._prologue = f"BASE <{sparql.base_iri}> {declarations(sparql.prefixes)} "
         self.quiet = FairLock()
         self.answers_when_synced = False
         self.now = 0  # the endpoint has a clock of its own
