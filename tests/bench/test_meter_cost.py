@@ -26,7 +26,7 @@ from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.engine.subscriptions import Subscriptions
 from triplewire.broker.model import Query, Subscribe, Update
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.telemetry.counters import Counter, Histogram
+from triplewire.broker.telemetry.metrics import Counter, Histogram
 from triplewire.spu.analysis.analysis import analyse
 
 RUNS = 800

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from prometheus_client import CollectorRegistry, generate_latest
 
-from triplewire.broker.telemetry.counters import Counter, Counters, Histogram
+from triplewire.broker.telemetry.metrics import Counter, Counters, Histogram
 
 BOUNDS = (0.0005, 0.1, 1, 2.5, 60)
 VALUES = st.one_of(st.sampled_from([*BOUNDS, 0, 1e9]), st.floats(min_value=0, max_value=100))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.telemetry.counters import Counter, Counters, Histogram
+from triplewire.broker.telemetry.metrics import Counter, Counters, Histogram
 
 
 def count(gate, status):
