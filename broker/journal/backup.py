@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from dataclasses import dataclass
+from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import JournalDamaged, StoreError
@@ -66,19 +67,15 @@ def _copy(directory: Path, out: Path) -> None:
     base = 0
     for sequence in reversed(snapshot_sequences(directory)):
         try:
-            Snapshot.open(directory, sequence).check()
+            Snapshot.checked(directory, sequence)
         except JournalDamaged:
             continue
         shutil.copytree(snapshot_path(directory, sequence), snapshot_path(out, sequence))
         base = sequence
         break
     firsts = first_sequences(directory)
-    needed = [
-        first
-        for first, following in zip(firsts, [*firsts[1:], None], strict=True)
-        if following is None or following - 1 > base
-    ]
-    for first in needed:
-        shutil.copyfile(segment_path(directory, first), segment_path(out, first))
+    for first, following in zip_longest(firsts, firsts[1:]):
+        if following is None or following - 1 > base:
+            shutil.copyfile(segment_path(directory, first), segment_path(out, first))
     sync_folder(out / FOLDER)
     sync_folder(out)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import JournalDamaged, StoreError
@@ -42,9 +41,11 @@ def checkpoint(
     """
     appended_bytes = journal.appended_bytes
     sequence = journal.settled_sequence
-    snapshot = _existing(journal, sequence) or _write(
-        journal, partial(make, journal.directory, store), sequence, now
-    )
+    try:
+        snapshot = Snapshot.checked(journal.directory, sequence)
+    except JournalDamaged:  # there is none of this number yet, or no whole one
+        snapshot = None
+    snapshot = snapshot or _publish(journal, make(journal.directory, store, sequence), now)
     for old in snapshot_sequences(journal.directory)[: -max(config.snapshots_kept, 1)]:
         remove_snapshot(journal.directory, old)
     journal.snapshot_made(appended_bytes)
@@ -52,19 +53,7 @@ def checkpoint(
     return snapshot
 
 
-def _existing(journal: Journal, sequence: int) -> Snapshot | None:
-    if sequence not in snapshot_sequences(journal.directory):
-        return None
-    try:
-        snapshot = Snapshot.open(journal.directory, sequence)
-        snapshot.check()
-    except JournalDamaged:
-        return None
-    return snapshot
-
-
-def _write(journal: Journal, make: Callable[[int], Draft], sequence: int, now: float) -> Snapshot:
-    draft = make(sequence)
+def _publish(journal: Journal, draft: Draft, now: float) -> Snapshot:
     try:
         until = _last_held(journal)
         journal.sync()  # what the snapshot may hold must not be lost from the journal behind it

@@ -23,7 +23,7 @@ from triplewire.broker.errors import JournalDamaged, StoreError
 from .quad_lines import WRITER, by_blank_nodes, load_labeled, load_plain, read_graph, rewritten
 from .record import HEADER, MAGIC, Frame, decode
 from .segment import first_sequences
-from .snapshot import Snapshot, snapshot_sequences
+from .snapshot import GZIP, Snapshot, snapshot_sequences
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -39,7 +39,6 @@ BEAT_BYTES = 24
 _BEAT_MAGIC = b"TWJb"
 _BEAT = struct.Struct("<4sQQ")
 _CHUNK = 256 * 1024
-_GZIP = 31
 
 
 class Beat(NamedTuple):
@@ -209,7 +208,7 @@ def load_snapshot(file: IO[bytes], store: pyoxigraph.Store) -> SnapshotHead:
 def _members(file: IO[bytes]) -> Iterator[bytes]:
     rest = b""
     while rest or (rest := file.read(_CHUNK)):
-        inflate = zlib.decompressobj(wbits=_GZIP)
+        inflate = zlib.decompressobj(wbits=GZIP)
         parts = []
         while not inflate.eof:
             if not rest and not (rest := file.read(_CHUNK)):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -86,25 +87,21 @@ def _segment(directory: Path, first: int, expected: int | None, *, last: bool) -
     path = segment_path(directory, first)
     end, torn, problem = first - 1, 0, ""
     try:
-        reader = SegmentReader(path)
-        try:
+        with closing(SegmentReader(path)) as reader:
             for frame in reader.frames():
                 end = frame.sequence
             torn = reader.finish(last=last)
-        finally:
-            reader.close()
-        if expected not in {None, first}:
-            folder = str(directory / FOLDER)
-            raise JournalDamaged(folder, 0, f"a segment that begins with record {expected}, not {first}")  # noqa: TRY301 - one of three ways to the same report
     except JournalDamaged as error:
         problem = str(error)
+    if not problem and expected not in {None, first}:
+        wanted = f"a segment that begins with record {expected}, not {first}"
+        problem = str(JournalDamaged(str(directory / FOLDER), 0, wanted))
     return SegmentReport(path, first, end, path.stat().st_size, torn, problem)
 
 
 def _snapshot(directory: Path, sequence: int) -> SnapshotReport:
     try:
-        snapshot = Snapshot.open(directory, sequence)
-        snapshot.check()
+        snapshot = Snapshot.checked(directory, sequence)
     except JournalDamaged as error:
         return SnapshotReport(snapshot_path(directory, sequence), sequence, 0, 0, str(error))
     return SnapshotReport(snapshot.path, sequence, snapshot.manifest.quads, snapshot.size, "")

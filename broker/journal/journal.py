@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import JournalDamaged, StoreError
+from triplewire.broker.runtime.clock import since_boot
 from triplewire.broker.telemetry import metrics
 
-from .clock import RecordClock
 from .files import sync_folder
 from .reader import JournalReader
 from .record import Record, encode
@@ -31,6 +31,53 @@ if TYPE_CHECKING:
 
     from triplewire.broker.config import JournalConfig
     from triplewire.broker.model import QuadDelta
+
+log = logging.getLogger("triplewire.broker.journal")
+
+# A clock that is set by less is just being adjusted.
+_STEP_MS = 5_000
+# One that goes back by more than this was wrong before, unless it is behind all that is kept.
+_AHEAD_MS = 24 * 3600 * 1000
+
+
+def since_boot_ms() -> int:
+    """A clock that nobody sets."""
+    return int(since_boot() * 1000)
+
+
+class _RecordClock:
+    """Chooses the times that records bear; for one thread.  `last_ms` is the time of the last record.
+
+    They tell where in the journal a moment is, so they should not go back.  Where the system's clock does, there are two
+    cases that look the same: it is wrong now, as after a start without a battery, or it was wrong before.  In the first the
+    last record's time is borne again, until the clock has caught up.  In the second that would last too long.
+    """
+
+    def __init__(self, last_ms: int) -> None:
+        self.last_ms = last_ms
+        # The clock less that which nobody sets: at the last record, and before it was set forward.
+        self._offset_ms: int | None = None
+        self._before_ms: int | None = None
+
+    def is_ahead(self, now_ms: int, first_ms: int) -> bool:
+        """Whether the last record's time was wrong, and `now_ms` is not; the oldest record kept is of `first_ms`."""
+        behind_ms = self.last_ms - now_ms
+        if behind_ms <= _STEP_MS:
+            return False
+        was_so_before = self._before_ms is not None and abs(self._offset(now_ms) - self._before_ms) < _STEP_MS
+        return was_so_before or (behind_ms > _AHEAD_MS and now_ms >= first_ms)
+
+    def take(self, time_ms: int, now_ms: int) -> None:
+        """A record bears this time, the system's clock being at `now_ms`."""
+        offset_ms = self._offset(now_ms)
+        if self._offset_ms is not None and offset_ms - self._offset_ms > _STEP_MS:
+            self._before_ms = self._offset_ms
+        self._offset_ms = offset_ms
+        self.last_ms = time_ms
+
+    @staticmethod
+    def _offset(time_ms: int) -> int:
+        return time_ms - since_boot_ms()
 
 
 class DirectoryLock:
@@ -64,9 +111,6 @@ class DirectoryLock:
             self._fd = -1
 
 
-log = logging.getLogger("triplewire.broker.journal")
-
-
 @dataclass(frozen=True, slots=True)
 class JournalStatistics:
     """How much there is, and how much of it is new since the journal was opened, synced, or held by a snapshot."""
@@ -98,7 +142,7 @@ class Journal:
         if self._last > end.sequence:
             self._segments.close()
         self._last_bytes = 0
-        self._clock = RecordClock(end.time_ms)
+        self._clock = _RecordClock(end.time_ms)
         self._appended_records = self._appended_bytes = self._synced_bytes = 0
         self._synced_at = 0.0
         self._safe_at = 0.0  # when all that had been appended was safe, by time.monotonic()
@@ -284,10 +328,6 @@ class Journal:
     def retain(self, now: float) -> int:
         """Drop segments that are too old or too many and that every snapshot holds; returns how many went."""
         return self._segments.retain(self._covered(), int(now * 1000))
-
-    def drop_before(self, sequence: int) -> int:
-        """Drop segments with no record from `sequence` on, where every snapshot holds them; how many went."""
-        return self._segments.drop_before(sequence, self._covered())
 
     def statistics(self) -> JournalStatistics:
         """The figures of this moment."""

@@ -13,10 +13,8 @@ from .segment import EVERY, first_sequences, read_header, segment_path
 from .snapshot import Snapshot, snapshot_sequences
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
     from pathlib import Path
 
-    from .record import Frame
 
 # A sequence number, or a time that knows its zone.
 Moment: TypeAlias = int | datetime
@@ -56,22 +54,17 @@ def doubt(directory: Path, sequence: int) -> str:
     # The segment before it, its own, and how the next one begins: where the clock was set back by much, one begins.
     end = firsts[at + 1] if at + 1 < len(firsts) else EVERY
     time_ms = since = 0
-    for frame in _frames(directory, firsts[max(at - 1, 0)] - 1 if firsts else 0, end):
-        if frame.time_ms < time_ms:
-            return f"the clock was set back by {(time_ms - frame.time_ms) / 1000:.0f} s before record {frame.sequence}"
-        if frame.time_ms > time_ms:
-            time_ms, since = frame.time_ms, frame.sequence
-        elif frame.sequence > max(sequence, since + _AT_ONCE):
-            return f"the clock stood still, or was set back, from record {since} on"
-    return ""
-
-
-def _frames(directory: Path, after: int, last: int) -> Iterator[Frame]:
-    with JournalReader(directory, after) as reader:
+    with JournalReader(directory, firsts[max(at - 1, 0)] - 1 if firsts else 0) as reader:
         for frame in reader.frames():
-            yield frame
-            if frame.sequence >= last:
-                return
+            if frame.time_ms < time_ms:
+                return f"the clock was set back by {(time_ms - frame.time_ms) / 1000:.0f} s before record {frame.sequence}"
+            if frame.time_ms > time_ms:
+                time_ms, since = frame.time_ms, frame.sequence
+            elif frame.sequence > max(sequence, since + _AT_ONCE):
+                return f"the clock stood still, or was set back, from record {since} on"
+            if frame.sequence >= end:
+                break
+    return ""
 
 
 def _last_until(directory: Path, after: int, time_ms: int) -> int:

@@ -14,7 +14,6 @@ from .segment import EVERY, FOLDER, SegmentReader, first_sequences, segment_path
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
-    from types import TracebackType
 
     from .record import Frame
 
@@ -47,19 +46,10 @@ class JournalReader:
             StoreError: the records asked for are not kept any more.
         """
         for frame in self.frames():
-            segment = self._segment
-            assert segment is not None
-            assert segment.header is not None
             try:
-                record = decode(frame)
-                if segment.header.writer != WRITER:
-                    record = record._replace(
-                        inserted=rewritten(record.inserted), deleted=rewritten(record.deleted)
-                    )
+                record = decode(frame) if self._is_current() else _rewritten(frame)
             except (ValueError, SyntaxError) as error:
-                raise JournalDamaged(
-                    str(segment.path), segment.offset, f"N-Quads before it: {error}"
-                ) from error
+                raise self.damaged(f"N-Quads before it: {error}") from error
             yield record
 
     def frames(self) -> Iterator[Frame]:
@@ -88,15 +78,7 @@ class JournalReader:
     def encoded(self) -> Iterator[tuple[int, bytes]]:
         """The same as bytes of a segment that this version of Oxigraph would write, with their sequence numbers."""
         for frame in self.frames():
-            segment = self._segment
-            assert segment is not None
-            assert segment.header is not None
-            if segment.header.writer == WRITER:
-                yield frame.sequence, frame_bytes(frame)
-                continue
-            record = decode(frame)
-            inserted, deleted = rewritten(record.inserted), rewritten(record.deleted)
-            yield frame.sequence, encode(record._replace(inserted=inserted, deleted=deleted))
+            yield frame.sequence, frame_bytes(*frame) if self._is_current() else encode(_rewritten(frame))
 
     def damaged(self, expected: str) -> JournalDamaged:
         """An error that says where the reader stands."""
@@ -113,10 +95,15 @@ class JournalReader:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
+
+    def _is_current(self) -> bool:
+        """Whether this version of Oxigraph wrote the segment that is being read."""
+        segment = self._segment
+        assert segment is not None
+        assert segment.header is not None
+        return segment.header.writer == WRITER
 
     def _enter(self, firsts: list[int]) -> SegmentReader:
         at = bisect_right(firsts, self.next)
@@ -142,3 +129,8 @@ class JournalReader:
             return SegmentReader(path)
         except FileNotFoundError as error:
             raise StoreError(f"record {first} is not kept any more; it was read too late") from error
+
+
+def _rewritten(frame: Frame) -> Record:
+    record = decode(frame)
+    return record._replace(inserted=rewritten(record.inserted), deleted=rewritten(record.deleted))

@@ -80,7 +80,7 @@ class Record(NamedTuple):
             inserted,
             frozenset(read_lines(self.deleted)),
             created,  # type: ignore[arg-type]  # only graphs of quads can have blank nodes for names
-            frozenset(map(read_graph, self.dropped)),  # type: ignore[arg-type]
+            frozenset(map(read_graph, self.dropped)),  # type: ignore[arg-type]  # the same
         )
 
 
@@ -94,19 +94,13 @@ def encode(record: Record) -> bytes:
     flags = 0
     if len(body) > _DEFLATE_BYTES and len(deflated := zlib.compress(body, 1)) < len(body):
         body, flags = deflated, _DEFLATED
-    payload = body + _END
-    header = _UNCHECKED_HEADER.pack(
-        MAGIC, flags, len(payload), zlib.crc32(payload), record.sequence, record.time_ms
-    )
+    return frame_bytes(record.sequence, record.time_ms, flags, body + _END)
+
+
+def frame_bytes(sequence: int, time_ms: int, flags: int, payload: bytes) -> bytes:
+    """The fields of a `Frame` as the bytes of a segment."""
+    header = _UNCHECKED_HEADER.pack(MAGIC, flags, len(payload), zlib.crc32(payload), sequence, time_ms)
     return b"".join((header, zlib.crc32(header).to_bytes(4, "little"), payload))
-
-
-def frame_bytes(frame: Frame) -> bytes:
-    """The frame as the bytes of a segment."""
-    header = _UNCHECKED_HEADER.pack(
-        MAGIC, frame.flags, len(frame.payload), zlib.crc32(frame.payload), frame.sequence, frame.time_ms
-    )
-    return b"".join((header, zlib.crc32(header).to_bytes(4, "little"), frame.payload))
 
 
 def client_of(frame: Frame) -> str:

@@ -36,11 +36,14 @@ def repair(directory: Path) -> Repaired:
     sequences = snapshot_sequences(directory)
     useless: list[int] = []
     for sequence in reversed(sequences):
-        until = _until(directory, sequence)
-        if until is not None:
-            reach = _Reach(directory, sequence)
-            if reach.last >= until:
-                return Repaired(tuple(_aside_snapshots(directory, useless) + reach.cut()))
+        try:
+            until = Snapshot.checked(directory, sequence).manifest.until
+        except JournalDamaged:
+            useless.append(sequence)
+            continue
+        reach = _Reach(directory, sequence)
+        if reach.last >= until:
+            return Repaired(tuple(_aside_snapshots(directory, useless) + reach.cut()))
         useless.append(sequence)
     firsts = first_sequences(directory)
     if firsts[:1] not in ([], [1]) or (sequences and not firsts):
@@ -48,16 +51,6 @@ def repair(directory: Path) -> Repaired:
         raise JournalDamaged(str(directory / FOLDER), 0, f"a whole snapshot: {begin}")
     reach = _Reach(directory, 0)
     return Repaired(tuple(_aside_snapshots(directory, useless) + reach.cut()))
-
-
-def _until(directory: Path, sequence: int) -> int | None:
-    """The last record that a snapshot may hold; None where it is not whole."""
-    try:
-        snapshot = Snapshot.open(directory, sequence)
-        snapshot.check()
-    except JournalDamaged:
-        return None
-    return snapshot.manifest.until
 
 
 class _Reach:
@@ -110,11 +103,8 @@ class _Reach:
 
 
 def _aside_snapshots(directory: Path, sequences: list[int]) -> list[str]:
-    said = []
-    for sequence in sequences:
-        path = snapshot_path(directory, sequence)
-        said.append(f"snapshot {_aside(path).name} is damaged, or can't be used without what is")
-    return said
+    paths = [_aside(snapshot_path(directory, sequence)) for sequence in sequences]
+    return [f"snapshot {path.name} is damaged, or can't be used without what is" for path in paths]
 
 
 def set_aside(directory: Path) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from triplewire.broker.errors import StoreError
 
 from .moment import doubt
-from .past import past
+from .recovery import past
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from contextlib import closing
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple
@@ -12,8 +13,16 @@ from triplewire.broker.telemetry import metrics
 
 from .files import sync_folder
 from .quad_lines import WRITER
-from .segment import EVERY, FOLDER, HEADER_BYTES, SegmentReader, first_sequences, read_header, segment_path
-from .segment_writer import SegmentWriter
+from .segment import (
+    EVERY,
+    FOLDER,
+    HEADER_BYTES,
+    SegmentReader,
+    SegmentWriter,
+    first_sequences,
+    read_header,
+    segment_path,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -28,10 +37,6 @@ class StoredSegment(NamedTuple):
     first: int
     time_ms: int
     size: int
-
-    def grown(self, size: int) -> StoredSegment:
-        """The same with more in it."""
-        return self._replace(size=size)
 
 
 def dispensable(segments: Sequence[StoredSegment], covered: int, config: JournalConfig, now_ms: int) -> int:
@@ -85,21 +90,15 @@ class Segments:
         self._stored = [self._look_at(first) for first in firsts]
         if not firsts:
             return End(0, 0, unbegun or 0)
-        reader = SegmentReader(segment_path(self._directory, firsts[-1]))
-        try:
+        with closing(SegmentReader(segment_path(self._directory, firsts[-1]))) as reader:
             return self._read_last(reader, unbegun)
-        finally:
-            reader.close()
 
     def _remove_unbegun(self, first: int) -> int | None:
         """Take away a segment whose header was never written in full; how many bytes it had, None where it was."""
-        reader = SegmentReader(segment_path(self._directory, first))
-        try:
+        with closing(SegmentReader(segment_path(self._directory, first))) as reader:
             if reader.header is not None:
                 return None
             torn = reader.finish(last=True)
-        finally:
-            reader.close()
         reader.path.unlink()
         sync_folder(reader.path.parent)
         return torn
@@ -154,7 +153,7 @@ class Segments:
         with self._files:
             stored = list(self._stored)
             if self._writer is not None:
-                stored[-1] = stored[-1].grown(self._writer.size)
+                stored[-1] = stored[-1]._replace(size=self._writer.size)
             return stored
 
     def append(self, data: bytes, sequence: int, time_ms: int, *, anew: bool = False) -> None:
@@ -215,7 +214,8 @@ class Segments:
                 writer.sync()
         except OSError as error:
             metrics.SYNC_FAILED.inc()
-            raise self._unsafe(str(error.strerror)) from error
+            self._failure = f"the journal can't be made safe: {error.strerror}"
+            raise StoreError(self._failure) from error
 
     def go_on(self, sequence: int, time_ms: int) -> None:
         """Begin a segment after a failure; for when a snapshot holds every record before `sequence`.
@@ -232,11 +232,6 @@ class Segments:
     def retain(self, covered: int, now_ms: int) -> int:
         """Drop what the settings let go of what every snapshot holds; returns how many went."""
         return self._drop(dispensable(self.stored(), covered, self._config, now_ms))
-
-    def drop_before(self, sequence: int, covered: int) -> int:
-        """Drop those with no record from `sequence` on, as far as every snapshot holds them; how many went."""
-        upto = min(sequence, covered + 1)
-        return self._drop(sum(segment.first <= upto for segment in self.stored()[1:]))
 
     @property
     def failure(self) -> str:
@@ -259,7 +254,7 @@ class Segments:
         """Let go of the files as they are."""
         with self._files:
             if self._writer is not None:
-                self._stored[-1] = self._stored[-1].grown(self._writer.size)
+                self._stored[-1] = self._stored[-1]._replace(size=self._writer.size)
                 self._writer.close()
                 self._writer = None
 
@@ -272,16 +267,12 @@ class Segments:
             if self._stored and self._stored[-1].first == sequence:  # empty, and of another version
                 self._stored.pop()
             elif previous is not None:
-                self._stored[-1] = self._stored[-1].grown(previous.size)
+                self._stored[-1] = self._stored[-1]._replace(size=previous.size)
             self._stored.append(StoredSegment(sequence, time_ms, writer.size))
             self._writer = writer
         if previous is not None:
             previous.close()
         return writer
-
-    def _unsafe(self, reason: str) -> StoreError:
-        self._failure = f"the journal can't be made safe: {reason}"
-        return StoreError(self._failure)
 
     def _drop(self, count: int) -> int:
         with self._files:

@@ -27,7 +27,7 @@ FOLDER = "snapshots"
 MANIFEST = "manifest.json"
 _FORMAT = 1
 _NAME = re.compile(r"\d{20}")
-_GZIP = 31  # zlib's window bits for gzip's header and trailer
+GZIP = 31  # zlib's window bits for gzip's header and trailer
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +106,13 @@ class Snapshot:
             )
         return cls(path, manifest)
 
+    @classmethod
+    def checked(cls, directory: Path, sequence: int) -> Snapshot:
+        """The same, all of it read; raises as `open` and `check` do."""
+        snapshot = cls.open(directory, sequence)
+        snapshot.check()
+        return snapshot
+
     @property
     def size(self) -> int:
         """How much it takes on disk."""
@@ -127,7 +134,7 @@ class Snapshot:
             JournalDamaged: a part is not what was written.
         """
         for part in self.manifest.parts:
-            text = zlib.decompress(self._read(part), _GZIP)
+            text = zlib.decompress(self._read(part), GZIP)
             yield text if self.manifest.writer == WRITER else rewritten(text)
 
     def _read(self, part: Part) -> bytes:

@@ -14,7 +14,7 @@ from triplewire.broker.errors import StoreError
 
 from .files import sync_folder, write_synced
 from .quad_lines import graph_text
-from .snapshot import FOLDER, MANIFEST, Manifest, Part, Snapshot, remove_snapshot, snapshot_path
+from .snapshot import FOLDER, GZIP, MANIFEST, Manifest, Part, Snapshot, remove_snapshot, snapshot_path
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 _PART_BYTES = 16 * 1024 * 1024
 # Oxigraph gives 8 KiB at a time; each Python step on them would hold up the other threads.
 _BLOCK_BYTES = 1024 * 1024
-_GZIP = 31
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +101,7 @@ class _Parts:
         self._deflated: list[bytes] = []
         self._text_bytes = 0
         self._quads = 0
-        self._deflate = zlib.compressobj(1, zlib.DEFLATED, _GZIP)
+        self._deflate = zlib.compressobj(1, zlib.DEFLATED, GZIP)
 
     def write(self, data: bytes) -> int:
         """Take some bytes."""
@@ -142,7 +141,7 @@ class _Parts:
         self.written.append(Part(name, len(data), hashlib.sha256(data).hexdigest(), self._quads))
         self._deflated.clear()
         self._text_bytes = self._quads = 0
-        self._deflate = zlib.compressobj(1, zlib.DEFLATED, _GZIP)
+        self._deflate = zlib.compressobj(1, zlib.DEFLATED, GZIP)
 
 
 def _failed(path: Path, error: OSError) -> StoreError:

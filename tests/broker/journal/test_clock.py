@@ -8,7 +8,7 @@ import pytest
 from support.deltas import record, replacement
 
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.journal import clock
+from triplewire.broker.journal import journal as journal_module
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.moment import doubt, sequence_at
 from triplewire.broker.journal.segment import first_sequences
@@ -20,7 +20,7 @@ DAY = 24 * 3600
 def steady(monkeypatch):
     """Seconds since the boot, which the test lets pass."""
     passed = [1000]
-    monkeypatch.setattr(clock, "since_boot_ms", lambda: passed[0] * 1000)
+    monkeypatch.setattr(journal_module, "since_boot_ms", lambda: passed[0] * 1000)
     return passed
 
 

@@ -325,20 +325,18 @@ def test_a_place_that_can_t_be_written_into(tmp_path, monkeypatch):
 
 
 def test_old_segments_go_when_snapshots_hold_them(tmp_path):
-    """By number, or by what the settings say; never what no snapshot holds."""
+    """By their size or their age; never what no snapshot holds."""
     config = JournalConfig(segment_bytes=1000, keep_bytes=3000, snapshots_kept=2)
     journal = Journal.open(tmp_path, config)
     store = pyoxigraph.Store()
     record(journal, replacements(40).deltas, store)
     assert journal.retain(0) == 0
-    assert journal.drop_before(100) == 0
+    assert journal.retain(10**10) == 0
     checkpoint(journal, store, config, 0)
     assert journal.statistics().size <= 3000
     firsts = first_sequences(tmp_path)
     assert journal.first_sequence == firsts[0] > 20
-    assert journal.drop_before(firsts[1]) == 1
-    assert journal.drop_before(firsts[1]) == 0
-    assert journal.drop_before(1000) == len(firsts) - 2
+    assert journal.retain(10**10) == len(firsts) - 1
     assert first_sequences(tmp_path) == firsts[-1:]
     record(journal, [replacement(41)])
     assert sequences(journal, after=40) == [41]

@@ -73,7 +73,7 @@ def test_what_is_not_kept(journal, tmp_path):
     record(journal, deltas[:20], store, now=1000)
     checkpoint(journal, store, JournalConfig(), 1500)
     record(journal, deltas[20:21], now=2000, client=os.urandom(500).hex())  # too long for the same segment
-    assert journal.drop_before(21) > 0
+    assert journal.retain(10**10) > 0
     assert journal.first_sequence == 21
     assert sequence_at(tmp_path, at(2000)) == 21
     assert sequence_at(tmp_path, at(1999)) == sequence_at(tmp_path, at(1500)) == 20

@@ -6,9 +6,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.deltas import World, examples, histories
 
-from triplewire.broker.journal.past import NetChange
 from triplewire.broker.journal.quad_lines import graph_text, lines, read_graph, read_lines
 from triplewire.broker.journal.record import Record
+from triplewire.broker.journal.recovery import NetChange
 
 
 def records(history):

@@ -89,7 +89,7 @@ def test_records_that_are_not_kept(tmp_path, journal):
     slow = journal.read()
     assert next(iter(slow)).sequence == 1
     checkpoint(journal, store, JournalConfig(), 0)
-    journal.drop_before(30)
+    journal.retain(10**10)
     kept = journal.first_sequence
     with pytest.raises(StoreError, match=f"the journal begins with record {kept}; record 3 is not kept"):
         sequences(journal.read(2))

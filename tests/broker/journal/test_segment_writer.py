@@ -13,10 +13,8 @@ from support.deltas import record, replacement, replacements
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal import segment_writer
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.segment import HEADER_BYTES, segment_path
-from triplewire.broker.journal.segment_writer import SegmentWriter
+from triplewire.broker.journal.segment import HEADER_BYTES, SegmentWriter, segment_path
 
 
 @pytest.fixture
@@ -43,7 +41,7 @@ def test_bytes_one_after_another(writer):
 def test_a_write_in_pieces(writer, monkeypatch):
     """The system may take a part at a time."""
     real = os.write
-    monkeypatch.setattr(segment_writer.os, "write", lambda fd, data: real(fd, data[:2]))
+    monkeypatch.setattr(os, "write", lambda fd, data: real(fd, data[:2]))
     writer.append(b"seven77")
     assert content(writer) == b"seven77"
 
@@ -58,7 +56,7 @@ def test_what_was_written_in_part_is_taken_away(writer, monkeypatch):
             raise OSError(errno.ENOSPC, "No space left on device")
         return real(fd, data[:2])
 
-    monkeypatch.setattr(segment_writer.os, "write", full)
+    monkeypatch.setattr(os, "write", full)
     with pytest.raises(StoreError, match="can't be written: No space left on device"):
         writer.append(b"abcdef")
     assert content(writer) == b"one"
@@ -79,8 +77,8 @@ def test_what_can_t_be_taken_away_at_once_is_later(writer, monkeypatch):
     def refuse(fd, size):
         raise OSError(errno.EIO, "Input/output error")
 
-    monkeypatch.setattr(segment_writer.os, "write", broken)
-    monkeypatch.setattr(segment_writer.os, "ftruncate", refuse)
+    monkeypatch.setattr(os, "write", broken)
+    monkeypatch.setattr(os, "ftruncate", refuse)
     for _ in range(2):
         with pytest.raises(StoreError):
             writer.append(b"abcdef")
@@ -97,7 +95,7 @@ def test_a_segment_that_can_t_be_begun_is_not_there(tmp_path, monkeypatch):
     def full(fd, data):
         raise OSError(errno.ENOSPC, "No space left on device")
 
-    monkeypatch.setattr(segment_writer.os, "write", full)
+    monkeypatch.setattr(os, "write", full)
     with pytest.raises(StoreError, match="No space left"):
         SegmentWriter.create(tmp_path, 1, 0)
     assert not segment_path(tmp_path, 1).exists()
@@ -123,7 +121,7 @@ def test_a_cut_that_is_not_safe(writer, monkeypatch):
         raise OSError(errno.EIO, "Input/output error")
 
     writer.append(b"one")
-    monkeypatch.setattr(segment_writer.os, "fsync", fail)
+    monkeypatch.setattr(os, "fsync", fail)
     with pytest.raises(StoreError, match="Input/output error"):
         writer.cut(HEADER_BYTES)
     writer.path.write_bytes(b"longer")

@@ -41,7 +41,7 @@ def test_a_full_one_is_followed_by_the_next(segments, tmp_path):
 def test_what_goes(segments, tmp_path):
     """As far as snapshots hold it."""
     assert segments.retain(0, 9000) == 0
-    assert segments.drop_before(3, 1) == 1
+    assert segments.retain(1, 9000) == 1
     assert segments.first == 2
     assert segments.retain(3, 9000) == 1
     assert segments.retain(3, 9000) == 0
