@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 from .lexer import NAMES, shape, tokens
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Container, Iterable, Mapping
 
 # What Oxigraph may read before a name without a space.
-BEFORE_NAMES = re.compile(
+_BEFORE_NAMES = re.compile(
     "(?:A|AS|ASC|BY|DESC|DESCRIBE|DISTINCT|FALSE|FILTER|FROM|GRAPH|HAVING|IN|NAMED|NOT|OFFSET|SERVICE|SILENT|TRUE|UNDEF"
     "|VALUES|WHERE|REDUCED|SELECT)+",
     re.IGNORECASE | re.ASCII,
@@ -46,9 +46,8 @@ def _in_full(between: str, declarations: str, declared: tuple[tuple[str, str], .
     def written(match: re.Match[str]) -> str:
         prefix, _, local = match.group().partition(":")
         iri = known.get(f"{prefix}:") if match.lastgroup == "pname" else None
-        if (
-            iri is None or iri + local == RDF_TYPE
-        ):  # which stays, so that it is known in each query of a shape
+        # rdf:type stays, so that it is known in each query of a shape
+        if iri is None or iri + local == RDF_TYPE:
             return match.group()
         # `?a<ex:b` must not become `?a<<..`
         space = " " if match.start() and match.string[match.start() - 1] == "<" else ""
@@ -67,13 +66,13 @@ def _prefixes(declarations: str, declared: tuple[tuple[str, str], ...]) -> Mappi
     if "#" in re.sub(r"<[^<>]*>", "", declarations):
         return {}  # a comment, in which a declaration could stand
     known = {name: iri for name, iri in found.items() if _ABSOLUTE.fullmatch(iri)}
-    return {name: iri for name, iri in known.items() if not _is_two(name, found)}
+    return {name: iri for name, iri in known.items() if not is_ambiguous(name, found)}
 
 
-def _is_two(name: str, known: Mapping[str, str]) -> bool:
-    """Whether the prefix can be read as a keyword and a shorter one."""
+def is_ambiguous(name: str, known: Container[str]) -> bool:
+    """Whether a prefix, with its colon, can be read as a keyword and a shorter one that is `known`."""
     return any(
-        name[end:] in known and BEFORE_NAMES.fullmatch(name, 0, end) is not None
+        name[end:] in known and _BEFORE_NAMES.fullmatch(name, 0, end) is not None
         for end in range(1, len(name))
     )
 

@@ -21,34 +21,38 @@ from itertools import count, pairwise
 from typing import TYPE_CHECKING, TypeAlias
 
 from .outwards import Level, tie
-from .paths import Alternative, Closure, Inverse, Link, Negated, Sequence, is_counted, needs_quad
 from .syntax import (
+    Alternative,
     Bind,
+    Closure,
     Constant,
     Filter,
     InGraph,
-    Item,
+    Inverse,
+    Link,
     Minus,
+    Negated,
     Optional,
     Quoted,
+    Sequence,
     Service,
     SubSelect,
     Triples,
     Union,
     Values,
+    is_counted,
+    needs_quad,
 )
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from .outwards import Tie
-    from .paths import Path
-    from .syntax import Element, Expression, Group, Node, Select
+    from .syntax import Element, Expression, Group, Node, Path, Select
 
 End: TypeAlias = "Node | None"
 Place: TypeAlias = "str | Constant | None"
 VOLATILE = frozenset({"RAND", "UUID", "STRUUID", "BNODE"})
-AGGREGATES = frozenset({"COUNT", "SUM", "MIN", "MAX", "AVG", "SAMPLE", "GROUP_CONCAT"})
 ORDERED = ("GROUP_CONCAT", "SAMPLE")
 # Of equal or of rounded numbers what comes out depends on who comes first, which is another for other keys.
 FICKLE = frozenset({"SUM", "AVG", "MIN", "MAX"})
@@ -83,16 +87,6 @@ class Pattern:
     around: list[Level] = field(default_factory=list)
 
 
-@dataclass(frozen=True, slots=True)
-class Inner:
-    """What a sub-SELECT does that a plain group does not."""
-
-    sliced: bool
-    distinct: bool
-    aggregated: bool
-    group_keys: tuple[str, ...]
-
-
 @dataclass(slots=True)
 class Found:
     """What is known of a part; it grows from element to element."""
@@ -108,7 +102,7 @@ class Found:
     ties: list[Tie] = field(default_factory=list)  # by the triples that each solution has
     reasons: dict[str, None] = field(default_factory=dict)
     volatile: dict[str, None] = field(default_factory=dict)
-    inner: list[Inner] = field(default_factory=list)
+    has_select: bool = False  # there is a sub-SELECT in it
     fickle: bool = False  # its groups must not be evaluated twice and compared
     varying: bool = False  # nor must its rows, as there are such groups inside
 
@@ -124,7 +118,7 @@ class Found:
         self.loose |= part.loose
         self.reasons.update(part.reasons)
         self.volatile.update(part.volatile)
-        self.inner += part.inner
+        self.has_select |= part.has_select
         self.varying |= part.varying
 
     def keep(self, keys: set[str]) -> None:
@@ -141,7 +135,7 @@ class Found:
 
 
 class Reader:
-    """Walks over a query's parts."""
+    """Walks over a query's parts, and finds its patterns and their keys."""
 
     def __init__(self) -> None:
         self._numbers = count()
@@ -164,18 +158,17 @@ class Reader:
         # Oxigraph goes on at objects that are blank nodes: which they are is not known here
         found.patterns.append(Pattern(None, None, None, _DEFAULT, blank_subject=True))
 
-    def _solutions(self, select: Select, context: Context, given: set[str], *, inner: bool) -> Found:  # noqa: C901 - a case for each kind
+    def _solutions(self, select: Select, context: Context, given: set[str], *, inner: bool) -> Found:
         """WHERE and what is done with its solutions, but for the projection."""
         found = self._group(select.where, context, given)
         found.settle()
-        words = set().union(*(expression.words for expression in select.expressions))
-        aggregated = bool(select.grouped or words & AGGREGATES or select.having)
+        words, aggregated, keys = select.words, select.is_aggregate, set(select.group_keys)
         # Behind the grouping, an EXISTS sees nothing of a solution but its group's keys
-        known = found.certain & set(group_keys(select)) if aggregated else found.certain
+        known = found.certain & keys if aggregated else found.certain
         for expression in select.expressions:
             self._expression(expression, found, context, given, known)
             found.settle()
-        aliases = {item.variable for item in [*select.items, *_items(select)] if item.expression is not None}
+        aliases = {item.variable for item in select.named if item.expression is not None}
         found.unsafe |= aliases
         found.mentioned |= aliases
         if select.reduced:
@@ -190,7 +183,6 @@ class Reader:
         if aggregated:
             if select.values_after:
                 found.reasons["VALUES after an aggregate"] = None
-            keys = set(group_keys(select))
             if not keys and not inner:
                 found.reasons[UNGROUPED] = None
             found.keep(keys)
@@ -198,8 +190,7 @@ class Reader:
             found.needs_quad = found.needs_quad and select.grouped
         if select.sliced:
             found.keep(set())
-        if inner:
-            found.inner.append(Inner(select.sliced, select.distinct, aggregated, group_keys(select)))
+        found.has_select |= inner
         return found
 
     # --- groups -------------------------------------------------------------------------------------------------
@@ -296,29 +287,27 @@ class Reader:
         name = element.name
         if isinstance(name, Constant):
             context, given = Context("one", name), set[str]()
-            part = self._group(element.group, context, given)
         else:
             context, given = Context("each", None, name), {name}
+        part = self._group(element.group, context, given)
+        if isinstance(name, str) and (name in part.mentioned or part.has_select):
+            # Two things by one name, whose join is made at the end of the group; or a sub-SELECT, of whose rows Oxigraph
+            # leaves it unbound.
+            context, given = Context("each"), set()
             part = self._group(element.group, context, given)
-            if name in part.mentioned or part.inner:
-                # Two things by one name, whose join is made at the end of the group; or a sub-SELECT, of whose rows
-                # Oxigraph leaves it unbound.
-                context, given = Context("each"), set()
-                part = self._group(element.group, context, given)
-                part.unsafe.add(name)
+            part.unsafe.add(name)
         part.settle()
         if not part.needs_quad:
             part.patterns.append(Pattern(None, None, None, context, set(given), existence=True))
             if isinstance(name, str):
-                part.unsafe.add(
-                    name
-                )  # given the name of a graph, the store does not look whether there is one
+                # Given the name of a graph, the store does not look whether there is one
+                part.unsafe.add(name)
         found.take(part)
         found.ties += part.ties
         found.certain |= part.certain
         found.visible |= part.visible
         if isinstance(name, str):
-            if not part.inner:
+            if not part.has_select:
                 found.certain.add(name)
             found.visible.add(name)
             found.mentioned.add(name)
@@ -350,9 +339,8 @@ class Reader:
         found.mentioned |= names
         found.needs_quad |= needs_quad(path)
         for end in (subject, object_):
-            if isinstance(
-                end, Quoted
-            ):  # a literal given as its subject is an error of the store's, not no row
+            # A literal given as its subject is an error of the store's, not no row
+            if isinstance(end, Quoted):
                 found.unsafe |= end.variables
         for first, step, last in self._steps(path, subject, object_):
             found.ties += tie(first, step, last, context)
@@ -427,15 +415,6 @@ class Reader:
         ends = tuple(end if isinstance(end, str) else None for end in (subject, predicate, object_))
         around = [Level(None, found.ties)]
         found.patterns.append(Pattern(first, predicate, last, context, keys, ends=ends, around=around))
-
-
-def group_keys(select: Select) -> tuple[str, ...]:
-    """The plain variables of GROUP BY."""
-    return tuple(item.variable for item in _items(select) if item.expression is None)
-
-
-def _items(select: Select) -> list[Item]:
-    return [condition for condition in select.group_by if isinstance(condition, Item)]
 
 
 def _names(node: Node) -> set[str]:

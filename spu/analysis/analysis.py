@@ -25,8 +25,7 @@ from triplewire.broker.sparql.names import in_full
 
 from .algebra import UNGROUPED
 from .clock import compared
-from .constants import term
-from .occurrence import Graphs, Hop, Occurrence, Walk
+from .occurrence import Graphs, Hop, Occurrence, Walk, stored_term
 from .ordering import ordered, restrictable
 from .syntax import Constant, NotUnderstood
 from .template import Template, lifting, template
@@ -39,7 +38,7 @@ if TYPE_CHECKING:
 
     from triplewire.broker.model import QuadDelta, Term
 
-    from .algebra import Context, Inner, Pattern
+    from .algebra import Context, Pattern
     from .clock import Compared
     from .occurrence import Place
     from .outwards import Way
@@ -103,7 +102,6 @@ class Analysis:
     distinct: bool = False
     group_keys: tuple[Variable, ...] | None = None  # None where it has no groups
     fickle: bool = False  # evaluated again, it may tell other rows: SUM of doubles, MIN of `1` and `1.0`
-    sub_selects: tuple[Inner, ...] = ()
     lifted: Lifted | None = None
     not_well_designed: tuple[Variable, ...] = ()
     _template: Template | None = field(default=None, repr=False, compare=False)
@@ -257,48 +255,38 @@ def analyse(
 ) -> Analysis:
     """What is known of a query that Oxigraph accepts; it never raises."""
     declared = tuple((prefixes or {}).items())
+    names = tuple(name for name, _ in declared)
     if len(query.sparql) > _LONGEST:
-        return _unknown(query, f"not understood: more than {_LONGEST} characters")
+        return Analysis(query, None, wellness=(f"not understood: more than {_LONGEST} characters",))
     try:
         text = in_full(query.sparql, declared)
-        found = shape(text)
-        form, constants = found if found is not None else (Shape("", text, ()), ())
-        known = template(form, tuple(name for name, _ in declared))
+        form, constants = shape(text) or (Shape("", text, ()), ())
+        known = template(form, names)
         if isinstance(known, str):
-            return _unknown(query, known)
-        return _Instance(form, known, constants, query, base_iri, declared, union_default_graph).analysis()
+            return Analysis(query, None, wellness=(known,))
+        prologue = "\n".join([*(f"PREFIX {name}: <{iri}>" for name, iri in declared), known.prologue])
+        return _Instance(
+            form, known, constants, query, base_iri, names, prologue, union_default_graph
+        ).analysis()
     except (NotUnderstood, ValueError) as reason:
-        return _unknown(query, f"not understood: {reason}")
+        return Analysis(query, None, wellness=(f"not understood: {reason}",))
 
 
-def _unknown(query: Query, reason: str) -> Analysis:
-    return Analysis(query, None, wellness=(reason,))
-
-
+@dataclass(slots=True)
 class _Instance:
     """A shape with one query's constants."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - all that it depends on
-        self,
-        form: Shape,
-        known: Template,
-        constants: tuple[str, ...],
-        query: Query,
-        base_iri: str | None,
-        declared: tuple[tuple[str, str], ...],
-        union: bool,
-    ) -> None:
-        self._form = form
-        self._known = known
-        self._constants = constants
-        self._query = query
-        self._base = base_iri
-        self._declared = tuple(name for name, _ in declared)
-        self._prologue = _prologue(declared, known.prologue)
-        self._union = union
+    form: Shape
+    known: Template
+    constants: tuple[str, ...]
+    query: Query
+    base_iri: str | None
+    prefixes: tuple[str, ...]  # that are declared beforehand
+    prologue: str  # their declarations, and the query's own
+    union: bool
 
     def analysis(self) -> Analysis:
-        known, found = self._known, self._known.found
+        known, found = self.known, self.known.found
         full = bool(found.reasons or found.volatile)
         default, named = self._dataset()
         contexts = {context: self._graphs(context, default, named) for context in known.contexts}
@@ -306,9 +294,8 @@ class _Instance:
             self._occurrence(pattern, None if full else way, contexts, full=full)
             for pattern, way in zip(found.patterns, known.ways, strict=True)
         ]
-        grouped = known.group_keys
         return Analysis(
-            self._query,
+            self.query,
             QueryForm(known.select.form),
             _variables(known.columns),
             frozenset(_variables(known.certain)),
@@ -316,21 +303,20 @@ class _Instance:
             (*found.reasons, *found.volatile),
             tuple(found.volatile),
             known.select.distinct,
-            None if grouped is None else _variables(grouped),
+            _variables(known.select.group_keys) if known.select.is_aggregate else None,
             found.fickle or found.varying,
-            tuple(found.inner),
             self._lifted(),
             _variables(sorted(found.loose & found.certain)),
             known,
-            self._constants,
-            self._declared,
+            self.constants,
+            self.prefixes,
         )
 
     def _term(self, constant: Constant) -> Term:
-        return term(self._text(constant), self._base, self._prologue)
+        return stored_term(self._text(constant), self.base_iri, self.prologue)
 
     def _text(self, constant: Constant) -> str:
-        return constant.text if constant.slot is None else self._constants[constant.slot] + constant.suffix
+        return constant.text if constant.slot is None else self.constants[constant.slot] + constant.suffix
 
     def _place(self, place: str | Constant | None) -> Place:
         if place is None:
@@ -340,7 +326,7 @@ class _Instance:
     def _occurrence(
         self, pattern: Pattern, way: Way | None, contexts: Mapping[Context, Graphs], *, full: bool
     ) -> Occurrence:
-        keys = () if full else tuple(Variable(name) for name in sorted(pattern.keys & self._known.allowed))
+        keys = () if full else tuple(Variable(name) for name in sorted(pattern.keys & self.known.allowed))
         return Occurrence(
             self._place(pattern.subject),
             self._place(pattern.predicate),
@@ -369,7 +355,7 @@ class _Instance:
 
     def _dataset(self) -> tuple[Graphs, frozenset[NamedNode] | None]:
         """The default graph, and the named ones (None: all)."""
-        query, select = self._query, self._known.select
+        query, select = self.query, self.known.select
         if query.readable is not None:
             return self._visible(query.readable)
         if query.default_graphs or query.named_graphs:  # SPARQL 1.1 Protocol, 2.1.4
@@ -378,16 +364,16 @@ class _Instance:
         if select.default_graphs or select.named_graphs:
             default = self._graph_names(select.default_graphs)
             named = self._graph_names(select.named_graphs)
-            return everything if self._union else Graphs(default), named
-        return everything if self._union else Graphs(_NONE, unnamed=True), None
+            return everything if self.union else Graphs(default), named
+        return everything if self.union else Graphs(_NONE, unnamed=True), None
 
     def _visible(self, readable: frozenset[str]) -> tuple[Graphs, frozenset[NamedNode] | None]:
-        query, select = self._query, self._known.select
+        query, select = self.query, self.known.select
         own = [
             tuple(graph.value for graph in self._graph_names(names))
             for names in (select.default_graphs, select.named_graphs)
         ]
-        default, named = visible(readable, (query.default_graphs, query.named_graphs), own, union=self._union)
+        default, named = visible(readable, (query.default_graphs, query.named_graphs), own, union=self.union)
         return Graphs(_iris(set(default) - {DEFAULT}), unnamed=DEFAULT in default), _iris(named)
 
     def _graph_names(self, names: Iterable[Constant]) -> frozenset[NamedNode]:
@@ -402,12 +388,12 @@ class _Instance:
         return Graphs(named, variable=Variable(context.variable) if context.variable else None)
 
     def _lifted(self) -> Lifted | None:
-        texts = [self._text(constant) for constant in self._known.liftable]
-        found = lifting(self._form, self._declared, tuple(map(texts.index, texts)))
+        texts = [self._text(constant) for constant in self.known.liftable]
+        found = lifting(self.form, self.prefixes, tuple(map(texts.index, texts)))
         if found is None:
             return None
         return Lifted(
-            replace(self._query, sparql=found.text.filled(self._constants)),
+            replace(self.query, sparql=found.text.filled(self.constants)),
             _variables(found.variables),
             tuple(map(self._term, found.constants)),
             tuple(
@@ -419,10 +405,6 @@ class _Instance:
                 for one in found.comparisons
             ),
         )
-
-
-def _prologue(declared: tuple[tuple[str, str], ...], own: str) -> str:
-    return "\n".join([*(f"PREFIX {name}: <{iri}>" for name, iri in declared), own])
 
 
 def _iris(graphs: Iterable[str]) -> frozenset[NamedNode]:
@@ -445,13 +427,6 @@ def _named(place: Place, node: Node | None = None) -> Term | str:
 def _words(occurrence: Occurrence) -> str:
     if occurrence.existence:
         return "any graph that comes or goes"
-    named = [
-        f"{word} {place}"
-        for word, place in (
-            ("subject", occurrence.subject),
-            ("predicate", occurrence.predicate),
-            ("object", occurrence.object),
-        )
-        if place is not None and not isinstance(place, Variable)
-    ]
+    places = {"subject": occurrence.subject, "predicate": occurrence.predicate, "object": occurrence.object}
+    named = [f"{word} {place}" for word, place in places.items() if not isinstance(place, Variable | None)]
     return f"any quad with {', '.join(named)}" if named else "any quad"

@@ -1,4 +1,4 @@
-"""How a query reads the clock: at which moments time alone can change its answer.
+"""How a query reckons with the clock and with durations: at which moments time alone can change its answer.
 
     ?seen < NOW() - "PT5M"^^xsd:duration      when it is five minutes later than a ?seen
     NOW() - ?seen > "PT5M"^^xsd:duration      the same
@@ -15,19 +15,16 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
-from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.lexer import splice, tokens
 
-from .durations import is_duration, nanoseconds, subtracted
-from .syntax import NotUnderstood
+from .syntax import TURNED, NotUnderstood
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from triplewire.broker.sparql.lexer import Token
 
 _COMPARE = frozenset({"=", "!=", "<", ">", "<=", ">="})
-# Each as it is from the other side.
-_TURNED = {"<": ">", "<=": ">=", ">": "<", ">=": "<=", "=": "="}
 # Functions whose value is one of those that they are given.
 _SAME = ("MAX", "MIN", "SAMPLE", "XSD:DATETIME")
 _CONSTANT = ("TZ", "TIMEZONE")
@@ -44,6 +41,9 @@ PERIODS = {
 _BEGINNINGS = {"4": "year", "7": "month", "10": "day", "13": "hour", "16": "minute"}
 _SHOWS = ("SELECT", "DISTINCT", "REDUCED")
 _NO_FUNCTIONS = ("AS", "BY", "SELECT", "DISTINCT", "REDUCED", "FILTER", "HAVING", "IN", "NOT", "ASC", "DESC")
+_DURATION = re.compile(r"(-)?P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d{1,9})0*)?S)?)?", re.ASCII)
+_ADDED = re.compile(r"\+[ \t\r\n]*[\"']{1,3}-?P")
+_TYPES = ("duration", "dayTimeDuration", "yearMonthDuration")
 
 
 class Turning(NamedTuple):
@@ -257,7 +257,7 @@ class _Reading:
         self._place += 1
         if token.kind == "variable":
             return self._names.get(token.text, _Sum(sign=1, variable=token.text[1:]))
-        if is_duration(self._found, place):
+        if _is_duration(self._found, place):
             self._place += 2
             length = nanoseconds(token.text.strip("\"'"))
             return None if length is None else _Sum(length=length)
@@ -309,8 +309,8 @@ class _Reading:
         sum_ = None if found is None else found[0].plus(found[2], -1)
         if found is None or sum_ is None or abs(sum_.now) != 1 or sum_.sign != -sum_.now:
             raise NotUnderstood("no comparison of a time with NOW()")
-        operator = found[1] if sum_.sign > 0 else _TURNED.get(found[1], "")
-        if operator not in _TURNED:
+        operator = found[1] if sum_.sign > 0 else TURNED.get(found[1], "")
+        if operator not in TURNED:
             raise NotUnderstood("another comparison")
         return Compared(sum_.variable, operator, -sum_.now * sum_.length, self._in_full(start, end))
 
@@ -323,3 +323,41 @@ class _Reading:
             text = f"<http://www.w3.org/2001/XMLSchema#{name}>" if is_name else token.text
             found += text if found.endswith("^^") or text == "^^" else f" {text}"
         return subtracted(found)
+
+
+def nanoseconds(text: str) -> int | None:
+    """How long a duration is; None where it has months, or is finer than a clock."""
+    found = _DURATION.fullmatch(text)
+    if found is None or text[-1] in "PT":
+        return None
+    sign, days, hours, minutes, seconds, part = found.groups(default="0")
+    whole = ((int(days) * 24 + int(hours)) * 60 + int(minutes)) * 60 + int(seconds)
+    length = whole * 10**9 + int(f"{part:0<9}")
+    return -length if sign == "-" else length
+
+
+def _is_duration(found: Sequence[Token], place: int) -> bool:
+    """Whether the constant of a duration begins here: a string, `^^`, and its datatype."""
+    if place + 2 >= len(found) or found[place].kind != "string" or found[place + 1].text != "^^":
+        return False
+    return re.split("[:#>]", found[place + 2].text.rstrip(">"))[-1] in _TYPES
+
+
+def subtracted(sparql: str) -> str:
+    """The text with constant durations subtracted that were added.
+
+    Oxigraph puts the parts of a sum into an order of its own, and knows no duration with a time added to it: whether
+    `?seen + "PT5M"^^xsd:duration` has a value depends on the variable's name.
+    """
+    if _ADDED.search(sparql) is None:
+        return sparql
+    found = list(tokens(sparql))
+    changes = []
+    for place, token in enumerate(found[:-1]):
+        if token.text == "+" and _is_duration(found, place + 1):
+            text = found[place + 1].text
+            quote = text[: len(text) - len(text.lstrip(text[0]))]
+            inner = text[len(quote) : -len(quote)]
+            turned = inner[1:] if inner.startswith("-") else f"-{inner}"
+            changes.append((token.start, found[place + 1].end, f"- {quote}{turned}{quote}"))
+    return splice(sparql, changes)

@@ -7,6 +7,7 @@ named graphs is the engine's affair, unless graphs are said to be apart.
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from triplewire.broker.model import QueryForm
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from triplewire.broker.model import Query
-    from triplewire.broker.sparql.lexer import Token
 
     from .analysis import Analysis
 
@@ -53,13 +53,7 @@ def _reasons(sparql: str, form: QueryForm | None) -> list[str]:
 
 def _calls(sparql: str) -> bool:
     """Whether there is a function by its name, or what looks like one."""
-    before = None
-    for token in tokens(sparql):
-        if token.text == "(" and before is not None and _is_function(before):
-            return True
-        before = token
-    return False
-
-
-def _is_function(token: Token) -> bool:
-    return token.kind in {"iri", "pname"} and not token.text.startswith(_CASTS)
+    return any(
+        bracket.text == "(" and name.kind in {"iri", "pname"} and not name.text.startswith(_CASTS)
+        for name, bracket in pairwise(tokens(sparql))
+    )

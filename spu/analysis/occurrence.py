@@ -1,19 +1,25 @@
-"""A triple pattern at one place of a query, and which quads it meets."""
+"""A triple pattern at one place of a query, with its constants as the store holds them, and which quads it meets."""
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
-from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Variable
+from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, QuerySolutions, Store, Variable
+
+from .syntax import NotUnderstood
 
 if TYPE_CHECKING:
-    from pyoxigraph import Quad
-
     from triplewire.broker.model import GraphName, Term
 
 # None: anything, and nobody asks what; blank nodes of a pattern and the inner nodes of a path are so.
 Place: TypeAlias = "Term | Variable | None"
+_SIMPLE_IRI = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:[^\\]*>")
+_SIMPLE_STRING = re.compile(r'"[^"\\]*"')
+_EMPTY = Store()
+_ANY = NamedNode("urn:x-triplewire:any")
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,9 +90,8 @@ class Occurrence:
     object: Place
     graphs: Graphs
     keys: tuple[Variable, ...] = ()
-    closure: bool = (
-        False  # it is in what `*`, `+` or `?` repeat, or stands for the nodes that a path of no length meets
-    )
+    # It is in what `*`, `+` or `?` repeat, or stands for the nodes that a path of no length meets
+    closure: bool = False
     existence: bool = False  # that a graph is there, with or without quads, makes a difference
     blank_subject: bool = False  # the subject is a blank node: what DESCRIBE follows
     walk: Walk | None = None
@@ -132,3 +137,34 @@ class Occurrence:
         if not self.matches_graph(graph):
             return None
         return {} if self.graphs.variable is None else {self.graphs.variable: graph}
+
+
+def stored_term(text: str, base_iri: str | None, prologue: str) -> Term:
+    """The term that `text` is behind these declarations, as the store holds it: `1.50` is held as `1.5`.
+
+    Raises:
+        NotUnderstood: it is none.
+    """
+    if _SIMPLE_IRI.fullmatch(text):
+        return NamedNode(text[1:-1])
+    if _SIMPLE_STRING.fullmatch(text):
+        return Literal(text[1:-1])
+    return _held(text, base_iri, prologue)
+
+
+@lru_cache(maxsize=4096)
+def _held(text: str, base_iri: str | None, prologue: str) -> Term:
+    try:
+        answer = _EMPTY.query(f"{prologue}\nSELECT ({text} AS ?term) {{}}", base_iri=base_iri)
+    except (SyntaxError, ValueError, RuntimeError) as error:
+        raise NotUnderstood(f"{text!r:.80} is no term") from error
+    assert isinstance(answer, QuerySolutions), "it is a SELECT"
+    found: Term | None = next(iter(answer))["term"]
+    if found is None:
+        raise NotUnderstood(f"{text!r:.80} has no value")
+    if isinstance(found, NamedNode):
+        return found
+    store = Store()
+    store.add(Quad(_ANY, _ANY, found))
+    held: Term = next(iter(store)).object
+    return held

@@ -15,22 +15,22 @@ those of which Oxigraph finds one way where both ends are known, and each where 
 
 from __future__ import annotations
 
+import re
 from functools import lru_cache
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
 from triplewire.broker.sparql.lexer import splice
 
-from .absence import absences
-from .durations import subtracted
+from .clock import subtracted
 from .parser import Parser
-from .paths import Link, is_counted, is_sequence, needs_quad
 from .syntax import (
     Bind,
     Constant,
     Expression,
     Filter,
     InGraph,
+    Link,
     Minus,
     NotUnderstood,
     Optional,
@@ -39,18 +39,23 @@ from .syntax import (
     Triples,
     Union,
     Values,
+    is_counted,
+    is_sequence,
+    needs_quad,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Sequence
 
-    from .paths import Path
-    from .syntax import Element, Group, Node, Select
+    from triplewire.broker.sparql.lexer import Token
+
+    from .syntax import Element, Group, Node, Path, Select
 
 # Planning chains of LATERAL takes the square of their length.
 _MOST = 24
 # How much is known of a pattern: its subject, its object by a variable, its object by a name (a class has many things).
 _SUBJECT, _OBJECT, _NAMED, _PREDICATE, _END = 8, 4, 3, 2, 5.5
+_NOT_BOUND = re.compile(r"FILTER\s*\(\s*!\s*BOUND\s*\(\s*[?$](\w+)\s*\)\s*\)\s*\.?\s*", re.IGNORECASE)
 
 
 class Restrictable(NamedTuple):
@@ -188,7 +193,7 @@ class _Ordering:
 
     def _told_apart(self, elements: list[Element]) -> list[Element]:
         """With each absence as what it is."""
-        for optional, condition in absences(elements, self._parser.text, self._parser.found):
+        for optional, condition in _absences(elements, self._parser.text, self._parser.found):
             expression = Expression(groups=[optional.group])
             self._changes += [
                 (optional.start, optional.behind, " FILTER NOT EXISTS "),
@@ -317,3 +322,50 @@ def _chain(patterns: list[_Pattern], known: set[str]) -> str:
         parts.append(f" LATERAL {{ {best.text} }}")
         known |= best.names
     return "".join(parts)
+
+
+def _absences(
+    elements: Sequence[Element], text: str, found: Sequence[Token]
+) -> Iterator[tuple[Optional, Filter]]:
+    """Each `OPTIONAL { P } FILTER(!BOUND(?x))` of a group: what has no P, said in the way of SPARQL 1.0.
+
+    It is `FILTER NOT EXISTS { P }` where ?x is bound by P alone, and is answered as such: Oxigraph would make all solutions
+    of P for each row, and then throw the row away.  `found` are the terminals of the text.
+    """
+    for condition in elements:
+        if isinstance(condition, Filter) and (
+            match := _NOT_BOUND.fullmatch(text, condition.start, condition.end)
+        ):
+            before = set[str]()
+            for element in elements:
+                if isinstance(element, Triples):
+                    before |= _ends(element)
+                elif isinstance(element, Optional) and _is_absence(
+                    element, condition, match[1], before, found
+                ):
+                    yield element, condition
+                    break
+
+
+def _is_absence(
+    optional: Optional, condition: Filter, name: str, before: set[str], found: Sequence[Token]
+) -> bool:
+    """P must be triples and filters, and nothing else may name what only P binds."""
+    own = set[str]()
+    for element in optional.group.elements:
+        if isinstance(element, Triples):
+            own |= _ends(element) - before
+        elif not isinstance(element, Filter) or element.expression.groups:
+            return False
+    spans = ((optional.start, optional.end), (condition.start, condition.end))
+    return name in own and all(
+        any(start <= token.start < end for start, end in spans)
+        for token in found
+        if token.kind == "variable" and token.text[1:] in own
+    )
+
+
+def _ends(triples: Triples) -> set[str]:
+    return {
+        end for subject, _, object_ in triples.items for end in (subject, object_) if isinstance(end, str)
+    }

@@ -20,14 +20,13 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
-from .paths import Alternative, Closure, Inverse, Link, Negated
+from .syntax import Alternative, Closure, Inverse, Link, Negated
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
     from .algebra import Context
-    from .paths import Path
-    from .syntax import Constant
+    from .syntax import Constant, Path
 
     # Predicates, None being any, with whether they lead from object to subject.
     Predicates = tuple[tuple[Constant | None, bool], ...]

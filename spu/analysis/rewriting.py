@@ -8,22 +8,21 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from itertools import count, islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from triplewire.broker.sparql.names import RDF_TYPE
 
-from .algebra import AGGREGATES, group_keys
-from .paths import Link, is_sequence
-from .syntax import Constant, Filter, InGraph, Quoted, Triples, Union
+from .syntax import Constant, Filter, InGraph, Link, Quoted, Triples, Union, is_sequence
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-    from .paths import Path
-    from .syntax import Group, Item, Node, Select
+    from .syntax import Group, Item, Node, Path, Select
 
     Change = tuple[int, int, str]
-LIFTED = "lifted"
+    Triple = tuple[Node, Path, Node]
+
 _NOTHING = " (1 AS ?something)"
 _AGGREGATE = re.compile(
     r"\(\s*(?P<function>COUNT|SUM|AVG|MIN|MAX)\s*\(\s*(?P<of>\*|[?$]\w+)\s*\)\s*AS\s*[?$]\w+\s*\)",
@@ -119,13 +118,7 @@ def aggregates(select: Select, text: str) -> tuple[Aggregate, ...] | None:
         if one is None:
             return None
         found.append(Aggregate(item.variable, one["function"].upper(), one["of"].lstrip("?$")))
-    return tuple(found) if found and len(group_keys(select)) == len(select.group_by) else None
-
-
-def regrouped(select: Select, length: int, columns: str, modifiers: str) -> list[Change]:
-    """The changes that make it a SELECT of other columns, with other groups, order and the like."""
-    end = select.star[1] if select.star is not None else select.items[-1].end
-    return [(select.head[1], end, f" {columns} "), (select.where_end, length, f" {modifiers} ")]
+    return tuple(found) if found and len(select.group_keys) == len(select.group_by) else None
 
 
 def liftable(select: Select) -> list[Constant]:
@@ -134,13 +127,17 @@ def liftable(select: Select) -> list[Constant]:
     A path of predicates one after the other can begin and end at one.  A constant that also stands elsewhere stays there: a row with the
     new variable equal to it is a row of the query, whatever else is said of it.
     """
-    found = {constant.start: constant for constant in _mandatory(select.where)}
+    found: dict[int, Constant] = {}
+    for (subject, path, object_), _ in _mandatory(select.where):
+        if is_sequence(path):
+            ends = (subject,) if _is_type(path) else (subject, object_)
+            found |= {end.start: end for end in ends if isinstance(end, Constant) and end.written}
     return [found[start] for start in sorted(found) if start >= 0]
 
 
 def liftable_filters(select: Select, bound: Collection[str]) -> list[Filter]:
     """The query's own FILTERs that only compare what every solution has bound with numbers; not those of groups."""
-    if is_aggregate(select):
+    if select.is_aggregate:
         return []
     return [
         element
@@ -151,18 +148,16 @@ def liftable_filters(select: Select, bound: Collection[str]) -> list[Filter]:
     ]
 
 
-def _mandatory(group: Group) -> Iterator[Constant]:
+def _mandatory(group: Group, graph: frozenset[str] = frozenset()) -> Iterator[tuple[Triple, frozenset[str]]]:
+    """The triples that every solution has, each with the variables of the GRAPHs around it."""
     for element in group.elements:
         match element:
             case Triples(items):
-                for subject, path, object_ in items:
-                    if is_sequence(path):
-                        ends = (subject,) if _is_type(path) else (subject, object_)
-                        yield from (end for end in ends if isinstance(end, Constant) and end.written)
+                yield from ((item, graph) for item in items)
             case Union([inner]):
-                yield from _mandatory(inner)
-            case InGraph(_, inner):
-                yield from _mandatory(inner)
+                yield from _mandatory(inner, graph)
+            case InGraph(name, inner):
+                yield from _mandatory(inner, graph | {name} if isinstance(name, str) else graph)
 
 
 def is_connected(where: Group, put: Mapping[int, str]) -> bool:
@@ -171,26 +166,14 @@ def is_connected(where: Group, put: Mapping[int, str]) -> bool:
     Where they do not, the general query would be a product of all with all.
     """
     islands: list[set[str]] = []
-    for names in _joined(where, put, frozenset()):
+    for names in filter(None, (_variables(item, put) | graph for item, graph in _mandatory(where))):
         met = [island for island in islands if island & names]
         islands = [island for island in islands if not island & names]
         islands.append(names.union(*met))
     return len(islands) <= 1
 
 
-def _joined(group: Group, put: Mapping[int, str], graph: frozenset[str]) -> Iterator[set[str]]:
-    """The variables of each triple."""
-    for element in group.elements:
-        match element:
-            case Triples(items):
-                yield from filter(None, (_variables(item, put) | graph for item in items))
-            case Union([inner]):
-                yield from _joined(inner, put, graph)
-            case InGraph(name, inner):
-                yield from _joined(inner, put, graph | {name} if isinstance(name, str) else graph)
-
-
-def _variables(item: tuple[Node, Path, Node], put: Mapping[int, str]) -> set[str]:
+def _variables(item: Triple, put: Mapping[int, str]) -> set[str]:
     subject, path, object_ = item
     found = set[str]()
     for node in (subject, object_, path.predicate if isinstance(path, Link) else subject):
@@ -205,14 +188,10 @@ def _variables(item: tuple[Node, Path, Node], put: Mapping[int, str]) -> set[str
 
 def _is_type(path: Path) -> bool:
     """Whether it is `a`.  Classes stay: queries for other classes are others, and most subjects have one."""
-    if (
-        not isinstance(path, Link)
-        or not isinstance(path.predicate, Constant)
-        or path.predicate.slot is not None
-    ):
-        return False
-    # Other names in full have a slot (`names`).
-    return path.predicate.text == f"<{RDF_TYPE}>" or path.predicate.text.endswith(":type")
+    match path:
+        case Link(Constant(text, slot=None)):  # other names in full have a slot (`names`)
+            return text == f"<{RDF_TYPE}>" or text.endswith(":type")
+    return False
 
 
 def constant_items(select: Select) -> list[Item]:
@@ -229,19 +208,7 @@ def constant_items(select: Select) -> list[Item]:
     ]
 
 
-def fresh(count: int, taken: Iterable[str]) -> tuple[str, ...]:
+def fresh(number: int, taken: Iterable[str]) -> tuple[str, ...]:
     """So many names that are not taken."""
     known = set(taken)
-    names: list[str] = []
-    number = 0
-    while len(names) < count:
-        if (name := f"{LIFTED}{number}") not in known:
-            names.append(name)
-        number += 1
-    return tuple(names)
-
-
-def is_aggregate(select: Select) -> bool:
-    """Whether its rows are groups."""
-    words = set().union(*(expression.words for expression in select.expressions))
-    return bool(select.grouped or select.having or words & AGGREGATES)
+    return tuple(islice((name for at in count() if (name := f"lifted{at}") not in known), number))

@@ -1,4 +1,4 @@
-"""The parts of a query as they stand in its text: groups of patterns, by recursive descent over the terminals.
+"""The parts of a query as they stand in its text: groups of patterns and property paths, as `parser` reads them.
 
 Oxigraph is the arbiter of syntax: what is read here it has accepted, so nothing is checked that does not help reading.
 What could be read in two ways, or is not known here, is `NotUnderstood`, and the query is treated as one that anything
@@ -10,10 +10,11 @@ Variables are their names; blank nodes, which are variables too, have names that
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
-if TYPE_CHECKING:
-    from .paths import Path
+AGGREGATES = frozenset({"COUNT", "SUM", "MIN", "MAX", "AVG", "SAMPLE", "GROUP_CONCAT"})
+# Each comparison as it is from the other side.
+TURNED = {"<": ">", "<=": ">=", ">": "<", ">=": "<=", "=": "="}
 
 
 class NotUnderstood(Exception):
@@ -203,3 +204,111 @@ class Select:
         keyed = [item if isinstance(item, Expression) else item.expression for item in self.group_by]
         found = [*(item.expression for item in self.items), *keyed, *self.having, *self.order]
         return [expression for expression in found if expression is not None]
+
+    @property
+    def words(self) -> set[str]:
+        """The keywords of those expressions."""
+        return set().union(*(expression.words for expression in self.expressions))
+
+    @property
+    def is_aggregate(self) -> bool:
+        """Whether its rows are groups."""
+        return bool(self.grouped or self.having or self.words & AGGREGATES)
+
+    @property
+    def named(self) -> list[Item]:
+        """Its columns, and the conditions of GROUP BY that have a name."""
+        return [*self.items, *(one for one in self.group_by if isinstance(one, Item))]
+
+    @property
+    def group_keys(self) -> tuple[str, ...]:
+        """The plain variables of GROUP BY."""
+        return tuple(one.variable for one in self.group_by if isinstance(one, Item) and not one.expression)
+
+
+# --- property paths ---------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """One predicate: a constant or a variable."""
+
+    predicate: str | Constant
+
+
+@dataclass(frozen=True, slots=True)
+class Inverse:
+    """`^path`."""
+
+    path: Path
+
+
+@dataclass(frozen=True, slots=True)
+class Sequence:
+    """`path/path`."""
+
+    steps: tuple[Path, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Alternative:
+    """`path|path`."""
+
+    paths: tuple[Path, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Closure:
+    """`path*`, `path+` and `path?`; `zero` where it may have no length."""
+
+    path: Path
+    zero: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Negated:
+    """`!(p|^q)`: what it allows in either direction is any other predicate."""
+
+    forward: bool
+    backward: bool
+
+
+Path: TypeAlias = Link | Inverse | Sequence | Alternative | Closure | Negated
+
+
+def is_sequence(path: Path) -> bool:
+    """Whether it is nothing but predicates one after the other, in either direction: a join of triples."""
+    match path:
+        case Link():
+            return True
+        case Inverse(inner):
+            return is_sequence(inner)
+        case Sequence(parts):
+            return all(map(is_sequence, parts))
+    return False
+
+
+def needs_quad(path: Path) -> bool:
+    """Whether each match has at least one quad."""
+    match path:
+        case Closure(inner, zero):
+            return not zero and needs_quad(inner)
+        case Inverse(inner):
+            return needs_quad(inner)
+        case Sequence(parts):
+            return any(map(needs_quad, parts))
+        case Alternative(parts):
+            return all(map(needs_quad, parts))
+    return True
+
+
+def is_counted(path: Path) -> bool:
+    """Whether Oxigraph finds a pair of ends once where both are known, and once for each way where they are not."""
+    match path:
+        case Negated():
+            return True
+        case Inverse(inner):
+            return is_counted(inner)
+        case Sequence(parts):
+            return any(map(is_counted, parts))
+    return False

@@ -10,11 +10,10 @@ from typing import TYPE_CHECKING
 from triplewire.broker.sparql.lexer import tokens
 
 from . import rewriting
-from .algebra import Reader, group_keys
+from .algebra import Reader
 from .outwards import way
 from .parser import Parser
-from .paths import Link
-from .syntax import Filter, InGraph, NotUnderstood, Quoted, Triples
+from .syntax import Filter, InGraph, Link, NotUnderstood, Quoted, Triples
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -23,9 +22,8 @@ if TYPE_CHECKING:
 
     from .algebra import Context, Found, Pattern
     from .outwards import Way
-    from .paths import Path
     from .rewriting import Aggregate, Text
-    from .syntax import Comparison, Constant, Element, Group, Item, Node, Select
+    from .syntax import Comparison, Constant, Element, Group, Node, Path, Select
 
 # What one triple pattern alone names may be a value that many have.
 _LEAF = 10
@@ -60,11 +58,6 @@ class Template:
     liftable: tuple[Constant, ...]
 
     @property
-    def group_keys(self) -> tuple[str, ...] | None:
-        """None where it has no groups."""
-        return group_keys(self.select) if rewriting.is_aggregate(self.select) else None
-
-    @property
     def aggregates(self) -> tuple[Aggregate, ...] | None:
         """See `rewriting.aggregates`; lifted variables are group keys that the columns of a case do not show."""
         return rewriting.aggregates(self.select, self.text)
@@ -93,9 +86,13 @@ class Template:
 
     def regrouped(self, columns: str, modifiers: str) -> Text:
         """Other columns of the solutions of its WHERE, with other groups, order and the like."""
-        return rewriting.cut(
-            self.text, self.holes, rewriting.regrouped(self.select, len(self.text), columns, modifiers)
-        )
+        select = self.select
+        end = select.star[1] if select.star is not None else select.items[-1].end
+        changes = [
+            (select.head[1], end, f" {columns} "),
+            (select.where_end, len(self.text), f" {modifiers} "),
+        ]
+        return rewriting.cut(self.text, self.holes, changes)
 
 
 @lru_cache(maxsize=1024)
@@ -214,7 +211,7 @@ def _allowed(select: Select, found: Found, columns: tuple[str, ...]) -> set[str]
     if select.form == "SELECT" and select.distinct:
         return allowed & set(columns)
     if select.grouped:
-        return allowed & set(group_keys(select))
+        return allowed & set(select.group_keys)
     return allowed
 
 
@@ -244,7 +241,8 @@ def _lifting(of: Template, alike: tuple[int, ...]) -> Lifting | None:
     if select.grouped:
         more = "".join(f" ?{name}" for name in fresh)
         changes.append((select.group_end, select.group_end, f"{more} "))
-    columns = tuple(_column(name, dropped) for name in of.columns) if select.form == "SELECT" else ()
+    same = {item.variable: item.expression.only for item in dropped if item.expression}
+    columns = tuple(same.get(name) or name for name in have)
     return Lifting(
         rewriting.cut(of.text, of.holes, changes),
         fresh,
@@ -252,10 +250,3 @@ def _lifting(of: Template, alike: tuple[int, ...]) -> Lifting | None:
         tuple(comparisons),
         columns,
     )
-
-
-def _column(name: str, dropped: list[Item]) -> str | Constant:
-    for item in dropped:
-        if item.variable == name and item.expression is not None:
-            return item.expression.only  # type: ignore[return-value]  # a constant: that is why it was dropped
-    return name

@@ -9,15 +9,17 @@ from typing import TYPE_CHECKING, NamedTuple
 from pyoxigraph import Variable
 
 from .clock import clock_of
-from .paths import Alternative, Closure, Inverse, Sequence
 from .syntax import (
+    Alternative,
     Bind,
+    Closure,
     Filter,
     InGraph,
-    Item,
+    Inverse,
     Minus,
     Optional,
     Quoted,
+    Sequence,
     Service,
     SubSelect,
     Triples,
@@ -32,8 +34,7 @@ if TYPE_CHECKING:
 
     from .clock import Period
     from .occurrence import Occurrence
-    from .paths import Path
-    from .syntax import Expression, Group, Select
+    from .syntax import Expression, Group, Path, Select
     from .template import Template
 
 
@@ -68,7 +69,7 @@ class Provenance:
         self._group(select.where)
         for expression in select.expressions:
             self._expression(expression)
-        for item in (*select.items, *(one for one in select.group_by if isinstance(one, Item))):
+        for item in select.named:
             if item.expression is not None:
                 chosen = _CHOICE.match(self._text, item.start)
                 self._assign(item.variable, chosen[1] if chosen is not None else item.expression.only)
@@ -141,9 +142,8 @@ class Timing:
     later: frozenset[int] = frozenset()
     periods: frozenset[Period] = frozenset()
     foreseen: bool = True
-    outside: bool = (
-        False  # the time is also asked for outside of the WHERE: groups can change whose solutions stay
-    )
+    # The time is also asked for outside of the WHERE: groups can change whose solutions stay
+    outside: bool = False
 
     @property
     def is_by_times(self) -> bool:
@@ -165,7 +165,7 @@ def timing(sparql: str, known: Template | None, occurrences: Iterable[Occurrence
         names |= found or frozenset()
     sources = sources_of(names, occurrences)
     later = frozenset(turning.after for turning in clock.turnings) if sources else frozenset[int]()
-    outside = known is None or any("NOW" in one.words for one in known.select.expressions)
+    outside = known is None or "NOW" in known.select.words
     return Timing(frozenset(names), sources, later, clock.periods, foreseen, outside)
 
 

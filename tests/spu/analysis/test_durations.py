@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pyoxigraph import Store
 
-from triplewire.spu.analysis.durations import nanoseconds, subtracted
+from triplewire.spu.analysis.clock import nanoseconds, subtracted
 from triplewire.spu.analysis.ordering import ordered
 
 XSD = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>"
