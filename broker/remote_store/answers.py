@@ -163,12 +163,12 @@ def _convert(source: _Source, kind: str | None, form: QueryForm, format_: Answer
     file: Any = source
     if form.is_graph:
         triples = pyoxigraph.parse(file, format=_graph_format(kind))
-        pyoxigraph.serialize(triples, sink, format=format_.writer)  # type: ignore[arg-type]
+        pyoxigraph.serialize(triples, sink, format=format_.writer)  # type: ignore[arg-type]  # the writer fits the form
         return
     came = next((one for one in RESULTS if _is(kind, one)), JSON)
     assert isinstance(came.writer, QueryResultsFormat)
     found = pyoxigraph.parse_query_results(file, format=came.writer)
-    found.serialize(sink, format_.writer)  # type: ignore[arg-type]
+    found.serialize(sink, format_.writer)  # type: ignore[arg-type]  # the same
 
 
 def _is(content_type: str | None, format_: AnswerFormat) -> bool:

@@ -119,11 +119,9 @@ def _check_xml(data: bytes, nesting: int) -> None:
     try:
         # expat itself bounds how much entities may multiply (CVE-2013-0340), and fetches none from elsewhere
         parser.Parse(data, True)
-    except expat.ExpatError as error:
-        if "amplification" in str(error):
+    except (expat.ExpatError, LookupError) as error:  # the second: an encoding that nobody knows
+        if isinstance(error, expat.ExpatError) and "amplification" in str(error):
             raise QueryTooComplex(f"the document's entities multiply too much: {error}") from error
-        raise RequestError(f"the body is not RDF/XML: {error}", code="parsing failed") from error
-    except LookupError as error:
         raise RequestError(f"the body is not RDF/XML: {error}", code="parsing failed") from error
 
 

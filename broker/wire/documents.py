@@ -127,12 +127,7 @@ def _quads(document: Document, base: str, nesting: int) -> Iterator[Quad]:
     try:
         data = in_utf_8(document.data)
         check_depth(data, document.format, nesting)
-        yield from pyoxigraph.parse(
-            data,
-            format=document.format,
-            base_iri=base,
-            rename_blank_nodes=True,
-        )
+        yield from pyoxigraph.parse(data, format=document.format, base_iri=base, rename_blank_nodes=True)
     except SyntaxError as error:
         place = f"line {error.lineno}, column {error.offset}: " if error.lineno else ""
         raise RequestError(

@@ -47,16 +47,24 @@ def json_value(body: bytes) -> Any:
     Raises:
         ItemError: it is not JSON, nests too deeply or has too many parts.
     """
+    said = json_document(body, "body")
     try:
-        said = json_of(body.decode())
         json.dumps(said, allow_nan=False)
-    except QueryTooComplex as error:
-        raise ItemError(error.description, "body") from error
-    except UnicodeDecodeError as error:
-        raise ItemError(f"byte {error.start} is not UTF-8", "body") from error
     except ValueError as error:
         raise ItemError(f"is not JSON: {error}", "body") from error
     return said
+
+
+def json_document(data: bytes, where: str) -> Any:
+    """What a stranger's JSON says.  Raises ItemError at `where`."""
+    try:
+        return json_of(data.decode())
+    except QueryTooComplex as error:
+        raise ItemError(error.description, where) from error
+    except UnicodeDecodeError as error:
+        raise ItemError(f"byte {error.start} is not UTF-8", where) from error
+    except ValueError as error:
+        raise ItemError(f"is not JSON: {error}", where) from error
 
 
 def _check_n3(body: bytes) -> None:

@@ -19,10 +19,7 @@ import json
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from triplewire.broker.errors import QueryTooComplex
-
-from .depth import json_of
-from .item_bodies import JSON, json_value
+from .item_bodies import JSON, json_document, json_value
 from .item_reader import PieceReader
 from .items import (
     KNOWN,
@@ -74,7 +71,7 @@ def decode_json(data: bytes, limits: ItemLimits = PUBLISHED) -> list[Item]:
     Raises:
         ItemError: it is not JSON or nests too deeply, or one of them is no item or over a limit.
     """
-    document = _document(data, "body")
+    document = json_document(data, "body")
     if not isinstance(document, list):
         return [_item(document, limits)]
     items = []
@@ -125,7 +122,7 @@ class LineReader(PieceReader):
             self._too_long()
         if line.strip():
             try:
-                items.append(_item(_document(line, "object"), self._limits))
+                items.append(_item(json_document(line, "object"), self._limits))
             except ItemError as error:
                 self._unfit(error)
         self._number += 1
@@ -145,17 +142,6 @@ def _body(item: Item) -> str:
         with suppress(ItemError):
             return json.dumps(json_value(item.body), separators=_COMPACT)
     return json.dumps(item.body.decode("utf-8", "replace"))
-
-
-def _document(data: bytes, where: str) -> Any:
-    try:
-        return json_of(data.decode())
-    except QueryTooComplex as error:
-        raise ItemError(error.description, where) from error
-    except UnicodeDecodeError as error:
-        raise ItemError(f"byte {error.start} is not UTF-8", where) from error
-    except ValueError as error:
-        raise ItemError(f"is not JSON: {error}", where) from error
 
 
 def _item(said: Any, limits: ItemLimits) -> Item:

@@ -25,7 +25,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import TYPE_CHECKING, Final
 
 from triplewire.broker.errors import ProtocolError
 
@@ -238,16 +238,10 @@ def _check_extensions(headers: tuple[tuple[str, str], ...]) -> None:
             raise ItemError(f"{_elided(name)} is no name of a header", "extensions")
         known = _RESERVED.get(name.lower())
         if known is not None:
-            _misnamed(name, known)
+            raise ItemError("can't be an extension" if name == known else f"must be written {known}", name)
         if name in seen:
             raise ItemError("must be there once", shown_name(name))
         seen.add(name)
-
-
-def _misnamed(name: str, known: str) -> NoReturn:
-    if name == known:
-        raise ItemError("can't be an extension", name)
-    raise ItemError(f"must be written {known}", name)
 
 
 def _check_aggregators(aggregator_ids: tuple[str, ...]) -> None:

@@ -38,10 +38,5 @@ def _quads(quads: Iterable[Quad]) -> str:
 
 def _quad(quad: Quad) -> str:
     graph = _DEFAULT_GRAPH if isinstance(quad.graph_name, DefaultGraph) else quad.graph_name
-    parts = (
-        ("graph", graph),
-        ("subject", quad.subject),
-        ("predicate", quad.predicate),
-        ("object", quad.object),
-    )
-    return "{" + ",".join(f'"{name}":{encode_term(term)}' for name, term in parts) + "}"
+    parts = {"graph": graph, "subject": quad.subject, "predicate": quad.predicate, "object": quad.object}
+    return "{" + ",".join(f'"{name}":{encode_term(term)}' for name, term in parts.items()) + "}"

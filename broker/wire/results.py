@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from triplewire.broker.model import Row, Term
 
 XSD_STRING = "http://www.w3.org/2001/XMLSchema#string"
-RDF = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"
 
 
 def encode_term(term: Term) -> str:
