@@ -15,19 +15,15 @@ from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import tokens
 
 from . import entries as parts
-from . import includes
-from .check_entries import entry_problems
-from .documents import MalformedProfile
+from .check_entries import Problem, entry_problems, error, place, warning
+from .documents import GRAPHS, MalformedProfile, load
 from .endpoints import FORMATS, HTTP, METHODS, SCHEMES, SE, port_number
-from .forced_bindings import near
-from .problems import Problem, error, warning
+from .forced_bindings import did_you_mean
 from .shape import at, flag, members, strings, text
-from .spellings import GRAPHS
-from .syntax import place
 from .terms import checked, iri
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Collection, Iterator, Mapping
 
     from .shape import Members
 
@@ -35,13 +31,11 @@ if TYPE_CHECKING:
 # Each finds problems and may raise ProfileError at a member that is not of its shape; `check` reports that too.
 
 
-def unknown_members(holder: Members, known: Iterable[str], path: str) -> Iterator[Problem]:
+def unknown_members(holder: Members, known: Collection[str], path: str) -> Iterator[Problem]:
     """Members that nobody reads."""
-    names = list(known)
     for name in holder:
-        if name not in names:
-            hint = near(name, names)
-            yield warning(at(path, name), f"not a member that is read{hint if 'mean' in hint else ''}")
+        if name not in known:
+            yield warning(at(path, name), f"not a member that is read{did_you_mean(name, known)}")
 
 
 def oauth_problems(document: Members) -> Iterator[Problem]:
@@ -109,7 +103,7 @@ def subscription_problems(holder: Members, path: str) -> Iterator[Problem]:
         yield from _one_of(protocol, "protocol", available, here)
 
 
-def _one_of(holder: Members, name: str, known: Iterable[str], path: str) -> Iterator[Problem]:
+def _one_of(holder: Members, name: str, known: Collection[str], path: str) -> Iterator[Problem]:
     value = text(holder, name, path)
     if value is not None and value not in known:
         yield error(at(path, name), f"{value!r} is none of {', '.join(known)}")
@@ -140,7 +134,7 @@ _BINDING = ("type", "value", "datatype", "language")
 def check(path: str | Path) -> list[Problem]:
     """The problems of the profile at `path`, in the order of the document; none if it is as it should be."""
     try:
-        document = includes.load(Path(path))
+        document = load(Path(path))
     except MalformedProfile as malformed:
         return [error(malformed.path, malformed.reason, malformed.line, malformed.column)]
     except ProfileError as problem:
@@ -187,9 +181,10 @@ def _entry(
         yield from unknown_members(binding, _BINDING, where)
         if "type" not in binding:
             yield warning(at(where, "type"), "missing; taken for a literal")
-    yield from entry_problems(entry, namespaces, is_update=kind == "updates")
-    yield from _unreachable(entry, general, namespaces, is_update=kind == "updates")
-    if kind == "updates":
+    is_update = kind == "updates"
+    yield from entry_problems(entry, namespaces, is_update=is_update)
+    yield from _unreachable(entry, general, namespaces, is_update=is_update)
+    if is_update:
         yield from _two_datasets(entry, general)
 
 
@@ -209,10 +204,8 @@ def _unreachable(
     if not (default or named):
         return
     found = list(tokens(entry.sparql))
-    begin = next(
-        (number for number, token in enumerate(found) if token.is_word("WHERE")),
-        0 if not is_update else len(found),
-    )
+    wheres = (number for number, token in enumerate(found) if token.is_word("WHERE"))
+    begin = next(wheres, len(found) if is_update else 0)
     for token, name in pairwise(found[begin:]):
         if not token.is_word("GRAPH") or name.kind not in {"iri", "pname"}:
             continue

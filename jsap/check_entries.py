@@ -1,27 +1,39 @@
-"""Problems of a query or an update: its forced bindings, its prefixes, and whether it is SPARQL once it is bound."""
+"""Finds the problems of a query or an update: its forced bindings, its prefixes, and whether it is SPARQL once it is bound.
+
+Oxigraph tells the last, without evaluating anything.  A query is parsed by running it on an empty store, with SERVICE
+written as GRAPH: both have the same grammar, and the network is never reached.  An update is parsed behind an operation
+that fails, so none of its own is run, LOAD included.
+"""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
+from dataclasses import dataclass
+from itertools import zip_longest
+from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 
-from triplewire.broker.errors import ProfileError
+from pyoxigraph import Store
+
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.errors import ProfileError, RequestError
+from triplewire.broker.sparql.guard import check_query, check_update
 from triplewire.broker.sparql.lexer import is_variable_name, splice, tokens
+from triplewire.broker.sparql.texts import first_word, without_services
 
-from . import places, prologue, syntax
-from .forced_bindings import changes, near
+from . import places, prologue
+from .forced_bindings import changes, did_you_mean
 from .lexical import INTEGERS, XSD, XSD_NAMES, lexical
-from .problems import Problem, error, warning
 from .shape import at
 from .terms import TYPES, ForcedBinding, iri, term
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from collections.abc import Set as AbstractSet
+    from collections.abc import Callable, Iterator
 
     from .entries import Entry
     from .forced_bindings import Change
+
+Severity: TypeAlias = Literal["error", "warning"]
 
 # What begins an IRI and is no prefix somebody forgot to declare.
 _SCHEMES = re.compile(
@@ -36,6 +48,49 @@ _SAMPLES = {
     XSD + "date": "2000-01-01",
     XSD + "time": "00:00:00",
 }
+
+# Relative IRIs need a base; which one does not matter here.
+_BASE = "http://localhost/"
+_EMPTY = Store()
+# What a broker would refuse by its defaults would end this process, too.
+_LIMITS = LimitsConfig()
+_FAILS = " CREATE GRAPH <urn:triplewire:once> ; CREATE GRAPH <urn:triplewire:once> ; "
+
+_POSITION = re.compile(r"error at (\d+):(\d+): expected (?:one of )?(.*)", re.DOTALL)
+# The grammar's own sentences among the things it expected: "Prefix not found", "IRI parsing failed".
+_SENTENCE = re.compile(r"(?:^|, )([A-Z\\][A-Za-z]*(?: [A-Za-z\\]+)+)(?=, |$)")
+_GAP = " " * 20  # ENCODE_FOR_URI has 14 letters
+# Around these, space never parts what belongs together; it would in "a"@en and -5.
+_LOOSE = frozenset("{}()[];,.")
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    """Something wrong at `path` of the document; with an error, something of the profile can't be used.
+
+    Line and column count from 1, in the text at `path`, or in the file where the path is empty.
+    """
+
+    path: str
+    severity: Severity
+    message: str
+    line: int | None = None
+    column: int | None = None
+
+    def __str__(self) -> str:
+        place = "" if self.line is None else f"line {self.line}, column {self.column}"
+        where = ", ".join(part for part in (self.path, place) if part)
+        return f"{self.severity}: {where}: {self.message}" if where else f"{self.severity}: {self.message}"
+
+
+def error(path: str, message: str, line: int | None = None, column: int | None = None) -> Problem:
+    """A problem that makes something unusable."""
+    return Problem(path, "error", message, line, column)
+
+
+def warning(path: str, message: str, line: int | None = None, column: int | None = None) -> Problem:
+    """A problem that may be meant."""
+    return Problem(path, "warning", message, line, column)
 
 
 def entry_problems(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> Iterator[Problem]:
@@ -61,7 +116,7 @@ def _binding(
     if not is_variable_name(name):
         yield error(path, f"{name!r} is not the name of a variable")
     elif name not in names:
-        yield warning(path, f"?{name} does not occur in the text{_close(name, names)}")
+        yield warning(path, f"?{name} does not occur in the text{did_you_mean(name, names)}")
     if declared.type not in TYPES:
         yield error(at(path, "type"), f"{declared.type!r} is not a type; there are {', '.join(TYPES)}")
         return
@@ -79,7 +134,7 @@ def _datatype(datatype: str, namespaces: Mapping[str, str], path: str) -> Iterat
     local = full.removeprefix(XSD)
     if full.startswith(XSD) and local not in XSD_NAMES:
         meant = next((known for known in XSD_NAMES if known.lower() == local.lower()), None)
-        hint = f"; did you mean xsd:{meant}?" if meant else _close(local, XSD_NAMES)
+        hint = f"; did you mean xsd:{meant}?" if meant else did_you_mean(local, XSD_NAMES)
         yield warning(path, f"XSD has no datatype {local}{hint}")
 
 
@@ -104,7 +159,7 @@ def _form(value: object, datatype: str, path: str) -> Iterator[Problem]:
     if isinstance(value, Mapping):
         return
     form = value if isinstance(value, str) else lexical(value, datatype)[0]
-    if not syntax.is_valid(form, datatype):
+    if not is_valid(form, datatype):
         yield warning(path, f"{form!r} is not a value of {datatype.replace(XSD, 'xsd:')}")
 
 
@@ -121,8 +176,8 @@ def _undeclared(sparql: str, namespaces: Mapping[str, str], path: str) -> dict[s
     return {
         prefix: error(
             path,
-            f"the prefix {prefix}: is not declared{_close(prefix, known)}",
-            *syntax.place(sparql, token.start),
+            f"the prefix {prefix}: is not declared{did_you_mean(prefix, known)}",
+            *place(sparql, token.start),
         )
         for prefix, token in prologue.used(sparql).items()
         if prefix not in known
@@ -140,20 +195,21 @@ def _text(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> It
     except ProfileError as problem:
         yield error(problem.path, problem.description)
         return
-    if not prologue.first_word(bound):
+    if not first_word(bound):
         yield error(path, f"there is no {'update' if is_update else 'query'} in it")
         return
-    fault = _fault(prefixes + bound, is_update=is_update)
+    fault_of, as_the_other = (update_fault, query_fault) if is_update else (query_fault, update_fault)
+    fault = fault_of(prefixes + bound)
     if fault is None:
         return
-    if _fault(prefixes + bound, is_update=not is_update) is None:
+    if as_the_other(prefixes + bound) is None:
         here, there = ("a query", "queries") if is_update else ("an update", "updates")
         yield error(path, f"this is {here}; it belongs under {there}")
     elif fault.offset is None:
         yield error(path, fault.reason + _unbound(fault.reason, bound))
     else:
         offset = source_offset(done, fault.offset - len(prefixes))
-        yield error(path, fault.reason + _bound_here(entry, offset), *syntax.place(entry.sparql, offset))
+        yield error(path, fault.reason + _bound_here(entry, offset), *place(entry.sparql, offset))
 
 
 def _unbound(reason: str, bound: str) -> str:
@@ -181,10 +237,6 @@ def source_offset(done: list[Change], offset: int) -> int:
     return max(0, offset - grown)
 
 
-def _fault(text: str, *, is_update: bool) -> syntax.Fault | None:
-    return syntax.update_fault(text) if is_update else syntax.query_fault(text)
-
-
 def sample_values(entry: Entry, namespaces: Mapping[str, str]) -> dict[str, object]:
     """A value for each variable that has no default."""
     return {
@@ -208,6 +260,119 @@ def _sample(name: str, declared: ForcedBinding, namespaces: Mapping[str, str]) -
     return _SAMPLES.get(datatype, "sample")
 
 
-def _close(name: str, known: AbstractSet[str]) -> str:
-    hint = near(name, known)
-    return hint if "did you mean" in hint else ""
+# --- Oxigraph as the arbiter of syntax ---------------------------------------------------------------------------------
+
+
+class Fault(NamedTuple):
+    """Why a text is not SPARQL; `offset` is the place in it, None where it is the whole."""
+
+    reason: str
+    offset: int | None
+
+
+def query_fault(text: str) -> Fault | None:
+    """What is wrong with a query, None if nothing is."""
+    text = text.rstrip()
+    try:
+        check_query(text, _LIMITS)
+    except RequestError as error:
+        return Fault(error.description, None)
+    said = _query_error(text)
+    return None if said is None else _fault(text, said, len(text), "", _query_error)
+
+
+def update_fault(text: str) -> Fault | None:
+    """What is wrong with an update, None if nothing is."""
+    text = text.rstrip()
+    try:
+        check_update(text, _LIMITS)
+    except RequestError as error:
+        return Fault(error.description, None)
+    start = prologue.end(text)
+    said = _update_error(text[:start] + _FAILS + text[start:])
+    return None if said is None else _fault(text, said, start, _FAILS, _update_error)
+
+
+def is_valid(lexical: str, datatype: str) -> bool:
+    """Whether `lexical` is a form of this datatype; where Oxigraph does not know the datatype, it is."""
+    escaped = "".join(f"\\U{ord(character):08X}" for character in lexical)
+    try:
+        answer = _EMPTY.query(f'ASK {{ BIND(<{datatype}>("{escaped}") AS ?value) FILTER(BOUND(?value)) }}')
+    except (SyntaxError, RuntimeError):
+        return True
+    return bool(answer)
+
+
+def place(text: str, offset: int) -> tuple[int, int]:
+    """Line and column of an offset, counted from 1."""
+    before = text[:offset]
+    return before.count("\n") + 1, offset - (before.rfind("\n") + 1) + 1
+
+
+def _query_error(text: str) -> str | None:
+    try:
+        _EMPTY.query(without_services(text), base_iri=_BASE)
+    except SyntaxError as error:
+        return str(error)
+    except (RuntimeError, OSError, ValueError):
+        return None  # it is SPARQL, which an empty store can't evaluate
+    return None
+
+
+def _update_error(guarded: str) -> str | None:
+    try:
+        Store().update(guarded, base_iri=_BASE)
+    except SyntaxError as error:
+        return str(error)
+    except RuntimeError:
+        return None  # the operation before it has failed, as it shall
+    raise AssertionError("an operation that must fail did not")
+
+
+def _fault(text: str, said: str, start: int, guard: str, parse: Callable[[str], str | None]) -> Fault:
+    """What Oxigraph said of `text`, which it read with `guard` inserted at `start`, and where it is so."""
+    found = _POSITION.match(said)
+    if found is None:
+        return Fault(said, None)
+    guarded = text[:start] + guard + text[start:]
+    sentences = _SENTENCE.findall(found[3])
+    if sentences and _offset(guarded, int(found[1]), int(found[2])) == len(guarded):
+        return Fault("; ".join(sentences), None)
+    again, offset = _farthest_token(guarded, parse)
+    if offset > start:
+        offset = max(start, offset - len(guard))
+    reason = "; ".join(dict.fromkeys(sentences + again)) or "not SPARQL"
+    excerpt = " ".join(text[offset : offset + 30].split())
+    return Fault(f"{reason} near {excerpt!r}" if excerpt else f"{reason} at its end", offset)
+
+
+def _farthest_token(text: str, parse: Callable[[str], str | None]) -> tuple[list[str], int]:
+    """Where the token begins that could not be read, and what the grammar says of it.
+
+    Oxigraph's parser reads as many characters as a keyword has before it sees that they are another word, and reports
+    the farthest place that it has read.  So a text that is wrong is parsed once more with wide gaps between its tokens,
+    where a keyword ends before the next token begins: the place reported is then at the token that could not be read.
+    """
+    starts, gaps, grown = [(0, 0)], [], 0
+    found = list(tokens(text))
+    for token, following in zip_longest(found, found[1:]):
+        starts.append((token.start + grown, token.start))
+        if following is None or following.start > token.end or {token.text, following.text} & _LOOSE:
+            gaps.append((token.end, token.end, _GAP))
+            grown += len(_GAP)
+    wide = splice(text, gaps)
+    said = _POSITION.match(parse(wide) or "")
+    if said is None:
+        return [], 0
+    read = _offset(wide, int(said[1]), int(said[2]))
+    if read == len(wide):
+        return _SENTENCE.findall(said[3]), len(text)
+    return _SENTENCE.findall(said[3]), max(source for start, source in starts if start <= read)
+
+
+def _offset(text: str, line: int, column: int) -> int:
+    """The inverse of `place`."""
+    start = 0
+    for _ in range(line - 1):
+        start = text.find("\n", start) + 1
+    return min(len(text), start + column - 1)

@@ -9,9 +9,10 @@ from typing import Any, TypeAlias
 
 from triplewire.broker.errors import ProfileError
 
+from .documents import GRAPHS
 from .endpoints import HTTP, SE
+from .lexical import RDF, XSD
 from .shape import Members, at, flag, frozen, members, name_of, strings, text
-from .spellings import GRAPHS
 from .terms import ForcedBinding
 
 _Said: TypeAlias = tuple[str, ...] | None
@@ -24,10 +25,10 @@ def _nothing() -> Members:
 
 
 KNOWN_NAMESPACES = {
-    "rdf": "http://www.w3.org/1999/02/22-rdf-syntax-ns#",
+    "rdf": RDF,
     "rdfs": "http://www.w3.org/2000/01/rdf-schema#",
     "owl": "http://www.w3.org/2002/07/owl#",
-    "xsd": "http://www.w3.org/2001/XMLSchema#",
+    "xsd": XSD,
 }
 
 

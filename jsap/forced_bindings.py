@@ -15,18 +15,18 @@ from __future__ import annotations
 
 import difflib
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import splice
 
 from .places import Place, read
-from .several import Several
 from .shape import at
 from .terms import ForcedBinding, term
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
     from .places import Reading, Scope, Use
 
@@ -85,16 +85,21 @@ def changes(
             single[name] = term(value, declared, namespaces, place)
     reading = read(sparql)
     _check_references(reading, single, values, path)
-    found = [*_Single(reading, single, path).changes(), *Several(reading, several, path).changes()]
+    found = [*_Single(reading, single, path).changes(), *_Several(reading, several, path).changes()]
     return sorted(found, key=lambda change: change[:2])
 
 
+def did_you_mean(name: str, known: Iterable[str]) -> str:
+    """The end of a sentence: which of the known names was probably meant; empty where none is close."""
+    close = difflib.get_close_matches(name, known, n=3, cutoff=0.6)
+    return f"; did you mean {' or '.join(close)}?" if close else ""
+
+
 def near(name: str, known: Iterable[str]) -> str:
-    """The end of a sentence: which of the known names was probably meant, or which there are."""
+    """The same, or else which names there are."""
     names = list(known)
-    close = difflib.get_close_matches(name, names, n=3, cutoff=0.6)
-    if close:
-        return f"; did you mean {' or '.join(close)}?"
+    if hint := did_you_mean(name, names):
+        return hint
     if len(names) > _MOST_NAMED:
         return f"; there are {', '.join(sorted(names)[:_MOST_NAMED])} and {len(names) - _MOST_NAMED} more"
     return f"; there are {', '.join(sorted(names))}" if names else "; there are none"
@@ -133,27 +138,25 @@ def _check_references(
             )
 
 
+@dataclass
 class _Single:
     """The changes that one value for each variable makes."""
 
-    def __init__(self, reading: Reading, terms: Mapping[str, str], path: str) -> None:
-        self._reading = reading
-        self._terms = terms
-        self._path = path
+    reading: Reading
+    terms: Mapping[str, str]
+    path: str
 
     def changes(self) -> Iterable[Change]:
         """In the order of the text."""
-        for use in self._reading.uses:
-            written = self._terms.get(use.name)
-            if written == "UNDEF" and use.place is not Place.DATA:
-                continue
-            if written is not None:
+        for use in self.reading.uses:
+            written = self.terms.get(use.name)
+            if written is not None and (written != "UNDEF" or use.place is Place.DATA):
                 yield self._change(use, written)
 
     def _change(self, use: Use, written: str) -> Change:
         if use.place is Place.ASSIGNED:
             raise ProfileError(
-                at(self._path, use.name), f"?{use.name} can't be forced: the text assigns it by AS or VALUES"
+                at(self.path, use.name), f"?{use.name} can't be forced: the text assigns it by AS or VALUES"
             )
         if written.startswith("_:"):
             self._check_node(use, written)
@@ -167,12 +170,12 @@ class _Single:
 
     def _check_node(self, use: Use, written: str) -> None:
         """A label makes a node where a text makes triples, and in a pattern SPARQL takes it for any node at all."""
-        place = at(self._path, use.name)
+        place = at(self.path, use.name)
         if use.place in {Place.PROJECTED, Place.CONDITION}:
             raise ProfileError(
                 place, f"a blank node can't stand {use.place.value} ({written} for ?{use.name})"
             )
-        if not self._reading.makes_triples(use.at):
+        if not self.reading.makes_triples(use.at):
             raise ProfileError(
                 place,
                 f"SPARQL can't name a blank node: {written} would match any term; give the node an IRI, or find it by "
@@ -183,27 +186,104 @@ class _Single:
         if use.scope == 0:
             return f"({written} AS ?{use.name})"
         # Outside of the subselect the term stands for the variable too, and its name there may be taken by a column.
-        scope = self._reading.scopes[use.scope]
+        scope = self.reading.scopes[use.scope]
         if self._keeps_a_column(scope) or use.name != scope.projected[0]:
             return ""
         return f"({written} AS ?{self._fresh(use.name)})"
 
     def _keeps_a_column(self, scope: Scope) -> bool:
         return scope.projects_expressions or any(
-            self._terms.get(name, "UNDEF") == "UNDEF" for name in scope.projected
+            self.terms.get(name, "UNDEF") == "UNDEF" for name in scope.projected
         )
 
     def _fresh(self, name: str) -> str:
-        while name in self._reading.names():
+        while name in self.reading.names():
             name += "_"
         return name
 
     def _over(self, first: int, last: int, replacement: str) -> Change:
         """The tokens from `first` to `last` replaced; spaces keep the neighbors from growing into the term."""
-        tokens = self._reading.tokens
+        tokens = self.reading.tokens
         start, end = tokens[first].start, tokens[last].end
         touches_before = first > 0 and tokens[first - 1].end == start and tokens[first - 1].text not in "({,"
         touches_after = (
             last + 1 < len(tokens) and tokens[last + 1].start == end and tokens[last + 1].text not in ")},"
         )
         return start, end, " " * touches_before + replacement + " " * touches_after
+
+
+@dataclass
+class _Several:
+    """The changes that several values for a variable of a query make: the variable stays, and VALUES says what it may be.
+
+    The block begins the WHERE group of the query, or that of the subselect which the variable stands in.  A variable that
+    stands in a subselect and outside of it is one variable only if the subselect returns it; if not, no block could hold
+    both to the same value, and the binding is refused.
+    """
+
+    reading: Reading
+    terms: Mapping[str, list[str]]
+    path: str
+
+    def changes(self) -> Iterator[Change]:
+        """In no order.
+
+        Raises:
+            ProfileError: these values can't stand in this text.
+        """
+        blocks: dict[int, str] = {}
+        for name, terms in self.terms.items():
+            if any(term.startswith("_:") for term in terms):
+                raise ProfileError(at(self.path, name), "a blank node can't be one of several values")
+            yield from self._spelled_out(name, " ".join(terms))
+            for scope in self._scopes(name):
+                blocks[scope] = blocks.get(scope, "") + f" VALUES ?{name} {{ {' '.join(terms)} }}"
+        for scope, block in blocks.items():
+            yield from self._insert(self.reading.scopes[scope], block)
+
+    def _spelled_out(self, name: str, terms: str) -> Iterator[Change]:
+        """The values themselves, where a list of terms may stand: in data, and after DESCRIBE."""
+        for use in self.reading.uses:
+            if use.name == name and (use.place is Place.DATA or self._is_described(use.scope)):
+                token = self.reading.tokens[use.at]
+                yield token.start, token.end, terms
+
+    def _scopes(self, name: str) -> list[int]:
+        """The scopes whose WHERE group needs the block."""
+        uses = [use for use in self.reading.uses if use.name == name and use.place is not Place.DATA]
+        if any(use.place is Place.ASSIGNED for use in uses):
+            raise ProfileError(
+                at(self.path, name), f"?{name} can't be forced: the text assigns it by AS or VALUES"
+            )
+        found = sorted({use.scope for use in uses if not self._is_described(use.scope)})
+        scopes = [self.reading.scopes[index] for index in found]
+        if not all(scope.form for scope in scopes):
+            raise ProfileError(at(self.path, name), "an update takes one value at a time")
+        hidden = [
+            scope for scope in scopes if scope.depth and not (scope.projects_all or name in scope.projected)
+        ]
+        if hidden and len(scopes) > 1:
+            raise ProfileError(
+                at(self.path, name),
+                f"?{name} stands in a subselect that does not return it: one value at a time",
+            )
+        return found
+
+    def _is_described(self, index: int) -> bool:
+        scope = self.reading.scopes[index]
+        return scope.form == "DESCRIBE" and scope.opening is None
+
+    def _insert(self, scope: Scope, block: str) -> Iterator[Change]:
+        tokens = self.reading.tokens
+        opening, closing = scope.opening, scope.closing
+        if opening is None or closing is None:
+            return  # braces that do not match; Oxigraph will say so
+        start, end = tokens[opening].end, tokens[closing].start
+        if scope.form == "CONSTRUCT" and scope.template is None:
+            # CONSTRUCT WHERE { } takes triples only; VALUES may end every query.
+            yield tokens[-1].end, tokens[-1].end, block
+        elif self.reading.word(opening + 1, "SELECT"):
+            yield start, start, f"{block} {{"
+            yield end, end, "}"
+        else:
+            yield start, start, f"{block} "

@@ -14,27 +14,17 @@ XSD = "http://www.w3.org/2001/XMLSchema#"
 RDF = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"
 
 # XSD 1.1, 3: the datatypes that literals may have
-_NAMES = (
-    "string boolean decimal float double duration dateTime time date gYearMonth gYear gMonthDay gDay gMonth hexBinary "
-    "base64Binary anyURI QName NOTATION normalizedString token language NMTOKEN Name NCName integer "
-    "nonPositiveInteger negativeInteger long int short byte nonNegativeInteger unsignedLong unsignedInt unsignedShort "
-    "unsignedByte positiveInteger yearMonthDuration dayTimeDuration dateTimeStamp"
-)
-XSD_NAMES = frozenset(_NAMES.split())
-INTEGERS = frozenset(
-    XSD + name
-    for name in (
-        *("integer", "long", "int", "short", "byte", "nonNegativeInteger", "positiveInteger"),
-        *(
-            "unsignedLong",
-            "unsignedInt",
-            "unsignedShort",
-            "unsignedByte",
-            "nonPositiveInteger",
-            "negativeInteger",
-        ),
-    )
-)
+_INTEGERS = """
+    integer long int short byte nonNegativeInteger positiveInteger nonPositiveInteger negativeInteger unsignedLong
+    unsignedInt unsignedShort unsignedByte
+"""
+_OTHERS = """
+    string boolean decimal float double duration dateTime time date gYearMonth gYear gMonthDay gDay gMonth hexBinary
+    base64Binary anyURI QName NOTATION normalizedString token language NMTOKEN Name NCName yearMonthDuration
+    dayTimeDuration dateTimeStamp
+"""
+XSD_NAMES = frozenset(_INTEGERS.split() + _OTHERS.split())
+INTEGERS = frozenset(XSD + name for name in _INTEGERS.split())
 _FLOATS = frozenset({XSD + "double", XSD + "float"})
 _NUMBERS = INTEGERS | _FLOATS | {XSD + "decimal"}
 

@@ -19,8 +19,8 @@ from triplewire.broker.errors import ProfileError
 from triplewire.broker.model import Query, Update
 
 from . import entries as parts
-from . import includes, prologue
-from .documents import plain
+from . import prologue
+from .documents import deeply, load, plain, resolved
 from .endpoints import HTTP, SE, http_endpoint, subscribe_endpoint
 from .forced_bindings import bind, near
 from .shape import at, flag, frozen, members, text, thawed
@@ -59,7 +59,7 @@ class Profile:
         Raises:
             ProfileError: a file is missing or malformed, or a member is not of its shape.
         """
-        return cls._read(includes.load(_local(path)), overrides)
+        return cls._read(load(_local(path)), overrides)
 
     @classmethod
     def of(
@@ -71,7 +71,7 @@ class Profile:
     ) -> Profile:
         """The profile that a document is; only with a `base_dir` may it include files."""
         folder = None if base_dir is None else Path(base_dir)
-        return cls._read(includes.resolved(plain(document), folder), overrides)
+        return cls._read(resolved(plain(document), folder), overrides)
 
     @property
     def extended(self) -> Any:
@@ -123,20 +123,12 @@ class Profile:
     def subscribe_url(self, query_id: str) -> str:
         """Where this query is subscribed to."""
         entry = self._entry("queries", query_id)
-        own = entry.se_protocol
-        protocol = includes.deeply(thawed(self._se_protocol), thawed(own))
-        host = (
-            text(own, "host", at(entry.path, SE))
-            or entry.host
-            or text(self._se_protocol, "host", SE)
-            or self.host
-        )
-        return subscribe_endpoint(protocol, host).url
+        return subscribe_endpoint(*self._overlaid(entry, SE, entry.se_protocol, self._se_protocol)).url
 
     @classmethod
     def _read(cls, document: Members, overrides: Mapping[str, object] | None) -> Profile:
         for path, value in (overrides or {}).items():
-            document = includes.deeply(document, _nested(path, value))
+            document = deeply(document, _nested(path, value))
         se_protocol = members(document, SE)
         return cls(
             host=text(document, "host"),
@@ -168,15 +160,16 @@ class Profile:
         return known[name]
 
     def _http(self, operation: str, entry: Entry) -> Endpoint:
-        own = entry.protocol
-        protocol = includes.deeply(thawed(self._protocol), thawed(own))
+        return http_endpoint(operation, *self._overlaid(entry, HTTP, entry.protocol, self._protocol))
+
+    def _overlaid(
+        self, entry: Entry, name: str, own: Members, general: Members
+    ) -> tuple[Members, str | None]:
+        """The entry's own members of a protocol over the profile's, and the host that is said nearest to the entry."""
         host = (
-            text(own, "host", at(entry.path, HTTP))
-            or entry.host
-            or text(self._protocol, "host", HTTP)
-            or self.host
+            text(own, "host", at(entry.path, name)) or entry.host or text(general, "host", name) or self.host
         )
-        return http_endpoint(operation, protocol, host)
+        return deeply(thawed(general), thawed(own)), host
 
 
 def _local(path: str | Path) -> Path:

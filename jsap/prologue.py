@@ -28,12 +28,6 @@ def end(text: str) -> int:
     return max((token.end for declaration in _declarations(text) for token in declaration), default=0)
 
 
-def first_word(text: str) -> str:
-    """The first keyword after the prologue, in upper case; empty where there is none."""
-    found = next(tokens(text[end(text) :]), None)
-    return found.text.upper() if found is not None and found.kind == "word" else ""
-
-
 def declared(text: str) -> frozenset[str]:
     """The prefixes that the prologue at the beginning of `text` declares."""
     return frozenset(
@@ -45,10 +39,9 @@ def declared(text: str) -> frozenset[str]:
 
 def declared_anywhere(text: str) -> frozenset[str]:
     """The prefixes that `text` declares, also between the operations of an update."""
-    found = list(tokens(text))
     return frozenset(
         token.text.removesuffix(":")
-        for word, token in pairwise(found)
+        for word, token in pairwise(tokens(text))
         if word.is_word("PREFIX") and token.kind == "pname"
     )
 

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from triplewire.jsap.check_entries import is_valid
 from triplewire.jsap.forms import form
 from triplewire.jsap.lexical import XSD
-from triplewire.jsap.syntax import is_valid
 
 DATATYPES = (
     "boolean",

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from triplewire.broker.errors import ProfileError
-from triplewire.jsap.includes import deeply, load, merged, resolved
+from triplewire.jsap.documents import deeply, load, merged, resolved
 
 
 @pytest.fixture

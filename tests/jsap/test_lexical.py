@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from triplewire.jsap.check_entries import is_valid
 from triplewire.jsap.lexical import XSD, lexical
-from triplewire.jsap.syntax import is_valid
 
 
 class _Size(IntEnum):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from triplewire.jsap.problems import error, warning
+from triplewire.jsap.check_entries import error, warning
 
 
 def test_a_problem_says_where_it_is():

@@ -6,6 +6,7 @@ import pytest
 from pyoxigraph import Store
 
 from triplewire.broker.errors import ProfileError
+from triplewire.broker.sparql.texts import first_word
 from triplewire.jsap import prologue
 
 NAMESPACES = {"a": "urn:a:", "b": "urn:b:", "": "urn:empty:"}
@@ -74,7 +75,7 @@ def test_a_prefix_declared_between_operations_is_declared_too_late_for_the_first
 def test_where_the_prologue_ends(text, end, word):
     """After the last declaration; then comes the first word."""
     assert prologue.end(text) == end
-    assert prologue.first_word(text) == word
+    assert first_word(text) == word
 
 
 def test_a_namespace_that_is_no_iri_is_an_error_where_it_is_used():

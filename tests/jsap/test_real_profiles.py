@@ -7,8 +7,7 @@ from pathlib import Path
 import pytest
 
 from triplewire.jsap import Profile, check
-from triplewire.jsap.check_entries import sample_values
-from triplewire.jsap.syntax import query_fault, update_fault
+from triplewire.jsap.check_entries import query_fault, sample_values, update_fault
 
 FOLDER = Path(__file__).parents[2].parent / "shared" / "jsap"
 FILES = sorted(path.relative_to(FOLDER).as_posix() for path in FOLDER.rglob("*.jsap"))

@@ -7,8 +7,8 @@ import copy
 import pytest
 
 from triplewire.broker.errors import ProfileError
+from triplewire.jsap.documents import present
 from triplewire.jsap.profile import Profile
-from triplewire.jsap.spellings import present
 
 FIRST_YEARS = {
     "parameters": {

@@ -8,8 +8,8 @@ import pytest
 
 from triplewire.broker.errors import ProfileError
 from triplewire.jsap import ForcedBinding, bind
+from triplewire.jsap.check_entries import query_fault, update_fault
 from triplewire.jsap.places import Place, read
-from triplewire.jsap.syntax import query_fault, update_fault
 
 FOLDER = Path(__file__).parents[2].parent / "shared" / "w3c"
 QUERIES, UPDATES = sorted(FOLDER.rglob("*.rq")), sorted(FOLDER.rglob("*.ru"))

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from triplewire.jsap.check_entries import is_valid, place, query_fault, update_fault
 from triplewire.jsap.lexical import XSD
-from triplewire.jsap.syntax import is_valid, place, query_fault, update_fault
 
 
 @pytest.fixture
