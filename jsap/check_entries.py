@@ -1,8 +1,8 @@
 """Finds the problems of a query or an update: its forced bindings, its prefixes, and whether it is SPARQL once it is bound.
 
-Oxigraph tells the last, without evaluating anything.  A query is parsed by running it on an empty store, with SERVICE
-written as GRAPH: both have the same grammar, and the network is never reached.  An update is parsed behind an operation
-that fails, so none of its own is run, LOAD included.
+Oxigraph tells the last, without evaluating anything.  A query is given a value for a variable that it does not have, so
+it is refused once it is parsed, and no SERVICE reaches the network.  An update is parsed behind an operation that fails,
+so none of its own is run, LOAD included.
 """
 
 from __future__ import annotations
@@ -12,14 +12,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
+from uuid import uuid4
 
-from pyoxigraph import Store
+from pyoxigraph import NamedNode, Store, Variable
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import ProfileError, RequestError
 from triplewire.broker.sparql.guard import check_query, check_update
 from triplewire.broker.sparql.lexer import is_variable_name, splice, tokens
-from triplewire.broker.sparql.texts import first_word, without_services
+from triplewire.broker.sparql.texts import first_word
 
 from . import places, prologue
 from .forced_bindings import changes, did_you_mean
@@ -311,12 +312,12 @@ def place(text: str, offset: int) -> tuple[int, int]:
 
 def _query_error(text: str) -> str | None:
     try:
-        _EMPTY.query(without_services(text), base_iri=_BASE)
+        _EMPTY.query(text, base_iri=_BASE, substitutions={Variable(uuid4().hex): NamedNode(_BASE)})
     except SyntaxError as error:
         return str(error)
     except (RuntimeError, OSError, ValueError):
-        return None  # it is SPARQL, which an empty store can't evaluate
-    return None
+        return None  # it is SPARQL, and has been refused for the variable, as it shall
+    raise AssertionError("a query that must be refused was not")
 
 
 def _update_error(guarded: str) -> str | None:

@@ -129,7 +129,7 @@ def with_ordered_star(sparql: str, base_iri: str, prefixes: tuple[tuple[str, str
 
 @lru_cache(maxsize=1024)
 def _ordered(sparql: str, star: Token, base_iri: str, prefixes: tuple[tuple[str, str], ...]) -> str:
-    text = without_services(sparql)
+    text = _without_services(sparql)
     try:
         answer = _EMPTY.query(_without_solutions(text), base_iri=base_iri, prefixes=dict(prefixes))
     except SyntaxError:  # once more, for the place in the sender's text
@@ -158,7 +158,7 @@ def _without_solutions(sparql: str) -> str:
     return sparql
 
 
-def without_services(sparql: str) -> str:
+def _without_services(sparql: str) -> str:
     """The text with the same variables in the same places, that calls nobody: SERVICE has become GRAPH."""
     if "SERVICE" not in sparql.upper():
         return sparql

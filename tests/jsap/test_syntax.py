@@ -65,6 +65,7 @@ def test_the_network_is_never_reached(listener):
     ):
         assert query_fault(query % f"SERVICE {url} {{?s ?p ?o}}") is None
         assert query_fault(query % f"SERVICE SILENT {url} {{?s ?p ?o}}") is None
+        assert query_fault(f"PREFIX ex: {url} " + query % "SERVICEex:a {?s ?p ?o}") is None
     assert seen == []
 
 
