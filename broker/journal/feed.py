@@ -120,9 +120,7 @@ def record_of(frame: Frame, writer: str) -> Record:
         ValueError, SyntaxError: it is not one.
     """
     record = decode(frame)
-    if writer == WRITER:
-        return record
-    return record._replace(inserted=rewritten(record.inserted), deleted=rewritten(record.deleted))
+    return record if writer == WRITER else record.rewritten()
 
 
 @dataclass(frozen=True, slots=True)

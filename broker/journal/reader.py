@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Self
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 
-from .quad_lines import WRITER, rewritten
+from .quad_lines import WRITER
 from .record import Record, decode, encode, frame_bytes
 from .segment import EVERY, FOLDER, SegmentReader, first_sequences, segment_path
 
@@ -47,7 +47,7 @@ class JournalReader:
         """
         for frame in self.frames():
             try:
-                record = decode(frame) if self._is_current() else _rewritten(frame)
+                record = decode(frame) if self._is_current() else decode(frame).rewritten()
             except (ValueError, SyntaxError) as error:
                 raise self.damaged(f"N-Quads before it: {error}") from error
             yield record
@@ -78,7 +78,10 @@ class JournalReader:
     def encoded(self) -> Iterator[tuple[int, bytes]]:
         """The same as bytes of a segment that this version of Oxigraph would write, with their sequence numbers."""
         for frame in self.frames():
-            yield frame.sequence, frame_bytes(*frame) if self._is_current() else encode(_rewritten(frame))
+            yield (
+                frame.sequence,
+                frame_bytes(*frame) if self._is_current() else encode(decode(frame).rewritten()),
+            )
 
     def damaged(self, expected: str) -> JournalDamaged:
         """An error that says where the reader stands."""
@@ -129,8 +132,3 @@ class JournalReader:
             return SegmentReader(path)
         except FileNotFoundError as error:
             raise StoreError(f"record {first} is not kept any more; it was read too late") from error
-
-
-def _rewritten(frame: Frame) -> Record:
-    record = decode(frame)
-    return record._replace(inserted=rewritten(record.inserted), deleted=rewritten(record.deleted))

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from triplewire.broker.model import QuadDelta
 
-from .quad_lines import graph_text, graphs_of, lines, read_graph, read_lines
+from .quad_lines import graph_text, graphs_of, lines, read_graph, read_lines, rewritten
 
 MAGIC = b"TWJr"
 HEADER = struct.Struct("<4sIIIQQI")
@@ -70,6 +70,10 @@ class Record(NamedTuple):
             tuple(map(graph_text, there)),
             tuple(map(graph_text, delta.dropped)),
         )
+
+    def rewritten(self) -> Record:
+        """The same as this version of Oxigraph writes it.  Raises SyntaxError."""
+        return self._replace(inserted=rewritten(self.inserted), deleted=rewritten(self.deleted))
 
     def delta(self) -> QuadDelta:
         """The change itself."""

@@ -1,8 +1,8 @@
 """What a query's answer depends on.
 
     found = analyse(Query("SELECT ?value WHERE { ?sensor :value ?value ; :room <urn:kitchen> }"), None, {...})
-    found.occurrences[0].matches(quad)    can this quad's coming or going change the answer?
-    found.keys(found.occurrences[0])      (?sensor, ?value): what the changed rows have in common with the quad
+    found.occurrences[0].bindings(quad)   can this quad's coming or going change the answer?
+    found.occurrences[0].columns          (?sensor, ?value): what the changed rows have in common with the quad
     found.asking(keys)                    the query with the keys among its columns, for Store.query(substitutions=..)
     found.lifted                          the query for all rooms, and which of them this query wants
 
@@ -127,10 +127,6 @@ class Analysis:
                 for graph in (*delta.created, *delta.dropped):
                     if (found := occurrence.graph_bindings(graph)) is not None:
                         yield occurrence, None, {key: found[key] for key in occurrence.keys}
-
-    def keys(self, occurrence: Occurrence) -> tuple[Variable, ...]:
-        """The variables by which all rows that the occurrence can change are found; none means: evaluate fully."""
-        return occurrence.columns
 
     def asking(self, keys: tuple[Variable, ...]) -> Query:
         """The query's solutions as a SELECT that has these keys among its columns, at the end where they are new.

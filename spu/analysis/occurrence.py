@@ -98,17 +98,13 @@ class Occurrence:
 
     @property
     def columns(self) -> tuple[Variable, ...]:
-        """All by which rows are found."""
+        """The variables by which all rows that it can change are found; none means: evaluate fully."""
         return self.keys if self.walk is None else (*self.keys, self.walk.key)
 
     @property
     def is_any(self) -> bool:
         """Whether each quad of its graphs meets it, and any row can change then."""
         return not self.columns and self.subject is self.predicate is self.object is None
-
-    def matches(self, quad: Quad) -> bool:
-        """Whether the quad's coming or going could make a difference."""
-        return self.bindings(quad) is not None
 
     def bindings(self, quad: Quad) -> dict[Variable, Term] | None:
         """What the quad stands for by the pattern's variables; None where it does not match."""

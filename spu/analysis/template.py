@@ -152,9 +152,42 @@ def lifting(shape: Shape, prefixes: tuple[str, ...], alike: tuple[int, ...]) -> 
 
     What is named twice stays one: two variables in its place would be a product.
     """
-    known = template(shape, prefixes)
-    assert isinstance(known, Template), "it was understood"
-    return _lifting(known, alike)
+    of = template(shape, prefixes)
+    assert isinstance(of, Template), "it was understood"
+    select, found = of.select, of.found
+    if select.form not in {"SELECT", "ASK"} or found.reasons or found.volatile:
+        return None
+    constants = of.liftable
+    filters = rewriting.liftable_filters(select, of.certain if select.distinct else found.certain)
+    if not (constants or filters) or any(pattern.closure for pattern in found.patterns):
+        return None
+    firsts = list(dict.fromkeys(alike))
+    fresh = rewriting.fresh(
+        len(firsts), (token.text[1:] for token in tokens(of.text) if token.kind == "variable")
+    )
+    put = {constants[number].start: fresh[firsts.index(first)] for number, first in enumerate(alike)}
+    if not rewriting.is_connected(select.where, put):
+        return None
+    dropped = rewriting.constant_items(select) if select.form == "SELECT" else []
+    changes = [(constant.start, constant.end, f" ?{put[constant.start]} ") for constant in constants]
+    comparisons = [comparison for one in filters for comparison in one.expression.comparisons]
+    compared = tuple(dict.fromkeys(comparison.variable for comparison in comparisons))
+    changes += [(one.start, one.end, " . " if one.after_triples else " ") for one in filters]
+    have = of.columns if select.form == "SELECT" else ()
+    also = tuple(name for name in compared if name not in have)
+    changes += rewriting.asking(select, (*fresh, *also), of.visible, dropped)
+    if select.grouped:
+        more = "".join(f" ?{name}" for name in fresh)
+        changes.append((select.group_end, select.group_end, f"{more} "))
+    same = {item.variable: item.expression.only for item in dropped if item.expression}
+    columns = tuple(same.get(name) or name for name in have)
+    return Lifting(
+        rewriting.cut(of.text, of.holes, changes),
+        fresh,
+        tuple(constants[first] for first in firsts),
+        tuple(comparisons),
+        columns,
+    )
 
 
 def _center(patterns: Sequence[Pattern], allowed: set[str]) -> set[str]:
@@ -213,40 +246,3 @@ def _allowed(select: Select, found: Found, columns: tuple[str, ...]) -> set[str]
     if select.grouped:
         return allowed & set(select.group_keys)
     return allowed
-
-
-def _lifting(of: Template, alike: tuple[int, ...]) -> Lifting | None:
-    select, found = of.select, of.found
-    if select.form not in {"SELECT", "ASK"} or found.reasons or found.volatile:
-        return None
-    constants = of.liftable
-    filters = rewriting.liftable_filters(select, of.certain if select.distinct else found.certain)
-    if not (constants or filters) or any(pattern.closure for pattern in found.patterns):
-        return None
-    firsts = list(dict.fromkeys(alike))
-    fresh = rewriting.fresh(
-        len(firsts), (token.text[1:] for token in tokens(of.text) if token.kind == "variable")
-    )
-    put = {constants[number].start: fresh[firsts.index(first)] for number, first in enumerate(alike)}
-    if not rewriting.is_connected(select.where, put):
-        return None
-    dropped = rewriting.constant_items(select) if select.form == "SELECT" else []
-    changes = [(constant.start, constant.end, f" ?{put[constant.start]} ") for constant in constants]
-    comparisons = [comparison for one in filters for comparison in one.expression.comparisons]
-    compared = tuple(dict.fromkeys(comparison.variable for comparison in comparisons))
-    changes += [(one.start, one.end, " . " if one.after_triples else " ") for one in filters]
-    have = of.columns if select.form == "SELECT" else ()
-    also = tuple(name for name in compared if name not in have)
-    changes += rewriting.asking(select, (*fresh, *also), of.visible, dropped)
-    if select.grouped:
-        more = "".join(f" ?{name}" for name in fresh)
-        changes.append((select.group_end, select.group_end, f"{more} "))
-    same = {item.variable: item.expression.only for item in dropped if item.expression}
-    columns = tuple(same.get(name) or name for name in have)
-    return Lifting(
-        rewriting.cut(of.text, of.holes, changes),
-        fresh,
-        tuple(constants[first] for first in firsts),
-        tuple(comparisons),
-        columns,
-    )

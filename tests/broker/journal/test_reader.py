@@ -9,6 +9,7 @@ from support.deltas import record, replacement, replacements
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal import reader as reader_module
+from triplewire.broker.journal import record as record_module
 from triplewire.broker.journal.checkpoint import checkpoint
 from triplewire.broker.journal.reader import JournalReader
 from triplewire.broker.journal.segment import first_sequences, segment_path
@@ -111,7 +112,7 @@ def test_lines_of_another_version(tmp_path, journal, monkeypatch):
     """Are written anew, so that they compare with today's."""
     record(journal, [replacement(1)])
     monkeypatch.setattr(reader_module, "WRITER", "9.9.9")
-    monkeypatch.setattr(reader_module, "rewritten", lambda text: text.upper())
+    monkeypatch.setattr(record_module, "rewritten", lambda text: text.upper())
     with JournalReader(tmp_path) as reader:
         (one,) = reader
     assert b"HTTP://EXAMPLE.ORG/SENSOR" in one.inserted
@@ -125,7 +126,7 @@ def test_a_payload_of_another_program_is_damage(tmp_path, journal, monkeypatch):
     def refuse(text):
         raise SyntaxError("not N-Quads")
 
-    monkeypatch.setattr(reader_module, "rewritten", refuse)
+    monkeypatch.setattr(record_module, "rewritten", refuse)
     with JournalReader(tmp_path) as reader, pytest.raises(JournalDamaged, match="not N-Quads"):
         sequences(reader)
 

@@ -41,10 +41,10 @@ def keys_of(text):
 def test_a_pattern_meets_the_quads_it_could_have():
     (found,) = of("SELECT * { ?s :p ?s }").occurrences
 
-    assert found.matches(quad("a", "p", "a"))
-    assert not found.matches(quad("a", "p", "b"))
-    assert not found.matches(quad("a", "q", "a"))
-    assert not found.matches(quad("a", "p", "a", "g"))
+    assert found.bindings(quad("a", "p", "a")) is not None
+    assert found.bindings(quad("a", "p", "b")) is None
+    assert found.bindings(quad("a", "q", "a")) is None
+    assert found.bindings(quad("a", "p", "a", "g")) is None
     assert found.bindings(quad("a", "p", "a")) == {Variable("s"): node("a")}
 
 
@@ -89,17 +89,17 @@ def test_a_path_of_no_length_is_touched_by_the_nodes_of_the_graph():
     variable, constant = of("SELECT * { ?x :p* ?y }"), of("SELECT * { :a :p* ?y }")
     other, mine = quad("b", "q", "c"), quad("b", "q", "a")
 
-    assert any(found.matches(other) for found in variable.occurrences)
-    assert not any(found.matches(other) for found in constant.occurrences)
-    assert any(found.matches(mine) for found in constant.occurrences)
+    assert any(found.bindings(other) is not None for found in variable.occurrences)
+    assert not any(found.bindings(other) is not None for found in constant.occurrences)
+    assert any(found.bindings(mine) is not None for found in constant.occurrences)
 
 
 def test_describe_follows_blank_nodes():
     found = of("DESCRIBE :a")
 
-    assert any(o.matches(quad("a", "p", "b")) for o in found.occurrences)
-    assert any(o.matches(quad(BlankNode("x"), "p", "b")) for o in found.occurrences)
-    assert not any(o.matches(quad("b", "p", "a")) for o in found.occurrences)
+    assert any(o.bindings(quad("a", "p", "b")) is not None for o in found.occurrences)
+    assert any(o.bindings(quad(BlankNode("x"), "p", "b")) is not None for o in found.occurrences)
+    assert not any(o.bindings(quad("b", "p", "a")) is not None for o in found.occurrences)
 
 
 # --- keys ---------------------------------------------------------------------------------------------------------
@@ -279,5 +279,5 @@ def test_the_chat_is_keyed_and_shared():
     assert one.lifted.query == two.lifted.query
     assert set(one.lifted.constants) == {NamedNode("urn:user:me")}
     general = analyse(one.lifted.query)
-    assert all(general.keys(occurrence) for occurrence in general.occurrences)
+    assert all(occurrence.columns for occurrence in general.occurrences)
     assert general.lifted is None
