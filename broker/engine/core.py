@@ -101,19 +101,23 @@ class Core:
             BrokerError: see `handle`.
         """
         store, text = self._store, update.sparql
-        if len(text) > _SHORT or (self._rests and self._rests.rests(form_of(text))):
+        if len(text) > _SHORT:
             return None
-        if not store.quiet.acquire(timeout=0):
+        form = form_of(text) if self._rests else None
+        if self._rests.rests(form) or not store.quiet.acquire(timeout=0):
             return None
         try:
             if not store.hurry(hurried=True):
                 return None
             self._hurried = True
             self._course = None
-            return self._handled(update)
-        except NotAtOnce:
-            self._rests.begin(form_of(text))
+            outcome = self._handled(update)
+        except NotAtOnce:  # it may be short, and only not known to be
+            self._rests.begin(form_of(text), certain=False)
             return None
+        else:
+            self._rests.end(form)
+            return outcome
         finally:
             self._hurried = False
             store.hurry(hurried=False)

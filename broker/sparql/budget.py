@@ -103,11 +103,15 @@ class Rests:
             self._left[form] = left - 1
         return left > 0
 
-    def begin(self, form: Hashable) -> None:
-        """A text of this form was too much."""
+    def begin(self, form: Hashable, *, certain: bool = True) -> None:
+        """A text of this form was too much; where that is not `certain`, it counts the second time in a row."""
         if len(self._left) >= self._FORMS:
             self._left.clear()
-        self._left[form] = self._TIMES
+        self._left[form] = self._TIMES if certain or form in self._left else 0
+
+    def end(self, form: Hashable) -> None:
+        """A text of this form was short."""
+        self._left.pop(form, None)
 
 
 def form_of(sparql: str) -> str:

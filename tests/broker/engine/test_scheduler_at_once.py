@@ -12,7 +12,7 @@ from support.stores import PROLOGUE
 from triplewire.broker.config import Config, LimitsConfig, load
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import Subscriptions
-from triplewire.broker.errors import RequestError
+from triplewire.broker.errors import NotAtOnce, RequestError
 from triplewire.broker.model import Query, Subscribe, Update
 from triplewire.broker.server.app import open_store
 
@@ -97,13 +97,30 @@ async def test_few_solutions_with_a_long_template_are_for_the_core_thread(one):
 
 
 async def test_what_was_too_much_is_tried_again_later(one):
-    """Not each time: its first part would be done twice."""
+    """The next time, and then not each time: its first part would be done twice."""
     tries = []
     at_once = one.store.hurry
     one.store.hurry = lambda *, hurried: (tries.append(hurried), at_once(hurried=hurried))[1]
     for number in range(60):
         await one.scheduler.submit(update(f"DELETE {{ ?s :p ?o }} WHERE {{ ?s :p ?o ; :q {number} }}"))
-    assert tries.count(True) == 2
+    assert tries.count(True) == 3
+
+
+async def test_what_is_not_known_to_be_short_now_and_then_stays_here_otherwise(one):
+    """As when a subscription's query has to be timed anew."""
+    apply, doubts = one.store.apply, {insert(3), insert(10)}
+
+    def doubting(request, before):
+        if request in doubts:
+            doubts.remove(request)
+            raise NotAtOnce
+        return apply(request, before)
+
+    one.store.apply = doubting
+    for number in range(20):
+        await one.scheduler.submit(insert(number))
+    here = threading.current_thread()
+    assert [number for number, thread in enumerate(one.threads) if thread is not here] == [3, 10]
 
 
 async def test_one_that_touches_many_queries_is_for_the_core_thread(one):
