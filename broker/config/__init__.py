@@ -4,34 +4,22 @@ Defaults < configuration file < environment (`TRIPLEWIRE_SCHEDULER__QUEUE_SIZE`)
 scheduler.queue_size=10`, `--set streams.events.window_s=0.5`).  SEPA's engine.jpar and endpoint.jpar stand between the defaults and the file.  An unknown
 key is refused by its path.  `conf/broker.toml` shows each setting with its default; a test holds the two together.
 Units are in the names (`_s` seconds, `_bytes` bytes); each part of the broker is given its own section only.
+A field's type has its bounds or choices (schema.py), and is read at run time.
 """
 
-from __future__ import annotations
-
-import difflib
 import os
-import types
-import typing
-from dataclasses import dataclass, field, fields, is_dataclass
-from functools import reduce
-from typing import TYPE_CHECKING, Any, TypeVar
-
-from triplewire.broker.errors import ConfigError
-from triplewire.broker.wire.syntax_hints import toml_of
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Annotated, Any
 
 from .checks import check
 from .connectors import InputConfig, OutputConfig, ServerLogin
 from .jpar import endpoint_settings, engine_settings
-from .older_names import with_todays_names
 from .overlay import RelayConfig, TrackerConfig
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from pathlib import Path
-
-T = TypeVar("T")
-
-ENVIRONMENT_PREFIX = "TRIPLEWIRE_"
+from .schema import Count, HttpUrl, UrlPath, between, one_of
+from .schema import build as build  # streams that are added at run time are read by it
+from .sources import from_environment, from_file, from_override, merged
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,15 +73,15 @@ class SecurityConfig:
     permissions: str = ""
     issuer: str = ""
     audience: str = "triplewire"
-    registration: str = "listed"
+    registration: Annotated[str, one_of("listed", "pattern", "open", "closed")] = "listed"
     identity_pattern: str = ""
     reregistration: bool = False
     test_identity: bool = False
     clients: int = 100_000
-    algorithm: str = "RS256"
+    algorithm: Annotated[str, one_of("RS256", "ES256")] = "RS256"
     key_s: float = 90 * 24 * 3600.0
     token_s: float = 3600.0
-    token_while_valid: str = "new"  # noqa: S105 - no password
+    token_while_valid: Annotated[str, one_of("new", "same", "refuse")] = "new"  # noqa: S105 - no password
     renew_s: float = 60.0
     stranger_s: float = 30.0
     tokens_known: int = 10_000
@@ -116,17 +104,17 @@ class SecurityConfig:
 class PathsConfig:
     """Where things are; an alias of each under /secure is always there."""
 
-    query: str = "/query"
-    update: str = "/update"
-    sparql: str = "/sparql"
-    graph_store: str = "/rdf-graph-store"
-    subscribe: str = "/subscribe"
-    journal: str = "/journal"
-    register: str = "/oauth/register"
-    token: str = "/oauth/token"  # noqa: S105 - no password
-    revoke: str = "/oauth/revoke"
-    keys: str = "/oauth/jwks"
-    clients: str = "/oauth/clients"
+    query: UrlPath = "/query"
+    update: UrlPath = "/update"
+    sparql: UrlPath = "/sparql"
+    graph_store: UrlPath = "/rdf-graph-store"
+    subscribe: UrlPath = "/subscribe"
+    journal: UrlPath = "/journal"
+    register: UrlPath = "/oauth/register"
+    token: UrlPath = "/oauth/token"  # noqa: S105 - no password
+    revoke: UrlPath = "/oauth/revoke"
+    keys: UrlPath = "/oauth/jwks"
+    clients: UrlPath = "/oauth/clients"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -134,7 +122,7 @@ class StoreConfig:
     """The dataset: in memory, kept by a journal under `data`, or behind a remote SPARQL 1.1 endpoint."""
 
     data: str = ""
-    engine: str = "memory"
+    engine: Annotated[str, one_of("memory", "disk")] = "memory"
     flush_s: float = 30.0
     query_endpoint: str = ""
     update_endpoint: str = ""
@@ -142,8 +130,8 @@ class StoreConfig:
     endpoint_connections: int = 16
     endpoint_credentials: str = ""
     endpoint_default_graph: str = ""
-    query_method: str = "POST"
-    update_method: str = "POST"
+    query_method: Annotated[str, one_of("GET", "POST", "URL_ENCODED_POST")] = "POST"
+    update_method: Annotated[str, one_of("POST", "URL_ENCODED_POST")] = "POST"
     endpoint_routing: bool = True
     endpoint_graphs_apart: bool = False
     endpoint_evaluations: int = 4
@@ -161,13 +149,13 @@ class JournalConfig(ServerLogin):
     With `kafka`, brokers share the journal as a topic there, and reach each other at their `url`.
     """
 
-    fsync: str = "interval"
+    fsync: Annotated[str, one_of("always", "interval", "never")] = "interval"
     fsync_s: float = 1.0
-    segment_bytes: int = 64 * 1024 * 1024
+    segment_bytes: Count = 64 * 1024 * 1024
     keep_bytes: int = 1024 * 1024 * 1024
     keep_s: float = 7 * 24 * 3600.0
-    snapshot_bytes: int = 96 * 1024 * 1024
-    snapshots_kept: int = 2
+    snapshot_bytes: Count = 96 * 1024 * 1024
+    snapshots_kept: Count = 2
     followers: int = 16
     beat_s: float = 1.0
     kafka: str = ""
@@ -183,9 +171,9 @@ class FollowConfig:
     identity: str = ""
     credentials: str = ""
     ca: str = ""
-    updates: str = "forward"
+    updates: Annotated[str, one_of("forward", "refuse")] = "forward"
     record_bytes: int = 1024 * 1024 * 1024
-    waiting: int = 256
+    waiting: Count = 256
     silence_s: float = 15.0
     timeout_s: float = 30.0
 
@@ -212,12 +200,12 @@ class SparqlConfig:
 class SchedulerConfig:
     """The FIFO in front of the core, and what answers queries beside it."""
 
-    queue_size: int = 1000
+    queue_size: Count = 1000
     timeout_s: float = 60.0
     bulk_wait_s: float = 5.0
-    readers: int = 4
+    readers: Count = 4
     reader_queue_size: int = 1000
-    reader_isolation: str = "process"
+    reader_isolation: Annotated[str, one_of("process", "thread")] = "process"
     reader_idle_s: float = 30.0
     reader_pending_quads: int = 50_000
     evaluation_s: float = 0.05
@@ -233,19 +221,19 @@ class LimitsConfig:
     bodies_bytes: int = 512 * 1024 * 1024
     message_bytes: int = 4 * 1024 * 1024
     query_chars: int = 1024 * 1024
-    nesting: int = 200
+    nesting: Count = 200
     operators: int = 1000
-    joins: int = 64
+    joins: Count = 64
     query_s: float = 60.0
     update_s: float = 30.0
     query_bytes: int = 1024 * 1024 * 1024
     answer_bytes: int = 1024 * 1024 * 1024
     answer_rows: int = 10_000_000
     subscription_bytes: int = 256 * 1024 * 1024
-    sockets: int = 10_000
+    sockets: Count = 10_000
     subscriptions: int = 1_000_000
     subscriptions_per_socket: int = 10_000
-    outbox_messages: int = 1000
+    outbox_messages: Count = 1000
     outbox_bytes: int = 8 * 1024 * 1024
     outbox_composed_bytes: int = 64 * 1024 * 1024
     resume_s: float = 30.0
@@ -273,16 +261,16 @@ class StreamGateConfig:
 
     host: str = "127.0.0.1"
     port: int = 8001
-    url: str = ""
+    url: HttpUrl = ""
     workers: int = 0
     keep_alive_s: float = 60.0
     header_timeout_s: float = 30.0
     body_timeout_s: float = 60.0
     body_bytes: int = 16 * 1024 * 1024
-    item_bytes: int = 4 * 1024 * 1024
-    consumers: int = 100_000
-    unread_bytes: int = 1024 * 1024
-    unread: str = "skip"
+    item_bytes: Count = 4 * 1024 * 1024
+    consumers: Count = 100_000
+    unread_bytes: Count = 1024 * 1024
+    unread: Annotated[str, one_of("skip", "close")] = "skip"
     poll_s: float = 43_200.0
     heartbeat_s: float = 300.0
     selections: int = 1000
@@ -304,17 +292,17 @@ class StreamConfig:
     `kept_items` is what `history_items` comes to.
     """
 
-    kind: str = "publish"
+    kind: Annotated[str, one_of("publish", "none", "subscription", "join", "filter", "relay")] = "publish"
     title: str = ""
     overlay: bool = False
     source_id: str = ""
     window_s: float = 0.0
     window_most_s: float = 1.0
     history_items: int = 0
-    history_bytes: int = 16 * 1024 * 1024
+    history_bytes: Count = 16 * 1024 * 1024
     history_s: float = 0.0
     keep: bool = False
-    level: int = 6
+    level: Annotated[int, between(1, 9)] = 6  # of zlib
     store_graph: str = ""
     query: str = ""
     jsap: str = ""
@@ -341,19 +329,19 @@ class StreamConfig:
 class LogConfig:
     """What the broker says on standard error."""
 
-    level: str = "INFO"
-    format: str = "text"
+    level: Annotated[str, one_of("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")] = "INFO"
+    format: Annotated[str, one_of("text", "json")] = "text"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TracingConfig:
     """Where spans of writes go (OpenTelemetry); nowhere, and at no cost, without an `endpoint`."""
 
-    endpoint: str = ""
-    sample: float = 1.0
+    endpoint: HttpUrl = ""
+    sample: Annotated[float, between(0, 1)] = 1.0
     service: str = "triplewire"
-    spans: int = 100
-    waiting: int = 4096
+    spans: Count = 100
+    waiting: Count = 4096
     interval_s: float = 2.0
     timeout_s: float = 10.0
 
@@ -402,141 +390,9 @@ def load(
     if endpoint_jpar is not None:
         layers.append(endpoint_settings(endpoint_jpar))
     if path is not None:
-        layers.append(_read(path))
-    layers.append(_from_environment(os.environ if environment is None else environment))
-    layers.extend(_from_override(override) for override in overrides)
-    defaults = Config()
-    named = [with_todays_names(layer, defaults) for layer in layers]
-    config = build(Config, reduce(_merge, named, typing.cast("Mapping[str, Any]", {})))
+        layers.append(from_file(path))
+    layers.append(from_environment(os.environ if environment is None else environment))
+    layers.extend(from_override(override) for override in overrides)
+    config = build(Config, merged(layers, Config()))
     check(config)
     return config
-
-
-def _read(path: Path) -> dict[str, Any]:
-    try:
-        return toml_of(path.read_bytes())
-    except RecursionError:
-        raise ConfigError(f"{path}: its values are nested too deep") from None
-    except (OSError, ValueError) as error:
-        raise ConfigError(f"{path}: {error}") from error
-
-
-def _from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
-    table: dict[str, Any] = {}
-    for name, value in sorted(environment.items()):
-        section, separator, key = name.removeprefix(ENVIRONMENT_PREFIX).lower().partition("__")
-        if name.startswith(ENVIRONMENT_PREFIX) and separator:
-            _put(table, [section, *key.rsplit("__", 1)], value)
-    return table
-
-
-def _from_override(override: str) -> dict[str, Any]:
-    path, separator, value = override.partition("=")
-    section, dot, key = path.strip().partition(".")
-    if not separator or not dot:
-        raise ConfigError(f"{override}: expected section.key=value")
-    table: dict[str, Any] = {}
-    _put(table, [section, *key.rsplit(".", 1)], value)
-    return table
-
-
-def _put(table: dict[str, Any], path: list[str], value: str) -> None:
-    """Put a value where its path leads: section and key, or section, name and key (streams.events.window_s)."""
-    *above, key = path
-    for name in above:
-        table = table.setdefault(name, {})
-        if not isinstance(table, dict):
-            raise ConfigError(f"{'.'.join(path)} can't be set beside {'.'.join(above)}")
-    table[key] = value
-
-
-def _merge(lower: Mapping[str, Any], upper: Mapping[str, Any]) -> dict[str, Any]:
-    merged = dict(lower)
-    for key, value in upper.items():
-        below = merged.get(key)
-        merged[key] = _merge(below, value) if isinstance(below, dict) and isinstance(value, dict) else value
-    return merged
-
-
-def build(cls: type[T], table: Any, path: str = "") -> T:
-    """A settings dataclass from a table, whose values may be text (environment, command line).
-
-    Raises:
-        ConfigError: with the path of the offending key.
-    """
-    if not isinstance(table, dict):
-        raise ConfigError(f"{path or 'the configuration'} must be a table")
-    assert is_dataclass(cls)
-    hints = typing.get_type_hints(cls)
-    known = {setting.name for setting in fields(cls)}
-    for key in table:
-        if key not in known:
-            near = difflib.get_close_matches(str(key), known, 1)
-            hint = (
-                f"did you mean {_join(path, near[0])}?" if near else f"there are {', '.join(sorted(known))}"
-            )
-            raise ConfigError(f"{_join(path, key)} is not a setting; {hint}")
-    values = {key: _value(hints[key], value, _join(path, key)) for key, value in table.items()}
-    for key, value in values.items():
-        if isinstance(value, dict):  # a table adds to its default: nobody means to lose rdf: by declaring ex:
-            values[key] = getattr(cls(), key) | value
-    return typing.cast("T", cls(**values))
-
-
-def _join(path: str, key: str) -> str:
-    return f"{path}.{key}" if path else str(key)
-
-
-def _value(kind: Any, value: Any, path: str) -> Any:
-    if is_dataclass(kind):
-        return build(typing.cast("type[Any]", kind), value, path)
-    origin = typing.get_origin(kind)
-    if origin is tuple:
-        return _strings(value, path)
-    if origin is dict:
-        kind_of_each = typing.get_args(kind)[1]
-        return _tables(kind_of_each, value, path) if is_dataclass(kind_of_each) else _table(value, path)
-    if isinstance(value, str) and kind is not str:
-        return _parse(kind, value, path)
-    if kind is float and isinstance(value, int) and not isinstance(value, bool):
-        return float(value)
-    if type(value) is not kind:
-        raise ConfigError(f"{path} must be {_KINDS[kind]}, not {value!r:.200}")
-    return value
-
-
-_KINDS: types.MappingProxyType[type, str] = types.MappingProxyType(
-    {int: "a whole number", float: "a number", bool: "true or false", str: "a text"}
-)
-
-
-def _parse(kind: Any, text: str, path: str) -> Any:
-    try:
-        if kind is bool:
-            return {"true": True, "false": False}[text.strip().lower()]
-        return kind(text.strip())
-    except (KeyError, ValueError) as error:
-        raise ConfigError(f"{path} must be {_KINDS[kind]}, not {text!r}") from error
-
-
-def _strings(value: Any, path: str) -> tuple[str, ...]:
-    if isinstance(value, str):
-        return tuple(part.strip() for part in value.split(",") if part.strip())
-    if isinstance(value, list | tuple) and all(isinstance(part, str) for part in value):
-        return tuple(value)
-    raise ConfigError(f"{path} must be a list of texts, not {value!r:.200}")
-
-
-def _table(value: Any, path: str) -> dict[str, str]:
-    if isinstance(value, str):
-        pairs = [part.partition("=") for part in value.split(",") if part.strip()]
-        value = {name.strip(): text.strip() for name, _, text in pairs}
-    if isinstance(value, dict) and all(isinstance(part, str) for part in value.values()):
-        return dict(value)
-    raise ConfigError(f"{path} must be a table of texts, not {value!r:.200}")
-
-
-def _tables(kind: Any, value: Any, path: str) -> dict[str, Any]:
-    if not isinstance(value, dict):
-        raise ConfigError(f"{path} must be a table of tables: [{path}.NAME]")
-    return {name: build(kind, table, _join(path, name)) for name, table in value.items()}

@@ -1,95 +1,41 @@
-"""What settings must be, one by one and together."""
+"""Checks the settings: each against its bounds, then the rules between several of them."""
 
 from __future__ import annotations
 
 import re
-import types
 from dataclasses import fields
 from ipaddress import ip_network
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ConfigError
 
 from .connector_checks import check_connectors, check_login
+from .schema import check_bounds
 from .stream_checks import check_streams
 from .topic_address import TopicAddress
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from . import Config, StoreConfig, TracingConfig
+    from . import Config, StoreConfig
     from .overlay import RelayConfig, TrackerConfig
 
-_AT_LEAST_ONE = (
-    "scheduler.queue_size",
-    "scheduler.readers",
-    "follow.waiting",
-    "journal.segment_bytes",
-    "journal.snapshot_bytes",
-    "journal.snapshots_kept",
-    "stream.consumers",
-    "stream.unread_bytes",
-    "stream.item_bytes",
-    "tracker.sampled",
-    "tracker.nodes",
-    "tracker.capacity",
-    "tracker.streams",
-    "tracker.node_streams",
-    "tracker.status_bytes",
-    "tracker.statuses_per_s",
-    "tracker.figures_sources",
-    "relay.links",
-    "relay.parcel_bytes",
-    "relay.link_bytes",
-    "relay.sink_parcels",
-    "relay.chains",
-    "relay.gaps",
-    "limits.sockets",
-    "tracing.spans",
-    "tracing.waiting",
-    "limits.outbox_messages",
-    "limits.nesting",
-    "limits.joins",
-)
-_CHOICES = types.MappingProxyType(
-    {
-        "store.engine": ("memory", "disk"),
-        "follow.updates": ("forward", "refuse"),
-        "scheduler.reader_isolation": ("process", "thread"),
-        "journal.fsync": ("always", "interval", "never"),
-        "store.query_method": ("GET", "POST", "URL_ENCODED_POST"),
-        "store.update_method": ("POST", "URL_ENCODED_POST"),
-        "security.registration": ("listed", "pattern", "open", "closed"),
-        "security.algorithm": ("RS256", "ES256"),
-        "security.token_while_valid": ("new", "same", "refuse"),
-        "stream.unread": ("skip", "close"),
-        "tracker.choice": ("detour", "uniform"),
-        "tracker.unregistered": ("open", "refuse"),
-        "log.format": ("text", "json"),
-        "log.level": ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"),
-    }
-)
+_LOOPBACK = frozenset({"localhost", "127.0.0.1", "::1"})
+_ANY = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - nothing is bound here
+_TOPIC = re.compile(r"[A-Za-z0-9_.-]{1,200}")
 
 
 def check(config: Config) -> None:
     """Raises ConfigError where a setting is out of range, or two exclude each other."""
-    settings = dict(_settings(config))
-    for path, value in settings.items():
-        if isinstance(value, int | float) and not isinstance(value, bool) and value < 0:
-            raise ConfigError(f"{path} must not be negative: {value}")
-        if path.startswith("paths.") and not value.startswith("/"):
-            raise ConfigError(f"{path} must start with /, not {value!r:.200}")
-    for path in _AT_LEAST_ONE:
-        if settings[path] < 1:
-            raise ConfigError(f"{path} must be at least 1")
-    for path, choices in _CHOICES.items():
-        if settings[path] not in choices:
-            raise ConfigError(f"{path} must be one of {', '.join(choices)}, not {settings[path]!r}")
+    for name in (section.name for section in fields(config)):
+        section = getattr(config, name)
+        if isinstance(section, dict):
+            for key, each in section.items():
+                check_bounds(f"{name}.{key}", each)
+        else:
+            check_bounds(name, section)
     _check_store(config.store)
     _check_network(config)
     _check_security(config)
     _check_proxies(config)
-    _check_tracing(config.tracing)
     _check_tracker(config.tracker)
     _check_relay(config.relay)
     _check_reached(config)
@@ -122,40 +68,22 @@ def _check_shared(config: Config) -> None:
         raise ConfigError(f"journal.url must be an http or https URL, not {journal.url!r:.200}")
 
 
-def _settings(config: Config) -> Iterator[tuple[str, Any]]:
-    """Each setting with its path."""
-    for section in fields(config):
-        table = getattr(config, section.name)
-        named = (
-            {f"{section.name}.{name}": each for name, each in table.items()}
-            if isinstance(table, dict)
-            else {}
-        )
-        for path, part in (named or {section.name: table}).items():
-            for setting in fields(part) if part else ():
-                yield f"{path}.{setting.name}", getattr(part, setting.name)
-
-
-_LOOPBACK = frozenset({"localhost", "127.0.0.1", "::1"})
-
-
 def _check_network(config: Config) -> None:
     """Closed by default: strangers get in, and tokens cross the network in plain text, only where a setting says so."""
     security = config.security
-    plain = {
+    hosts = {
         "http.host": config.http.host,
         "websocket.host": config.websocket.host,
         "stream.host": config.stream.host,
     }
+    plain = set(hosts)  # the other ports speak TLS where there is a certificate
     if config.tls.certificate:
-        hosts = {**plain, "tls.host": config.tls.host, "tracker.host": config.tracker.host}
-    else:
-        plain["tracker.host"] = config.tracker.host
-        hosts = plain
+        hosts["tls.host"] = config.tls.host
+    hosts["tracker.host"] = config.tracker.host
     if config.relay.trackers:  # there is a port for links
-        hosts = {**hosts, "relay.host": config.relay.host}
-        if not config.tls.certificate:
-            plain["relay.host"] = config.relay.host
+        hosts["relay.host"] = config.relay.host
+    if not config.tls.certificate:
+        plain = set(hosts)
     for path, host in hosts.items():
         if host in _LOOPBACK:
             continue
@@ -195,23 +123,9 @@ def _check_proxies(config: Config) -> None:
             ip_network(each, strict=False)
         except ValueError as error:
             raise ConfigError(f"http.trusted_proxies must be addresses or networks: {error}") from error
-    if config.stream.url and not config.stream.url.startswith(("http://", "https://")):
-        raise ConfigError(f"stream.url must be an http or https URL, not {config.stream.url!r:.200}")
-
-
-def _check_tracing(tracing: TracingConfig) -> None:
-    if tracing.endpoint and not tracing.endpoint.startswith(("http://", "https://")):
-        raise ConfigError(f"tracing.endpoint must be an http or https URL, not {tracing.endpoint!r:.200}")
-    if tracing.sample > 1:
-        raise ConfigError(f"tracing.sample is a part of all, from 0 to 1: {tracing.sample}")
-
-
-_DEGREES = range(2, 33)  # two are a ring, and who has many neighbours sends everything so many times
 
 
 def _check_tracker(tracker: TrackerConfig) -> None:
-    if tracker.degree not in _DEGREES:
-        raise ConfigError(f"tracker.degree must be 2 to 32, not {tracker.degree}")
     if not 0 < tracker.heartbeat_s < tracker.silent_s:
         raise ConfigError("tracker.heartbeat_s must be more than 0, and less than tracker.silent_s")
     if tracker.collect_s and tracker.collect_s < tracker.heartbeat_s:
@@ -228,9 +142,6 @@ def _check_tracker(tracker: TrackerConfig) -> None:
         raise ConfigError("tracker.identity needs tracker.registry, where it is known")
 
 
-_ANY = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - nothing is bound here
-
-
 def _check_reached(config: Config) -> None:
     """An address that stands for all of a machine's is none that others could go to."""
     relay = config.relay
@@ -245,27 +156,12 @@ def _check_reached(config: Config) -> None:
             raise ConfigError(f"{setting} must say where others reach this machine, as {path} is {host!r}")
 
 
-_TOPIC = re.compile(r"[A-Za-z0-9_.-]{1,200}")
-_NODE = re.compile(r"[A-Za-z0-9_.-]{0,64}")
-
-
 def _check_relay(relay: RelayConfig) -> None:
-    for path, urls, schemes in (
-        ("relay.trackers", relay.trackers, ("http://", "https://")),
-        ("relay.links_at", (relay.links_at or "ws://",), ("ws://", "wss://")),
-        ("relay.streams_at", (relay.streams_at or "http://",), ("http://", "https://")),
-    ):
-        for url in urls:
-            if not url.startswith(schemes):
-                raise ConfigError(f"{path} must be {' or '.join(schemes)} and so on, not {url!r:.200}")
-    if not _NODE.fullmatch(relay.node):
-        raise ConfigError(
-            f"relay.node must be up to 64 letters, digits, '_', '-' and '.', not {relay.node!r:.80}"
-        )
+    for url in relay.trackers:
+        if not url.startswith(("http://", "https://")):
+            raise ConfigError(f"relay.trackers must be http:// or https:// and so on, not {url!r:.200}")
     if not 0 < relay.ping_s < relay.silent_s:
         raise ConfigError("relay.ping_s must be more than 0, and less than relay.silent_s")
-    if not relay.dial_s:
-        raise ConfigError("relay.dial_s must be more than 0")
     if bool(relay.login) != bool(relay.identity):
         raise ConfigError("relay.login and relay.identity belong together")
 

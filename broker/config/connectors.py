@@ -1,7 +1,5 @@
 """The settings of what the broker sends to others by itself, and of what it fetches; `broker/config/__init__.py` reads them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")

@@ -14,34 +14,24 @@ from triplewire.broker.errors import ConfigError
 from triplewire.broker.wire.marked_text import decoded
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Mapping
     from pathlib import Path
 
 log = logging.getLogger("triplewire.broker.jpar")
 
-_METHODS = {"GET": "GET", "POST": "POST", "URL_ENCODED_POST": "URL_ENCODED_POST"}
-
-
-def _same(value: Any) -> Any:
-    return value
-
-
-def _seconds(milliseconds: Any) -> float:
-    return float(milliseconds) / 1000
-
-
-# SEPA's path -> our section, key, and how the value is changed.
-_ENGINE: Mapping[str, tuple[str, str, Callable[[Any], Any]]] = {
-    "scheduler.queueSize": ("scheduler", "queue_size", _same),
-    "scheduler.timeout": ("scheduler", "timeout_s", _seconds),
-    "processor.queryTimeout": ("limits", "query_s", _seconds),
-    "processor.updateTimeout": ("store", "endpoint_timeout_s", _seconds),
-    "processor.maxConcurrentRequests": ("scheduler", "readers", _same),
-    "gates.paths.query": ("paths", "query", _same),
-    "gates.paths.update": ("paths", "update", _same),
-    "gates.paths.subscribe": ("paths", "subscribe", _same),
-    "gates.ports.http": ("http", "port", _same),
-    "gates.ports.ws": ("websocket", "port", _same),
+_METHODS = ("GET", "POST", "URL_ENCODED_POST")
+# SEPA's path -> our setting; where that is in seconds, SEPA's is in milliseconds.
+_ENGINE = {
+    "scheduler.queueSize": ("scheduler", "queue_size"),
+    "scheduler.timeout": ("scheduler", "timeout_s"),
+    "processor.queryTimeout": ("limits", "query_s"),
+    "processor.updateTimeout": ("store", "endpoint_timeout_s"),
+    "processor.maxConcurrentRequests": ("scheduler", "readers"),
+    "gates.paths.query": ("paths", "query"),
+    "gates.paths.update": ("paths", "update"),
+    "gates.paths.subscribe": ("paths", "subscribe"),
+    "gates.ports.http": ("http", "port"),
+    "gates.ports.ws": ("websocket", "port"),
 }
 # Read by SEPA and without a meaning here, or never read by SEPA at all.
 _PASSED_OVER = frozenset(
@@ -90,8 +80,10 @@ def engine_settings(path: Path) -> dict[str, dict[str, Any]]:
             if _is_true(value):
                 raise ConfigError(f"{path}: {name} can't be taken over: set {_MUST_BE_OFF[name]}")
         elif name in _ENGINE:
-            section, key, change = _ENGINE[name]
-            table.setdefault(section, {})[key] = _changed(change, value, f"{path}: {name}")
+            section, key = _ENGINE[name]
+            table.setdefault(section, {})[key] = (
+                _seconds(value, f"{path}: {name}") if key.endswith("_s") else value
+            )
         elif name in _OURS:
             usual, ours = _OURS[name]
             if value != usual:
@@ -164,8 +156,8 @@ def _is_true(value: Any) -> bool:
     return value is True or str(value).strip().lower() == "true"
 
 
-def _changed(change: Callable[[Any], Any], value: Any, where: str) -> Any:
+def _seconds(milliseconds: Any, where: str) -> float:
     try:
-        return change(value)
+        return float(milliseconds) / 1000
     except (TypeError, ValueError) as error:
-        raise ConfigError(f"{where} must be a number, not {value!r}") from error
+        raise ConfigError(f"{where} must be a number, not {milliseconds!r}") from error

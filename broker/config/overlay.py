@@ -1,8 +1,15 @@
 """The settings of overlays: those of a node, and those of a tracker; `broker/config/__init__.py` has how they are read."""
 
-from __future__ import annotations
-
+import re
 from dataclasses import dataclass
+from typing import Annotated
+
+from .schema import AT_LEAST_ONE, Bound, Count, between, one_of, url_of
+
+_NODE = Bound(
+    "be up to 64 letters, digits, '_', '-' and '.'",
+    lambda name: bool(re.fullmatch(r"[A-Za-z0-9_.-]{0,64}", name)),
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -14,29 +21,29 @@ class RelayConfig:
     """
 
     trackers: tuple[str, ...] = ()
-    node: str = ""
+    node: Annotated[str, _NODE] = ""
     host: str = "127.0.0.1"
     port: int = 8002
-    links_at: str = ""
-    streams_at: str = ""
+    links_at: Annotated[str, url_of("ws", "wss")] = ""
+    streams_at: Annotated[str, url_of("http", "https")] = ""
     region: str = ""
     capacity: int = 10_000
-    links: int = 1_000
+    links: Count = 1_000
     linger_s: float = 10.0
     parcel_s: float = 0.005
-    parcel_bytes: int = 64 * 1024
+    parcel_bytes: Count = 64 * 1024
     kept_s: float = 60.0
     kept_bytes: int = 64 * 1024 * 1024
     backfill_s: float = 30.0
-    link_bytes: int = 8 * 1024 * 1024
-    sink_parcels: int = 1_000
+    link_bytes: Count = 8 * 1024 * 1024
+    sink_parcels: Count = 1_000
     sign_of_life_s: float = 10.0
     ping_s: float = 2.0
     silent_s: float = 6.0
-    dial_s: float = 5.0
+    dial_s: Annotated[float, Bound("be more than 0", lambda seconds: seconds > 0)] = 5.0
     gap_tries: int = 5
-    chains: int = 10_000
-    gaps: int = 10_000
+    chains: Count = 10_000
+    gaps: Count = 10_000
     chain_idle_s: float = 600.0
     login: str = ""
     identity: str = ""
@@ -55,9 +62,10 @@ class TrackerConfig:
     host: str = "127.0.0.1"
     port: int = 8003
     data: str = ""
-    degree: int = 4
-    choice: str = "detour"
-    sampled: int = 32
+    # Two are a ring, and who has many neighbours sends everything so many times.
+    degree: Annotated[int, between(2, 32)] = 4
+    choice: Annotated[str, one_of("detour", "uniform")] = "detour"
+    sampled: Count = 32
     same_region_ms: float = 0.1
     other_region_ms: float = 70.0
     heartbeat_s: float = 3.0
@@ -74,20 +82,20 @@ class TrackerConfig:
     improve_s: float = 2.0
     improve_nodes: int = 256
     figures_s: float = 5.0
-    figures_sources: int = 24
+    figures_sources: Count = 24
     hop_ms: float = 0.5
-    nodes: int = 10_000
+    nodes: Count = 10_000
     client_nodes: int = 100
-    capacity: int = 20_000
-    streams: int = 1_000
+    capacity: Count = 20_000
+    streams: Count = 1_000
     client_streams: int = 250
-    node_streams: int = 250
-    status_bytes: int = 262_144
-    statuses_per_s: float = 10.0
+    node_streams: Count = 250
+    status_bytes: Count = 262_144
+    statuses_per_s: Annotated[float, AT_LEAST_ONE] = 10.0
     rejoin_s: float = 5.0
     registry: str = ""
     registry_graph: str = "urn:triplewire:registry"
-    unregistered: str = "open"
+    unregistered: Annotated[str, one_of("open", "refuse")] = "open"
     login: str = ""
     identity: str = ""
     credentials: str = ""

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-import types
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ConfigError
+
+from .schema import check_bounds
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -17,27 +18,21 @@ if TYPE_CHECKING:
 _NAME = re.compile(r"[A-Za-z0-9_.-]+")
 _ABSOLUTE = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:[^<>\"{}|^`\\\x00-\x20]*\Z")
 _RESERVED = frozenset({".", "..", "streams", "secure"})
-# What a stream of each kind needs: one of these; the settings of other kinds mean nothing to it.
-_NEEDED: Mapping[str, tuple[str, ...]] = types.MappingProxyType(
-    {
-        "publish": (),
-        "none": (),
-        "subscription": ("query", "jsap"),
-        "join": ("of",),
-        "filter": ("only", "python"),
-        "relay": ("url",),
-    }
-)
-_OWN: Mapping[str, tuple[str, ...]] = types.MappingProxyType(
-    {
-        "publish": ("overlay",),
-        "subscription": ("query", "jsap", "id", "bindings", "default_graphs", "named_graphs"),
-        "join": ("of",),
-        "filter": ("of", "only", "python"),
-        "relay": ("url", "login", "identity", "credentials", "ca"),
-    }
-)
-_LEVELS = range(1, 10)  # of zlib
+# What a stream of a kind needs: one of these.
+_NEEDED = {
+    "subscription": ("query", "jsap"),
+    "join": ("of",),
+    "filter": ("only", "python"),
+    "relay": ("url",),
+}
+# The settings of each kind; they mean nothing to the others.
+_OWN = {
+    "publish": ("overlay",),
+    "subscription": ("query", "jsap", "id", "bindings", "default_graphs", "named_graphs"),
+    "join": ("of",),
+    "filter": ("of", "only", "python"),
+    "relay": ("url", "login", "identity", "credentials", "ca"),
+}
 
 
 def is_stream_name(name: str) -> bool:
@@ -79,18 +74,15 @@ def check_stream(name: str, stream: StreamConfig) -> None:
         raise ConfigError(
             f"{path}: the name is part of URLs: letters, digits, '_', '-', '.', and none of the broker's"
         )
+    check_bounds(path, stream)
     _check_kind(path, stream)
     check_subscription(path, stream)
     if bool(stream.login) != bool(stream.identity):
         raise ConfigError(f"{path}.login and {path}.identity belong together")
-    if stream.level not in _LEVELS:
-        raise ConfigError(f"{path}.level must be 1 to 9, not {stream.level}")
     if stream.window_s > stream.window_most_s:
         raise ConfigError(f"{path}.window_s must not be more than {path}.window_most_s")
     if stream.store_graph and not _ABSOLUTE.match(stream.store_graph):
         raise ConfigError(f"{path}.store_graph must be an absolute IRI, not {stream.store_graph!r}")
-    if stream.history_items < 0 or stream.history_bytes < 1:
-        raise ConfigError(f"{path}.history_bytes must be at least 1, and {path}.history_items 0 or more")
 
 
 def check_subscription(path: str, config: StreamConfig | OutputConfig) -> None:
@@ -102,9 +94,7 @@ def check_subscription(path: str, config: StreamConfig | OutputConfig) -> None:
 
 
 def _check_kind(path: str, stream: StreamConfig) -> None:
-    if stream.kind not in _NEEDED:
-        raise ConfigError(f"{path}.kind must be one of {', '.join(_NEEDED)}, not {stream.kind!r}")
-    needed = _NEEDED[stream.kind]
+    needed = _NEEDED.get(stream.kind, ())
     if needed and not any(getattr(stream, setting) for setting in needed):
         raise ConfigError(f"{path}: a {stream.kind} needs {' or '.join(needed)}")
     if stream.kind == "filter" and not stream.of:

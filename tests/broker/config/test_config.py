@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from triplewire.broker.config import Config, load
-from triplewire.broker.config.older_names import OLDER
+from triplewire.broker.config.sources import OLDER
 from triplewire.broker.errors import ConfigError
 
 ROOT = Path(__file__).parents[3]

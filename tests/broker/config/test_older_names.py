@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from triplewire.broker.config import Config, load
-from triplewire.broker.config.older_names import OLDER
+from triplewire.broker.config.sources import OLDER
 from triplewire.broker.errors import ConfigError
 
 

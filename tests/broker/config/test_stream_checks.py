@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from triplewire.broker.config import Config, StreamConfig, load
+from triplewire.broker.config.stream_checks import check_stream
 from triplewire.broker.errors import ConfigError
 
 STORED = ("streams.a.overlay=true", "streams.a.store_graph=urn:g", "relay.trackers=http://t")
@@ -174,3 +175,10 @@ def test_the_examples_in_the_shipped_file_are_right(tmp_path):
     path = tmp_path / "broker.toml"
     path.write_text("\n".join(line.removeprefix("# ") for line in examples.splitlines()[1:] if line != "#"))
     assert set(load(path, environment={}).streams) == {"events", "hot", "alarms", "plant"}
+
+
+@pytest.mark.parametrize("setting", ["window_s", "history_s"])
+def test_a_stream_that_is_added_at_run_time_has_the_same_bounds(setting):
+    """It does not pass `load`."""
+    with pytest.raises(ConfigError, match=rf"streams\.a\.{setting} must not be negative"):
+        check_stream("a", StreamConfig(**{setting: -1.0}))
