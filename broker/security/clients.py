@@ -113,12 +113,9 @@ class Clients:
 
     def find(self, client_id: str) -> Client | None:
         """One that may log in: None where it is not registered or was revoked."""
-        found = self._one(client_id)
-        return found if found is not None and found.revoked_at is None else None
-
-    def _one(self, client_id: str) -> Client | None:
         with self._lock:
-            return _one(self._database, client_id)
+            found = _one(self._database, client_id)
+        return found if found is not None and found.revoked_at is None else None
 
     def check(self, identity: str, *, again: bool = False) -> None:
         """Whether `add` would take the identity just now, without the price of a hash.
@@ -126,7 +123,8 @@ class Clients:
         Raises:
             Unauthorized: see `add`.
         """
-        _check(self._one(identity), again=again)
+        with self._lock:
+            _check(_one(self._database, identity), again=again)
 
     def add(self, identity: str, secret_hash: str, *, again: bool = False) -> None:
         """Register an identity, whose name is its client_id; `again` gives one that is registered another secret.

@@ -20,7 +20,7 @@ from triplewire.broker.errors import Unauthorized
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
-    from .signing_key import PublicKey
+    from .keys import PublicKey
 
 MOST_CHARS = 8192  # a token; servers of HTTP take headers of this size, and hardly larger ones
 _COMPACT = re.compile(r"([A-Za-z0-9_-]+)\.([A-Za-z0-9_-]+)\.[A-Za-z0-9_-]+")
@@ -62,9 +62,8 @@ class Jws:
         jws = cls(token, _object(parts[1], "header"), _object(parts[2], "payload"))
         if not isinstance(jws.header.get("alg"), str) or not isinstance(jws.header.get("kid", ""), str):
             raise unreadable("the token's header needs alg, a text, and kid must be one")
-        if (
-            "crit" in jws.header
-        ):  # RFC 7515, 4.1.11: what is not understood is refused, and nothing is understood
+        # RFC 7515, 4.1.11: what is not understood is refused, and nothing is understood
+        if "crit" in jws.header:
             raise refused("the token's header has critical extensions")
         return jws
 

@@ -1,4 +1,4 @@
-"""The keys that sign this broker's tokens: a folder of PEM files, one of them current.
+"""Keeps the keys that sign this broker's tokens: a folder of PEM files, one of them current.
 
 A key's file is called by when it was made, in milliseconds since the epoch, and its kid.  The newest signs; each older
 one verifies until the tokens that it signed have expired, which is `token_s` after the next one was made, and is then
@@ -10,7 +10,9 @@ another; the keys are a tuple that is replaced as a whole, by one at a time.
 from __future__ import annotations
 
 import fcntl
+import hashlib
 import itertools
+import json
 import logging
 import math
 import os
@@ -18,24 +20,96 @@ import re
 import threading
 import time
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, TypeAlias
+
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    load_pem_private_key,
+)
+from jwt.algorithms import ECAlgorithm, RSAAlgorithm
+from jwt.utils import base64url_encode
 
 from triplewire.broker.errors import ConfigError, TooManyRequests
-
-from .signing_key import SigningKey
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
+    from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
+
     from triplewire.broker.config import SecurityConfig
 
+PrivateKey: TypeAlias = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey
+PublicKey: TypeAlias = rsa.RSAPublicKey | ec.EllipticCurvePublicKey
+
+_RSA_BITS = 2048  # RFC 7518, 3.3: at least
+# What a thumbprint is made of, in the order of the names (RFC 7638, 3.2); also what of a key is public.
+_MEMBERS = {"RSA": ("e", "kty", "n"), "EC": ("crv", "kty", "x", "y")}
 _log = logging.getLogger("triplewire.broker.security")
 
 _MOST = 16  # keys at a time: whoever may rotate can't fill the disk, nor make the answer of `jwks` large
 _LOOK_S = 1.0  # kids that nobody knows cost a look into the folder as often as this
 _RETRY_S = 60.0  # a key that could not be written is tried again after this
 _NAME = re.compile(r"([0-9]{1,15})-([A-Za-z0-9_-]{43})\.pem")
+
+
+@dataclass(frozen=True, slots=True)
+class SigningKey:
+    """A key pair; `created` in seconds since the epoch, `kid` is the key's thumbprint (RFC 7638), base64url."""
+
+    kid: str
+    algorithm: str
+    created: float
+    private: PrivateKey = field(repr=False)
+    public: PublicKey = field(repr=False)
+
+    @classmethod
+    def make(cls, algorithm: str, created: float) -> SigningKey:
+        """A new one for RS256 or ES256; that takes a tenth of a second for RSA."""
+        if algorithm == "ES256":
+            return cls._of(ec.generate_private_key(ec.SECP256R1()), created)
+        return cls._of(rsa.generate_private_key(public_exponent=65537, key_size=_RSA_BITS), created)
+
+    @classmethod
+    def from_pem(cls, pem: bytes, created: float) -> SigningKey:
+        """Raises ValueError where it is no private key, is encrypted, or is not one for RS256 or ES256."""
+        try:
+            return cls._of(load_pem_private_key(pem, password=None), created)
+        except TypeError as error:  # an encrypted one
+            raise ValueError("the key is encrypted") from error
+
+    @classmethod
+    def _of(cls, private: PrivateKeyTypes, created: float) -> SigningKey:
+        if isinstance(private, rsa.RSAPrivateKey) and private.key_size >= _RSA_BITS:
+            return cls(_thumbprint(private.public_key()), "RS256", created, private, private.public_key())
+        if isinstance(private, ec.EllipticCurvePrivateKey) and isinstance(private.curve, ec.SECP256R1):
+            return cls(_thumbprint(private.public_key()), "ES256", created, private, private.public_key())
+        raise ValueError(f"expected an RSA key of at least {_RSA_BITS} bits or one on the curve P-256")
+
+    def pem(self) -> bytes:
+        """The private key, PKCS #8, not encrypted."""
+        return self.private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+
+    def jwk(self) -> dict[str, str]:
+        """The public key, RFC 7517: what verifies a token, and nothing that signs one."""
+        return _public_members(self.public) | {"use": "sig", "alg": self.algorithm, "kid": self.kid}
+
+
+def _public_members(public: PublicKey) -> dict[str, str]:
+    if isinstance(public, rsa.RSAPublicKey):
+        jwk = RSAAlgorithm.to_jwk(public, as_dict=True)
+    else:
+        jwk = ECAlgorithm.to_jwk(public, as_dict=True)
+    return {name: jwk[name] for name in _MEMBERS[jwk["kty"]]}
+
+
+def _thumbprint(public: PublicKey) -> str:
+    text = json.dumps(_public_members(public), sort_keys=True, separators=(",", ":"))
+    return base64url_encode(hashlib.sha256(text.encode("ascii")).digest()).decode("ascii")
 
 
 class Keys:

@@ -1,4 +1,4 @@
-"""Which identities may become clients: those that are listed, of a pattern, all, or none.
+"""Decides which identities may become clients: those that are listed, of a pattern, all, or none.
 
 A client's client_id is its identity, as SEPA has it: permissions can name a client before it is there.
 """
@@ -7,15 +7,15 @@ from __future__ import annotations
 
 import hmac
 import re
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ConfigError, RequestError, Unauthorized
 from triplewire.broker.rights import Scope
 
 if TYPE_CHECKING:
     from triplewire.broker.config import SecurityConfig
-    from triplewire.broker.rights import Rights
+
+    from .permissions import Permissions
 
 # SEPA's test client: its secret is its name, and everybody knows it.
 TEST_IDENTITY = "SEPATest"
@@ -23,30 +23,10 @@ _TEST_LIFE_S = 5.0
 IDENTITY_CHARS = 256
 
 
-class Permitted(Protocol):
-    """What is permitted to clients; `triplewire.broker.security.permissions` reads it from a file."""
-
-    def of(self, client_id: str, groups: tuple[str, ...] = ()) -> tuple[frozenset[Scope], Rights]:
-        """The scopes and rights of a client."""
-        ...
-
-    def lists(self, identity: str) -> bool:
-        """Whether it names the client."""
-        ...
-
-
-@dataclass(frozen=True, slots=True)
-class Credentials:
-    """What a client logs in with (RFC 6749, 2.3.1)."""
-
-    client_id: str
-    client_secret: str = field(repr=False)
-
-
 class Registration:
     """The policy; pure but for the permissions, which may be read again while it is used."""
 
-    def __init__(self, config: SecurityConfig, permissions: Permitted) -> None:
+    def __init__(self, config: SecurityConfig, permissions: Permissions) -> None:
         """Reads registration, identity_pattern, reregistration, test_identity and token_s of the settings.
 
         Raises:

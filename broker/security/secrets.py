@@ -1,4 +1,4 @@
-"""Clients' secrets: made at random, kept as salted hashes of Argon2id (RFC 9106), tried at a price.
+"""Protects clients' secrets: keeps them as salted hashes of Argon2id (RFC 9106), and makes guessing them slow.
 
 A random secret of 256 bits needs no expensive hash; one that is chosen by somebody does, and whoever steals the file can't
 tell which it is.  What a trial costs is a setting, and the same whether the client is known or not: the time of an
@@ -8,21 +8,31 @@ answer tells nobody which identities are registered.
 from __future__ import annotations
 
 import hmac
+import math
 import secrets
-from collections import OrderedDict
+import time
+from collections import OrderedDict, deque
 from hashlib import sha256
 from threading import Lock
+from typing import TYPE_CHECKING
 
 from argon2 import PasswordHasher
 from argon2.exceptions import Argon2Error, InvalidHashError
 
-from triplewire.broker.errors import ConfigError
+from triplewire.broker.errors import ConfigError, TooManyRequests
+
+from .sites import site_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 _SECRET_BYTES = 32
 _REMEMBERED = 10_000
 # RFC 9106, 3.1: of memory at least 8 KiB a lane, of rounds one.
 _LEAST_KIB, _MOST_KIB = 8, 4 * 1024 * 1024
 _MOST_ROUNDS = 1000
+WINDOW_S = 60.0
+_ADDRESSES = 10_000
 
 
 class Secrets:
@@ -83,3 +93,46 @@ class Secrets:
     def _digest(self, hashed: str, secret: str) -> bytes:
         # With the hash in it, as a note must not outlive it: a trial may end after its client got another secret.
         return hmac.new(self._key, f"{hashed}\0{secret}".encode("utf-8", "surrogatepass"), sha256).digest()
+
+
+class Attempts:
+    """Limits how often an address may fail within a minute, at secrets and at identities; on the event loop only."""
+
+    def __init__(self, limit: int, now: Callable[[], float] = time.monotonic) -> None:
+        """`limit` failures are one too many for more; 0: any number."""
+        self._limit = limit
+        self._now = now
+        self._failures: OrderedDict[str, deque[float]] = OrderedDict()
+
+    def __len__(self) -> int:
+        """How many addresses are remembered."""
+        return len(self._failures)
+
+    def check(self, address: str) -> None:
+        """Called before something that can fail is tried.
+
+        Raises:
+            TooManyRequests: the address has failed too often; `retry_after_s` says when to come back.
+        """
+        failures = self._failures.get(site_of(address))
+        if failures is None or len(failures) < self._limit:
+            return
+        wait_s = failures[0] + WINDOW_S - self._now()
+        if wait_s > 0:
+            error = TooManyRequests(
+                f"{self._limit} wrong secrets or registrations from this address within a minute"
+                " (security.attempts_per_minute)"
+            )
+            error.retry_after_s = math.ceil(wait_s)
+            raise error
+
+    def failed(self, address: str) -> None:
+        """Something failed; the address that did so first is forgotten when there are too many."""
+        if not self._limit:
+            return
+        holder = site_of(address)
+        failures = self._failures.setdefault(holder, deque(maxlen=self._limit))
+        failures.append(self._now())
+        self._failures.move_to_end(holder)
+        while len(self._failures) > _ADDRESSES:
+            self._failures.popitem(last=False)

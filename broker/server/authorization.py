@@ -7,16 +7,14 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from triplewire.broker.security.attempts import Attempts
 from triplewire.broker.security.clients import Clients
 from triplewire.broker.security.guarded import Guarded
 from triplewire.broker.security.keys import Keys
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.provider import Provider
 from triplewire.broker.security.registration import Registration
-from triplewire.broker.security.secrets import Secrets
-from triplewire.broker.security.tokens import Tokens
-from triplewire.gates.oauth.grants import Grants
+from triplewire.broker.security.secrets import Attempts, Secrets
+from triplewire.broker.security.tokens import Grants, Tokens
 from triplewire.gates.oauth.routes import oauth_routes
 from triplewire.gates.oauth.server import AuthorizationServer, Parts
 

@@ -17,7 +17,7 @@ from triplewire.gates.http.response import JSON_TYPE, error_headers
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from .grants import Grant
+    from triplewire.broker.security.tokens import Grant
 
 log = logging.getLogger("triplewire.gates.oauth")
 

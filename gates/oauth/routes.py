@@ -1,31 +1,135 @@
-"""Where the authorization server is on the HTTP port: routes for the FastAPI application."""
+"""Puts the authorization server on the HTTP port: the clients' endpoints, its metadata, and its administration."""
 
 from __future__ import annotations
 
+import logging
+import time
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
-from fastapi import APIRouter
+from fastapi import APIRouter, Response
 
-from triplewire.broker.rights import Scope
+from triplewire.broker.errors import MalformedRequest, Unauthorized
+from triplewire.broker.rights import Access, Scope
 
-from .administration import Administration
 from .answers import answer, answering
 from .endpoints import GRANT_TYPE, Endpoints
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from fastapi import Request, Response
+    from fastapi import Request
 
     from triplewire.broker.config import PathsConfig
+    from triplewire.broker.security.clients import Client
 
     from .server import AuthorizationServer
 
+log = logging.getLogger("triplewire.gates.oauth")
 
+_PAGE = 1000
 _AUTHENTICATION = ("client_secret_basic", "client_secret_post")
 # Whoever meets a key that it does not know asks anew; this is how long a key that is gone may still be believed.
 _CACHE = "public, max-age=300"
+_SECURE = "/secure"
+_WELL_KNOWN = "/.well-known/oauth-authorization-server"
+# RFC 8414, 5 lets others look for it there: brokers whose provider this one is.
+_OPENID = "/.well-known/openid-configuration"
+_FORM = {
+    "type": "object",
+    "properties": {
+        name: {"type": "string"}
+        for name in ("grant_type", "client_id", "client_secret", "scope", "token", "token_type_hint")
+    },
+}
+_REGISTER = {
+    "type": "object",
+    "required": ["register"],
+    "properties": {
+        "register": {
+            "type": "object",
+            "required": ["client_identity", "grant_types"],
+            "properties": {
+                "client_identity": {"type": "string", "minLength": 1, "maxLength": 256},
+                "grant_types": {"type": "array", "items": {"enum": [GRANT_TYPE]}, "minItems": 1},
+            },
+        }
+    },
+}
+_FORM_BODY = {"application/x-www-form-urlencoded": {"schema": _FORM}}
+_ANY_JSON: dict[str, Any] = {"application/json": {"schema": {}}}
+
+
+class Administration:
+    """Lets administrators see and revoke clients, and have a new key sign.
+
+    It needs the scope admin; who asks was found out by the router, and where it was not, nobody may.
+    """
+
+    def __init__(self, server: AuthorizationServer) -> None:
+        self._server = server
+        self._parts = server.parts
+
+    async def list(self, request: Request) -> Response:
+        """Up to a thousand clients by their ids; `next` is what to give as `after` for those that follow."""
+        _need(request)
+        after = request.query_params.get("after", "")
+        clients = await self._server.desk.run(self._parts.clients.page, after, _PAGE)
+        more = clients[-1].client_id if len(clients) == _PAGE else None
+        return answer({"clients": [_shown(client) for client in clients], "next": more})
+
+    async def revoke(self, request: Request) -> Response:
+        """A client, its secret and its tokens; with `jti` that token only; with `readmit=true` it may register again."""
+        who = _need(request).client
+        client_id = request.path_params["client_id"]
+        jti = request.query_params.get("jti")
+        if jti is not None:
+            await self._server.revoke_jti(client_id, _checked(jti), time.time() + self._parts.longest_s)
+        else:
+            readmit = request.query_params.get("readmit", "false").lower() == "true"
+            await self._server.revoke_client(client_id, readmit=readmit)
+        log.info("= %r revoked that", who)
+        return Response(status_code=204)
+
+    async def rotate(self, request: Request) -> Response:
+        """A new key signs from now on; the old ones verify until what they signed has expired."""
+        who = _need(request).client
+        key = await self._server.desk.run(self._parts.keys.rotate)
+        log.info("= %r had a new key made: %s", who, key.kid)
+        return answer({"kid": key.kid}, 201)
+
+
+def _need(request: Request) -> Access:
+    access = request.scope.get("triplewire.access")
+    if not isinstance(access, Access):
+        raise Unauthorized(
+            "no token: send Authorization: Bearer",
+            code="invalid_request",
+            challenge='Bearer realm="triplewire"',
+        )
+    access.need(Scope.ADMIN)
+    return access
+
+
+def _checked(jti: str) -> str:
+    if not jti or len(jti) > 256 or not jti.isprintable():
+        raise MalformedRequest("jti must be the identifier of a token")
+    return jti
+
+
+def _shown(client: Client) -> dict[str, Any]:
+    return {
+        "client_id": client.client_id,
+        "identity": client.identity,
+        "registered_at": _time(client.registered_at),
+        "revoked_at": None if client.revoked_at is None else _time(client.revoked_at),
+    }
+
+
+def _time(moment: float) -> str:
+    text = datetime.fromtimestamp(moment, UTC).isoformat(timespec="milliseconds")
+    return text.replace("+00:00", "Z")
 
 
 class Metadata:
@@ -59,35 +163,6 @@ def document(paths: PathsConfig, issuer: str) -> dict[str, Any]:
         "response_types_supported": [],  # there is no authorization endpoint
         "scopes_supported": sorted(scope.value for scope in Scope),
     }
-
-
-_SECURE = "/secure"
-_WELL_KNOWN = "/.well-known/oauth-authorization-server"
-# RFC 8414, 5 lets others look for it there: brokers whose provider this one is.
-_OPENID = "/.well-known/openid-configuration"
-_FORM = {
-    "type": "object",
-    "properties": {
-        name: {"type": "string"}
-        for name in ("grant_type", "client_id", "client_secret", "scope", "token", "token_type_hint")
-    },
-}
-_REGISTER = {
-    "type": "object",
-    "required": ["register"],
-    "properties": {
-        "register": {
-            "type": "object",
-            "required": ["client_identity", "grant_types"],
-            "properties": {
-                "client_identity": {"type": "string", "minLength": 1, "maxLength": 256},
-                "grant_types": {"type": "array", "items": {"enum": [GRANT_TYPE]}, "minItems": 1},
-            },
-        }
-    },
-}
-_FORM_BODY = {"application/x-www-form-urlencoded": {"schema": _FORM}}
-_ANY_JSON: dict[str, Any] = {"application/json": {"schema": {}}}
 
 
 def oauth_routes(server: AuthorizationServer, paths: PathsConfig) -> APIRouter:

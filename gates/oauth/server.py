@@ -2,27 +2,27 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
-from triplewire.broker.errors import RequestError, Unauthorized
-
-from .workers import Workers
+from triplewire.broker.errors import RequestError, TooManyRequests, Unauthorized
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import AsyncIterator, Callable
 
     from triplewire.broker.rights import Scope
-    from triplewire.broker.security.attempts import Attempts
-    from triplewire.broker.security.claims import Claims
     from triplewire.broker.security.clients import Client, Clients
     from triplewire.broker.security.keys import Keys
     from triplewire.broker.security.registration import Registration
-    from triplewire.broker.security.secrets import Secrets
+    from triplewire.broker.security.secrets import Attempts, Secrets
+    from triplewire.broker.security.tokens import Grant, Grants, Tokens
 
-    from .grants import Grant, Grants
-
+P = ParamSpec("P")
+R = TypeVar("R")
 log = logging.getLogger("triplewire.gates.oauth")
 
 # A trial takes 20 MiB and 30 ms: two at once leave the machine to others, and a hundred that wait are two seconds.
@@ -30,12 +30,79 @@ _TRIALS, _TRIALS_WAITING = 2, 100
 _DESK_WAITING = 1000
 
 
-class Checker(Protocol):
-    """What knows this broker's own tokens: `triplewire.broker.security.tokens.Tokens`."""
+class _Turn:
+    """A place at the threads, for one work after the other."""
 
-    def check(self, token: str) -> Claims:
-        """What it says; raises Unauthorized where it is not good."""
-        ...
+    def __init__(self, pool: ThreadPoolExecutor) -> None:
+        self._pool = pool
+        self._work: asyncio.Future[Any] | None = None
+
+    async def run(self, work: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
+        """Do it on one of the threads.  What was begun is done, even if nobody waits for it any more."""
+        loop = asyncio.get_running_loop()
+        begun = loop.run_in_executor(self._pool, lambda: work(*args, **kwargs))
+        self._work = begun
+        return await asyncio.shield(begun)
+
+    def end(self, ended: Callable[[], None]) -> None:
+        """Call `ended` when the threads are done with it: whoever hangs up must not make room for another."""
+
+        def done(work: asyncio.Future[Any]) -> None:
+            if not work.cancelled():
+                work.exception()  # seen: where nobody waits for it, it is no news for the log
+            ended()
+
+        if self._work is None or self._work.done():
+            ended()
+        else:
+            self._work.add_done_callback(done)
+
+
+class BoundedPool:
+    """Threads for what would hold up the event loop: trying secrets, writing to the disk; `waiting` may wait for one."""
+
+    def __init__(self, name: str, threads: int, waiting: int) -> None:
+        self._pool = ThreadPoolExecutor(threads, thread_name_prefix=f"triplewire-{name}")
+        self._free = asyncio.Semaphore(threads)
+        self._room = threads + waiting
+
+    @asynccontextmanager
+    async def turn(self) -> AsyncIterator[_Turn]:
+        """A turn, in the order of asking.
+
+        Raises:
+            TooManyRequests: too many wait already.
+        """
+        if not self._room:
+            raise TooManyRequests("too many clients log in or register at once; come back in a second")
+        self._room -= 1
+        try:
+            await self._free.acquire()
+        except BaseException:
+            self._room += 1
+            raise
+        turn = _Turn(self._pool)
+        try:
+            yield turn
+        finally:
+            turn.end(self._ended)
+
+    def _ended(self) -> None:
+        self._free.release()
+        self._room += 1
+
+    async def run(self, work: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
+        """Wait for a turn and use it for this.
+
+        Raises:
+            TooManyRequests: too many wait already.
+        """
+        async with self.turn() as turn:
+            return await turn.run(work, *args, **kwargs)
+
+    def close(self) -> None:
+        """Let the threads end when they have done what they do."""
+        self._pool.shutdown(wait=True, cancel_futures=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +126,7 @@ class Parts:
     registration: Registration
     attempts: Attempts
     grants: Grants
-    tokens: Checker
+    tokens: Tokens
     keys: Keys
     changed: Callable[[], None]
     issuer: str
@@ -72,9 +139,9 @@ class AuthorizationServer:
 
     def __init__(self, parts: Parts) -> None:
         self.parts = parts
-        self._trials = Workers("secrets", _TRIALS, _TRIALS_WAITING)
+        self._trials = BoundedPool("secrets", _TRIALS, _TRIALS_WAITING)
         # One thread: what it does is in order, so that no token is given to a client that was revoked before.
-        self.desk = Workers("clients", 1, _DESK_WAITING)
+        self.desk = BoundedPool("clients", 1, _DESK_WAITING)
 
     def close(self) -> None:
         """Let the threads end."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from triplewire.broker.errors import TooManyRequests
-from triplewire.broker.security.attempts import Attempts
+from triplewire.broker.security.secrets import Attempts
 
 
 class Clock:

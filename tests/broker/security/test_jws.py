@@ -10,7 +10,7 @@ from support.examples import examples
 
 from triplewire.broker.errors import Unauthorized
 from triplewire.broker.security.jws import MOST_CHARS, Jws, refused
-from triplewire.broker.security.signing_key import SigningKey
+from triplewire.broker.security.keys import SigningKey
 
 HEADER = {"alg": "ES256", "kid": "k"}
 

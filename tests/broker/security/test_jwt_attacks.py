@@ -20,7 +20,7 @@ from support.examples import examples
 
 from triplewire.broker.errors import Unauthorized
 from triplewire.broker.rights import Scope
-from triplewire.broker.security.signing_key import SigningKey
+from triplewire.broker.security.keys import SigningKey
 
 SOME = frozenset({Scope.QUERY, Scope.UPDATE})
 

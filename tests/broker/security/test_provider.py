@@ -16,10 +16,10 @@ from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import Overloaded, Unauthorized
 from triplewire.broker.rights import Rights, Scope
 from triplewire.broker.security.guarded import Guarded
+from triplewire.broker.security.jws import Jws
+from triplewire.broker.security.keys import SigningKey
 from triplewire.broker.security.permissions import Permissions
-from triplewire.broker.security.provider import Provider
-from triplewire.broker.security.provider_keys import ProviderKeys
-from triplewire.broker.security.signing_key import SigningKey
+from triplewire.broker.security.provider import Provider, ProviderKeys
 
 URL = "https://provider.example/realm"
 KEY = SigningKey.make("ES256", 0)
@@ -64,14 +64,16 @@ def judge(clock):
         payload = {name: value for name, value in payload.items() if value is not None}
         header = {"alg": "ES256", "kid": KEY.kid, "typ": "JWT"} | dict(header)
         token = PyJWS().encode(json.dumps(payload).encode(), KEY.private, headers=header)
-        return Provider(config, clock, Known()).check(token)
+        return Provider(config, clock, Known()).judge(Jws.parse(token))
 
     return judged
 
 
 async def test_a_token_of_the_provider(provider):
     """By discovery, its key, and what it says."""
-    claims = await Provider(SecurityConfig(provider=provider.issuer)).check(provider.token("query openid"))
+    claims = await Provider(SecurityConfig(provider=provider.issuer)).judge(
+        Jws.parse(provider.token("query openid"))
+    )
     assert (claims.issuer, claims.client, claims.scopes) == (provider.issuer, "app", {Scope.QUERY})
     assert abs(claims.issued_at - time.time()) < 10
     assert claims.jti
@@ -106,7 +108,7 @@ async def test_a_provider_that_knows_nothing_of_our_scopes(provider):
     """The permissions decide alone."""
     token = provider.token("openid profile")
     judge = Provider(SecurityConfig(provider=provider.issuer))
-    assert (await judge.check(token)).scopes is None
+    assert (await judge.judge(Jws.parse(token))).scopes is None
 
 
 async def test_a_rotation_of_its_key(provider):
@@ -115,13 +117,13 @@ async def test_a_rotation_of_its_key(provider):
     config = SecurityConfig(provider=provider.issuer)
     judge = Provider(config, keys=ProviderKeys(config, keys_clock))
     old = provider.token()
-    await judge.check(old)
+    await judge.judge(Jws.parse(old))
     provider.control(rotate=True)
     new = provider.token()
     keys_clock.now += 6
-    assert (await judge.check(new)).client == "app"
+    assert (await judge.judge(Jws.parse(new))).client == "app"
     with pytest.raises(Unauthorized, match="key is not one of the provider's"):
-        await judge.check(old)
+        await judge.judge(Jws.parse(old))
 
 
 async def test_its_death(tmp_path):
@@ -131,13 +133,13 @@ async def test_its_death(tmp_path):
     config = SecurityConfig(provider=running.issuer)
     judge = Provider(config, keys=ProviderKeys(config, keys_clock))
     token, another = running.token(), running.token("query")
-    await judge.check(token)
+    await judge.judge(Jws.parse(token))
     running.stop()
     keys_clock.now += 1000
-    assert (await judge.check(another)).client == "app"
+    assert (await judge.judge(Jws.parse(another))).client == "app"
     keys_clock.now += 3600
     with pytest.raises(Overloaded) as caught:
-        await judge.check(token)
+        await judge.judge(Jws.parse(token))
     assert caught.value.status == 503
 
 
@@ -358,7 +360,7 @@ async def test_algorithms(clock):
     )
     for token in (signed, by_secret({"alg": "HS256", "kid": KEY.kid}, payload, KEY.pem())):
         with pytest.raises(Unauthorized, match="algorithm"):
-            await judge.check(token)
+            await judge.judge(Jws.parse(token))
     assert keys.asked == 0
 
 
@@ -369,7 +371,7 @@ async def test_nothing_is_fetched_for_what_is_wrong_anyway(clock):
     payload = {"iss": URL, "aud": "triplewire", "exp": clock() - 60, "sub": "user"}
     token = PyJWS().encode(json.dumps(payload).encode(), KEY.private, headers={"alg": "ES256", "kid": "new"})
     with pytest.raises(Unauthorized, match="expired"):
-        await judge.check(token)
+        await judge.judge(Jws.parse(token))
     assert keys.asked == 0
 
 
@@ -377,6 +379,6 @@ async def test_nothing_of_a_token_is_logged(provider, caplog):
     """Not even while its key is fetched."""
     token = provider.token()
     with caplog.at_level(logging.DEBUG):
-        await Provider(SecurityConfig(provider=provider.issuer)).check(token)
+        await Provider(SecurityConfig(provider=provider.issuer)).judge(Jws.parse(token))
     assert caplog.text
     assert all(part not in caplog.text for part in token.split("."))

@@ -22,8 +22,8 @@ from support.stub_endpoint import Stub
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, Overloaded, Unauthorized
 from triplewire.broker.security.jws import Jws
-from triplewire.broker.security.provider_keys import ProviderKeys, _places
-from triplewire.broker.security.signing_key import SigningKey
+from triplewire.broker.security.keys import SigningKey
+from triplewire.broker.security.provider import ProviderKeys, _places
 
 EC, RSA = SigningKey.make("ES256", 0), SigningKey.make("RS256", 0)
 

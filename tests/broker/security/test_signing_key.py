@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.serialization import (
 from joserfc.jwk import JWKRegistry
 from jwt.utils import base64url_decode
 
-from triplewire.broker.security.signing_key import SigningKey, _thumbprint
+from triplewire.broker.security.keys import SigningKey, _thumbprint
 
 
 def pem_of(private, encryption=None):

@@ -69,7 +69,7 @@ async def test_the_clients_there_are(office):
 
 async def test_clients_come_in_pages(office, monkeypatch):
     """Each begins after the last of the one before."""
-    monkeypatch.setattr("triplewire.gates.oauth.administration._PAGE", 2)
+    monkeypatch.setattr("triplewire.gates.oauth.routes._PAGE", 2)
     headers = await office.bearer("boss")
     for identity in ("sensor", "reader", "idle"):
         await office.register(identity)

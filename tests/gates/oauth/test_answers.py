@@ -9,9 +9,8 @@ from fastapi import Request
 
 from triplewire.broker.errors import Forbidden, StoreError, TooManyRequests, Unauthorized
 from triplewire.broker.rights import Scope
-from triplewire.broker.security.tokens import Issued
+from triplewire.broker.security.tokens import Grant, Issued
 from triplewire.gates.oauth.answers import answer, answering, refusal, token_answer
-from triplewire.gates.oauth.grants import Grant
 
 REQUEST = Request(
     {"type": "http", "method": "POST", "path": "/oauth/token", "headers": [], "query_string": b""}

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import RequestError, RequestTooLarge, Unauthorized, UnsupportedMediaType
-from triplewire.gates.oauth.asked import (
+from triplewire.gates.oauth.endpoints import (
     BODY_BYTES,
     basic_of,
     body_of,

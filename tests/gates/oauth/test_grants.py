@@ -9,9 +9,8 @@ from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.rights import ALL, Scope
 from triplewire.broker.security.registration import Registration
-from triplewire.broker.security.tokens import Issued
+from triplewire.broker.security.tokens import Grants, Issued
 from triplewire.broker.telemetry import metrics
-from triplewire.gates.oauth.grants import Grants
 
 NOW = 1_800_000_000.0
 

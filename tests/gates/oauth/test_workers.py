@@ -10,12 +10,12 @@ import time
 import pytest
 
 from triplewire.broker.errors import TooManyRequests
-from triplewire.gates.oauth.workers import Workers
+from triplewire.gates.oauth.server import BoundedPool
 
 
 @pytest.fixture
 def workers():
-    made = Workers("test", 2, 3)
+    made = BoundedPool("test", 2, 3)
     yield made
     made.close()
 
