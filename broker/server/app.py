@@ -121,7 +121,9 @@ class Broker:
             from triplewire.gates.journal.forwarder import Forwarder  # noqa: PLC0415
 
             self.follower = Follower(config.follow, config.paths, store.dataset)
-            self.forwarder = Forwarder(config.follow, config.paths, self.follower)
+            self.forwarder = Forwarder(
+                config.follow, config.paths, self.follower.auth, self.follower.arrivals
+            )
         if config.journal.kafka and isinstance(store, EmbeddedStore):
             self.follower = self.replica = _replica(config, store, self.scheduler)
             self.forwarder = self.replica.writes

@@ -1,4 +1,4 @@
-"""All outputs and inputs of a broker, as the settings have them."""
+"""Makes and runs all outputs and inputs of a broker, as the settings have them."""
 
 from __future__ import annotations
 
@@ -20,12 +20,10 @@ if TYPE_CHECKING:
     from triplewire.broker.engine.scheduler import Scheduler
     from triplewire.gates.sparql.update import Writes
 
-    from .event_queue import EventQueue
-    from .input import Input
-    from .messages import Source
+    from .events import Sink
+    from .input import Input, Source
     from .output import Output
-    from .sink import Sink
-    from .taken_messages import TakenMessages
+    from .state import EventQueue, TakenMessages
 
 log = logging.getLogger("triplewire.gates.connectors")
 
@@ -96,8 +94,8 @@ class Connectors:
         return [*self._outputs.values(), *self._inputs.values()]
 
     def _output(self, name: str, config: OutputConfig) -> Output:
-        from .event_queue import EventQueue  # noqa: PLC0415 - few brokers have outputs
-        from .output import Output  # noqa: PLC0415
+        from .output import Output  # noqa: PLC0415 - few brokers have outputs
+        from .state import EventQueue  # noqa: PLC0415 - few brokers have outputs
 
         path = f"outputs.{name}"
         query = query_of(path, config)
@@ -106,9 +104,8 @@ class Connectors:
         return Output(name, query, (queue, sink), self._scheduler, self._config.limits)
 
     def _input(self, name: str, config: InputConfig) -> Input:
-        from .input import Input  # noqa: PLC0415 - few brokers have inputs
-        from .taken_messages import TakenMessages  # noqa: PLC0415
-        from .template import Template  # noqa: PLC0415
+        from .input import Input, Template  # noqa: PLC0415 - few brokers have inputs
+        from .state import TakenMessages  # noqa: PLC0415 - few brokers have inputs
 
         path = f"inputs.{name}"
         template = Template(path, config)
@@ -133,10 +130,10 @@ def _sink(path: str, source: str, config: OutputConfig, queue: EventQueue) -> Si
     address = TopicAddress.of(config.url)
     with _extra(path, address):
         if address.is_mqtt:
-            from .mqtt_sink import MqttSink  # noqa: PLC0415
+            from .mqtt import MqttSink  # noqa: PLC0415 - an optional extra
 
             return MqttSink(path, source, config, address)
-        from .kafka_sink import KafkaSink  # noqa: PLC0415
+        from .kafka import KafkaSink  # noqa: PLC0415 - an optional extra
 
         return KafkaSink(path, source, config, address, f"triplewire-{queue.spuid.rpartition('/')[2]}")
 
@@ -145,10 +142,10 @@ def _source(path: str, config: InputConfig, taken: TakenMessages) -> Source:
     address = TopicAddress.of(config.url)
     with _extra(path, address):
         if address.is_mqtt:
-            from .mqtt_source import MqttSource  # noqa: PLC0415
+            from .mqtt import MqttSource  # noqa: PLC0415 - an optional extra
 
             return MqttSource(path, config, address, taken.name, is_kept=taken.is_kept)
-        from .kafka_source import KafkaSource  # noqa: PLC0415
+        from .kafka import KafkaSource  # noqa: PLC0415 - an optional extra
 
         return KafkaSource(path, config, address, taken.name)
 

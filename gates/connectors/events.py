@@ -1,7 +1,7 @@
-"""Changes in the results of a query as messages: CloudEvents 1.0, whose data is a notification as a WebSocket carries it.
+"""Makes events of the changes in a query's results, for a sink to send.
 
-A row is the text of its object in SPARQL Results JSON all the way from here on: so it can be compared, kept and sent without
-being read again.
+They are CloudEvents 1.0, whose data is a notification as a WebSocket carries it.  A row is the text of its object in
+SPARQL Results JSON all the way from here on: so it can be compared, kept and sent without being read again.
 """
 
 from __future__ import annotations
@@ -9,12 +9,12 @@ from __future__ import annotations
 import json
 from collections import Counter
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from triplewire.broker.wire.results import encode_term
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from triplewire.broker.model import Notification, Row
 
@@ -46,9 +46,8 @@ def _texts(variables: tuple[str, ...], rows: Mapping[Row, int]) -> Counter[str]:
     texts: Counter[str] = Counter()
     for row, count in rows.items():
         terms = zip(names, row, strict=True)
-        texts[
-            "{" + ",".join([name + encode_term(term) for name, term in terms if term is not None]) + "}"
-        ] = count
+        bound = ",".join([name + encode_term(term) for name, term in terms if term is not None])
+        texts["{" + bound + "}"] = count
     return texts
 
 
@@ -135,3 +134,29 @@ class Event(NamedTuple):
 def size_of(events: Iterable[Event]) -> int:
     """The bytes of their data."""
     return sum(len(event.body) for event in events)
+
+
+class Undelivered(Exception):
+    """The receiver has not said that it has the events; it wants them after `retry_after_s` at the earliest."""
+
+    def __init__(self, reason: str, retry_after_s: float = 0.0) -> None:
+        super().__init__(reason)
+        self.retry_after_s = retry_after_s
+
+
+class Sink(Protocol):
+    """Where an output sends, up to `at_once` events; connects when it has some, and again after each failure."""
+
+    at_once: int
+
+    async def send(self, events: Sequence[Event]) -> None:
+        """Send them in their order, and return when the receiver has them all.
+
+        Raises:
+            Undelivered: it may have some of them; all are sent again.
+        """
+        ...
+
+    async def close(self) -> None:
+        """Let go of the connection."""
+        ...

@@ -18,8 +18,7 @@ from triplewire.clients.protocol.finishing import finished
 from triplewire.clients.settings import ClientSettings
 from triplewire.gates.subscribers.held_query import HeldQuery
 
-from .events import Change
-from .sink import Undelivered
+from .events import Change, Undelivered
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -28,9 +27,8 @@ if TYPE_CHECKING:
     from triplewire.broker.engine.scheduler import Scheduler
     from triplewire.broker.model import Notification, Query
 
-    from .event_queue import EventQueue
-    from .events import Event
-    from .sink import Sink
+    from .events import Event, Sink
+    from .state import EventQueue
 
 log = logging.getLogger("triplewire.gates.connectors")
 

@@ -17,8 +17,7 @@ import httpx
 from triplewire.broker.errors import ConfigError
 from triplewire.clients.auth.server_login import tls_of
 
-from .events import MEDIA_TYPE
-from .sink import Undelivered
+from .events import MEDIA_TYPE, Undelivered
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -26,7 +26,7 @@ from triplewire.broker.journal.feed import Beat, FeedParser, SnapshotHead, load_
 from triplewire.broker.journal.quad_lines import WRITER
 from triplewire.broker.model import Replay
 
-from .arrivals import Arrivals
+from .forwarder import Arrivals
 from .gate import EPOCH, WRITER_FIELD
 from .leader import leader_auth, leader_client
 
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("triplewire.gates.journal")
 
-_RETRY_S = (0.2, 5.0)
+_FIRST_PAUSE_S, _LONGEST_PAUSE_S = 0.2, 5.0
 _SPOOL_BYTES = 16 * 1024 * 1024
 _GONE = 410
 _TIMEOUT = 408
@@ -81,6 +81,22 @@ class Following:
         }
 
 
+class Pauses:
+    """Exponential backoff between tries."""
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        """The next pause is the shortest."""
+        self._next_s = _FIRST_PAUSE_S
+
+    async def wait(self) -> None:
+        """Pause; the next time twice as long."""
+        await asyncio.sleep(self._next_s)
+        self._next_s = min(2 * self._next_s, _LONGEST_PAUSE_S)
+
+
 @dataclass(slots=True)
 class _Fetched:
     """A dataset of the leader's; `quads` is their number."""
@@ -115,7 +131,7 @@ class Follower:
         self._epoch = ""
         self.auth = leader_auth(config, paths)
         self._http = leader_client(config, httpx.Timeout(config.timeout_s, read=config.silence_s), self.auth)
-        self._arrivals = Arrivals()
+        self.arrivals = Arrivals()
 
     async def begin(self) -> None:
         """Fill the dataset with a snapshot, as soon as the leader has one; before anybody has asked.
@@ -123,7 +139,7 @@ class Follower:
         Raises:
             StoreError: the leader has nothing to follow, or not for this broker.
         """
-        wait_s, longest_s = _RETRY_S
+        pauses = Pauses()
         while True:
             try:
                 found = await self._fetch()
@@ -132,15 +148,14 @@ class Follower:
                 raise StoreError(f"{self._journal} can't be followed: {error}") from error
             except (LeaderGone, OutOfReach) as error:
                 self._failed(f"waiting for it: {error}")
-            await asyncio.sleep(wait_s)
-            wait_s = min(2 * wait_s, longest_s)
+            await pauses.wait()
         self._dataset.adopt(found.store, found.quads, found.sequence)
         self._at(found)
         log.info("= %s: begun with %d quads, record %d", self._config.url, found.quads, found.sequence)
 
     async def run(self, scheduler: Scheduler) -> None:
         """Follow until cancelled."""
-        wait_s, longest_s = _RETRY_S
+        pauses = Pauses()
         while True:
             heard = self.state.heard_at
             try:
@@ -154,9 +169,8 @@ class Follower:
             finally:
                 self.state.connected = False
             if self.state.heard_at != heard:
-                wait_s = _RETRY_S[0]
-            await asyncio.sleep(wait_s)
-            wait_s = min(2 * wait_s, longest_s)
+                pauses.reset()
+            await pauses.wait()
 
     def _failed(self, trouble: str) -> None:
         if trouble != self.trouble:
@@ -233,15 +247,7 @@ class Follower:
 
     def _carried_out(self, sequence: int, time_ms: int, updated: Updated | None) -> None:
         self.state.sequence, self.state.time_ms = sequence, time_ms
-        self._arrivals.came(sequence, updated)
-
-    async def carried_out(self, sequence: int, within_s: float) -> Updated | None:
-        """Wait until a record is here; what came of it, None where that is not known any more.
-
-        Raises:
-            TimeoutError: it did not come in time.
-        """
-        return await self._arrivals.wait(sequence, within_s)
+        self.arrivals.came(sequence, updated)
 
     async def _leap(self, scheduler: Scheduler) -> None:
         found = await self._fetch()
@@ -261,7 +267,7 @@ class Follower:
         self.state.snapshots += 1
         self.state.sequence = self.state.leader_sequence = found.sequence
         self.state.heard_at = time.monotonic()
-        self._arrivals.leapt(found.sequence)
+        self.arrivals.leapt(found.sequence)
 
     async def _fetch(self) -> _Fetched:
         """The leader's dataset of now: a snapshot, brought forward by the records behind it."""

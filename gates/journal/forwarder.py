@@ -1,9 +1,11 @@
-"""Updates that come to a follower: sent to the leader, and answered when they are here, too."""
+"""Forwards the updates that come to a follower to its leader, and answers them when their records are here, too."""
 
 from __future__ import annotations
 
+import asyncio
 import json
-from typing import TYPE_CHECKING, Protocol
+from collections import deque
+from typing import TYPE_CHECKING
 
 import httpx
 
@@ -31,26 +33,61 @@ if TYPE_CHECKING:
 
     from .leader import LeaderAuth
 
+_REMEMBERED = 1000
 
-class Following(Protocol):
-    """What has the leader's changes."""
 
-    auth: LeaderAuth | None
+class Arrivals:
+    """Knows which records are here already, for those who wait for one; for one event loop."""
 
-    async def carried_out(self, sequence: int, within_s: float) -> Updated | None:
-        """Wait until a record is here; raises TimeoutError."""
-        ...
+    def __init__(self) -> None:
+        self._sequence = 0
+        self._applied: dict[int, Updated | None] = {}
+        self._order: deque[int] = deque()
+        self._wanted: dict[int, asyncio.Future[Updated | None]] = {}
+
+    def came(self, sequence: int, updated: Updated | None) -> None:
+        """The next record was carried out, and that came of it."""
+        self._sequence = sequence
+        self._applied[sequence] = updated
+        self._order.append(sequence)
+        if len(self._order) > _REMEMBERED:
+            self._applied.pop(self._order.popleft(), None)
+        future = self._wanted.pop(sequence, None)
+        if future is not None and not future.done():
+            future.set_result(updated)
+
+    def leapt(self, sequence: int) -> None:
+        """The dataset is at that record, however it came there."""
+        self._sequence = sequence
+        for wanted in [wanted for wanted in self._wanted if wanted <= sequence]:
+            future = self._wanted.pop(wanted)
+            if not future.done():
+                future.set_result(None)
+
+    async def wait(self, sequence: int, within_s: float) -> Updated | None:
+        """Wait until a record is here; what came of it, None where that is not known any more.
+
+        Raises:
+            TimeoutError: it did not come in time.
+        """
+        if sequence <= self._sequence:
+            return self._applied.get(sequence)
+        future = self._wanted.setdefault(sequence, asyncio.get_running_loop().create_future())
+        async with asyncio.timeout(within_s):
+            return await asyncio.shield(future)
 
 
 class Forwarder:
     """Takes the place of the scheduler for what writes; raises what the leader says."""
 
-    def __init__(self, config: FollowConfig, paths: PathsConfig, follower: Following) -> None:
+    def __init__(
+        self, config: FollowConfig, paths: PathsConfig, auth: LeaderAuth | None, arrivals: Arrivals
+    ) -> None:
         self._config = config
-        self._follower = follower
+        self._arrivals = arrivals
         self._paths = paths
         self.lead(config.url)
-        self._http = leader_client(config, httpx.Timeout(config.timeout_s), follower.auth)
+        self._http = leader_client(config, httpx.Timeout(config.timeout_s), auth)
 
     def lead(self, url: str, *, shared: bool = False) -> None:
         """Who the leader is; where the dataset is `shared`, updates go where it carries them out itself."""
@@ -93,7 +130,7 @@ class Forwarder:
         if sequence is None:
             return Updated(0, created)
         try:
-            done = await self._follower.carried_out(int(sequence), self._config.timeout_s)
+            done = await self._arrivals.wait(int(sequence), self._config.timeout_s)
         except TimeoutError:
             raise DeadlineExceeded(
                 f"the leader has carried it out as record {sequence}, which has not come here in "

@@ -1,9 +1,10 @@
-"""The journal for followers: `GET /journal/snapshot`, then `GET /journal?epoch=E&after=N`, which never ends."""
+"""Serves the journal to followers: `GET /journal/snapshot`, then `GET /journal?epoch=E&after=N`, which never ends."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import (
@@ -17,7 +18,6 @@ from triplewire.broker.errors import (
 from triplewire.broker.journal.feed import RECORDS_TYPE, SNAPSHOT_TYPE, SnapshotStream, beat_bytes
 from triplewire.broker.journal.quad_lines import WRITER
 from triplewire.broker.rights import Scope
-from triplewire.gates.expiry import lapsed
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from triplewire.broker.config import JournalConfig
     from triplewire.broker.dataset.dataset import Dataset
     from triplewire.broker.journal.journal import Journal
+    from triplewire.broker.rights import Access
     from triplewire.broker.security.authority import Authority
     from triplewire.gates.http.request import HttpRequest
     from triplewire.gates.http.response import HttpResponse
@@ -34,6 +35,7 @@ log = logging.getLogger("triplewire.gates.journal")
 METHODS = ("GET", "OPTIONS")
 EPOCH, WRITER_FIELD = "Triplewire-Epoch", "Triplewire-Writer"
 _CHUNK = 128 * 1024
+_LONGEST_S = 3600.0  # a clock may be set: it is looked at again at least so often
 
 
 class JournalGate:
@@ -179,3 +181,22 @@ class JournalGate:
             reader.close()
             self._waiting.discard(wake)
             del self._reached[wake]
+
+
+async def lapsed(authority: Authority, access: Access, scope: Scope) -> None:
+    """Return when the token has run out, was revoked, or is not good for `scope` any more: records have no end."""
+    changed = asyncio.Event()
+    unlisten = authority.listen(changed.set)
+    try:
+        while (left_s := access.expires - time.time()) > 0:
+            changed.clear()
+            still = authority.still(access)
+            if still is None or scope not in still.scopes:
+                return
+            try:
+                async with asyncio.timeout(min(left_s, _LONGEST_S)):
+                    await changed.wait()
+            except TimeoutError:
+                continue
+    finally:
+        unlisten()

@@ -24,14 +24,11 @@ from triplewire.broker.model import QuadDelta, Replay
 from triplewire.clients.kafka.connection import reason_of
 from triplewire.clients.kafka.journal import Head, JournalTopics, record_in
 
-from .arrivals import Arrivals
-from .election import Election
-from .follower import Following
-from .forwarder import Forwarder
+from .follower import Following, Pauses
+from .forwarder import Arrivals, Forwarder
 from .leader import leader_auth
-from .shared_writes import SharedWrites
-from .topic import Topic
-from .topic_snapshots import TopicSnapshots
+from .shared_writes import Election, SharedWrites
+from .topic import Topic, TopicSnapshots
 
 if TYPE_CHECKING:
     import pyoxigraph
@@ -44,7 +41,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("triplewire.gates.journal")
 
-_RETRY_S = (0.2, 5.0)
 _READ_S = 0.2
 _BEAT_S = 1.0
 _ANSWER_S = 10.0  # so long Kafka may take for a commit, and for the steps of a takeover
@@ -58,7 +54,6 @@ class Replica:
     def __init__(self, config: Config, store: EmbeddedStore, scheduler: Scheduler) -> None:
         self.state = Following()
         self.trouble = ""
-        self.auth = leader_auth(config.follow, config.paths)
         journal = config.journal
         self._journal = journal
         self._dataset, self._repeats = store.dataset, store.repeats
@@ -70,11 +65,12 @@ class Replica:
         self._topic = Topic(topics)
         self._snapshots = TopicSnapshots(topics)
         self._election: Election | None = None
-        forwarder = Forwarder(config.follow, config.paths, self)
+        self._arrivals = Arrivals()
+        auth = leader_auth(config.follow, config.paths)
+        forwarder = Forwarder(config.follow, config.paths, auth, self._arrivals)
         self.writes = SharedWrites(
             scheduler, self._outgoing, forwarder, config.follow.timeout_s, self.caught_up
         )
-        self._arrivals = Arrivals()
         self._committing = asyncio.Lock()
         self._next = 0  # the offset behind the last record that is here and surely in the topic
         self._unsaved_bytes = 0  # of records since the last snapshot
@@ -86,7 +82,7 @@ class Replica:
         Raises:
             StoreError: what is there is not a whole dataset.
         """
-        wait_s, longest_s = _RETRY_S
+        pauses = Pauses()
         while True:
             try:
                 await self._topic.open()
@@ -95,8 +91,7 @@ class Replica:
             except (KafkaError, OSError, TimeoutError) as error:
                 self._failed(f"waiting for it: {reason_of(error)}")
             await self._topic.close()
-            await asyncio.sleep(wait_s)
-            wait_s = min(2 * wait_s, longest_s)
+            await pauses.wait()
 
     async def _fill(self) -> None:
         store, sequence, self._next = await self._rebuilt()
@@ -127,7 +122,7 @@ class Replica:
                 if record.sequence > sequence + 1:
                     raise StoreError(f"the topic {self._topic.name} has no record {sequence + 1}")
                 sequence = max(sequence, record.sequence)
-            await asyncio.to_thread(bring_forward, store, map(_delta, records))
+            await asyncio.to_thread(bring_forward, store, (record.delta() for record in records))
         return store, sequence, await self._topic.position()
 
     def _note(self, record: Record) -> None:
@@ -140,7 +135,7 @@ class Replica:
 
     async def run(self, scheduler: Scheduler) -> None:
         """Do this broker's part until cancelled."""
-        wait_s, longest_s = _RETRY_S
+        pauses = Pauses()
         joined: asyncio.Task[None] | None = None
         try:
             while True:
@@ -152,7 +147,7 @@ class Replica:
                         await self._step(scheduler)
                     except OffsetOutOfRangeError:
                         await self._leap(scheduler)
-                    wait_s = _RETRY_S[0]
+                    pauses.reset()
                     continue
                 except (KafkaError, BrokerError, TimeoutError, OSError) as error:
                     self._failed(reason_of(error))
@@ -160,15 +155,14 @@ class Replica:
                     self._failed(repr(error))
                     log.exception("! %s can't be followed", self._topic.server)
                 self.state.connected = False
-                await asyncio.sleep(wait_s)
-                wait_s = min(2 * wait_s, longest_s)
+                await pauses.wait()
         finally:
             for task in (joined, self._snapshot):
                 if task is not None:
                     task.cancel()
 
     async def _join(self, election: Election) -> None:
-        wait_s, longest_s = _RETRY_S
+        pauses = Pauses()
         while True:
             try:
                 await election.join()
@@ -176,8 +170,7 @@ class Replica:
             except (KafkaError, OSError) as error:
                 self._failed(f"no election: {error!r:.200}")
                 await election.leave()
-            await asyncio.sleep(wait_s)
-            wait_s = min(2 * wait_s, longest_s)
+            await pauses.wait()
 
     def _failed(self, trouble: str) -> None:
         if trouble != self.trouble:
@@ -220,7 +213,7 @@ class Replica:
             for message in messages:
                 record = record_in(message)
                 if record.sequence > sequence:  # else a snapshot had it
-                    change = Replay(_delta(record), record.sequence, client=record.client)
+                    change = Replay(record.delta(), record.sequence, client=record.client)
                     waiting.append((record, message.offset, scheduler.replay(change)))
             while waiting:
                 record, offset, future = waiting[0]
@@ -341,10 +334,6 @@ class Replica:
                 self._outgoing.confirm()
             return offsets[-1]
 
-    async def carried_out(self, sequence: int, within_s: float) -> Updated | None:
-        """See `Arrivals.wait`."""
-        return await self._arrivals.wait(sequence, within_s)
-
     async def caught_up(self, within_s: float) -> None:
         """Wait until all that is in the topic now is here, but no longer than that."""
         with contextlib.suppress(TimeoutError):
@@ -362,7 +351,3 @@ class Replica:
         if self._election is not None:
             await self._election.leave()
         await self._topic.close()
-
-
-def _delta(record: Record) -> QuadDelta:
-    return record.delta()

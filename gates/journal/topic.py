@@ -1,14 +1,19 @@
-"""The journal as a topic of Kafka, with one partition: each message is a record, in the order that they were made.
+"""Keeps the journal in a topic of Kafka, with one partition: each message is a record, in the order of making.
 
 Only one producer can write: its transactional id is the topic's name, and Kafka refuses whoever began before the last
-one that began.  Readers see what was committed.  Beside it is a topic for snapshots (topic_snapshots.py).
+one that began.  Readers see what was committed.  Beside it is a topic for snapshots.
 """
 
 from __future__ import annotations
 
 import asyncio
+import secrets
+import tempfile
+import time
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+import pyoxigraph
 from aiokafka import AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic, RecordsToDelete
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
@@ -16,19 +21,22 @@ from aiokafka.errors import KafkaError, TopicAlreadyExistsError, for_code
 
 from triplewire.broker.dataset.outgoing import MOST_BYTES
 from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.feed import SnapshotStream, load_snapshot
 from triplewire.broker.journal.quad_lines import WRITER
 from triplewire.clients.kafka.connection import consumer_ended, producer_ended
+from triplewire.clients.kafka.journal import Head, JournalTopics
 
 if TYPE_CHECKING:
-    from triplewire.clients.kafka.journal import JournalTopics
+    from triplewire.broker.dataset.dataset import Dataset
 
 # With room for what a message has besides its record
-MESSAGE_BYTES = MOST_BYTES + 64 * 1024
+_MESSAGE_BYTES = MOST_BYTES + 64 * 1024
 _WRITTEN_BY = [("writer", WRITER.encode())]  # which version of Oxigraph
 _KEPT = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
 _BATCH_BYTES = 512 * 1024
 _TRANSACTION_MS = 30_000
 _AT_ONCE = 1000
+_SPOOL_BYTES = 16 * 1024 * 1024
 
 
 class Topic:
@@ -50,7 +58,7 @@ class Topic:
             KafkaError: Kafka is not there.
             StoreError: the topic is not one that could keep a dataset.
         """
-        await made(self.connection, self.name, partitions=1)
+        await _make_topic(self.connection, self.name, partitions=1)
         reader = await self._topics.reader()
         reader.assign([self.partition])
         self._reader = reader
@@ -97,7 +105,7 @@ class Topic:
             transactional_id=self.name,
             transaction_timeout_ms=_TRANSACTION_MS,
             max_batch_size=_BATCH_BYTES,
-            max_request_size=MESSAGE_BYTES,
+            max_request_size=_MESSAGE_BYTES,
         )
         try:
             await writer.start()
@@ -137,7 +145,7 @@ class Topic:
 
     async def forget_before(self, offset: int) -> None:
         """Let go of older records.  Raises KafkaError."""
-        await forget(self.connection, self.partition, offset)
+        await _forget(self.connection, self.partition, offset)
 
     async def close(self) -> None:
         """Let go of all connections."""
@@ -147,7 +155,70 @@ class Topic:
             await consumer_ended(reader)
 
 
-async def made(connection: dict[str, Any], name: str, partitions: int) -> None:
+class TopicSnapshots:
+    """Snapshots for those who come later, in a topic beside the journal's, so that the journal may forget what they hold.
+
+    A snapshot's head is committed together with the journal's records: so nobody can publish a snapshot who may not write.
+    """
+
+    def __init__(self, topics: JournalTopics) -> None:
+        self._topics = topics
+        self.heads = topics.heads
+
+    async def newest(self) -> tuple[Head | None, pyoxigraph.Store]:
+        """The last one, loaded; an empty store where there is none.
+
+        Raises:
+            KafkaError: Kafka is not there, or another one has taken its place just now.
+        """
+        await _make_topic(self._topics.connection, self.heads.topic, partitions=2)
+        store = pyoxigraph.Store()
+        reader = await self._topics.reader()
+        try:
+            head = await self._topics.newest(reader)
+            if head is not None:
+                with tempfile.SpooledTemporaryFile(max_size=_SPOOL_BYTES) as file:
+                    async for chunk in self._topics.chunks(reader, head):
+                        file.write(chunk)
+                    file.seek(0)
+                    await asyncio.to_thread(load_snapshot, file, store)
+        except (ValueError, SyntaxError, OSError) as error:
+            raise KafkaError(f"the newest snapshot is not whole: {error}") from error
+        finally:
+            await consumer_ended(reader)
+        return head, store
+
+    async def write(self, dataset: Dataset, sequence: int, offset: int, known: dict[str, int]) -> Head:
+        """Write all but its head, for the dataset of which the journal has all up to `sequence`.
+
+        Raises:
+            KafkaError, StoreError: it can't be written.
+        """
+        name = secrets.token_hex(8)
+        with tempfile.TemporaryDirectory(prefix="triplewire-") as folder:
+            directory = Path(folder)
+            draft = await asyncio.to_thread(dataset.draft, directory)
+            await asyncio.to_thread(draft.publish, dataset.sequence, int(time.time() * 1000))
+            stream = SnapshotStream(directory, "")
+            try:
+                async with AIOKafkaProducer(
+                    **self._topics.connection, enable_idempotence=True, max_request_size=_MESSAGE_BYTES
+                ) as writer:
+                    offsets = [
+                        (await writer.send_and_wait(self._topics.parts.topic, chunk, name.encode(), 0)).offset
+                        for chunk in stream.chunks()
+                    ]
+            finally:
+                stream.close()
+        return Head(name, offsets[0], offsets[-1] + 1, sequence, offset, known)
+
+    async def forget_others(self, head: Head, offset: int) -> None:
+        """Let go of those before this one, whose head is at `offset`.  Raises KafkaError."""
+        await _forget(self._topics.connection, self.heads, offset)
+        await _forget(self._topics.connection, self._topics.parts, head.first)
+
+
+async def _make_topic(connection: dict[str, Any], name: str, partitions: int) -> None:
     """Make a topic that keeps everything, if there is none of that name.
 
     Raises:
@@ -157,7 +228,7 @@ async def made(connection: dict[str, Any], name: str, partitions: int) -> None:
     admin = AIOKafkaAdminClient(**connection)
     try:
         await admin.start()
-        settings = {**_KEPT, "max.message.bytes": str(MESSAGE_BYTES)}
+        settings = {**_KEPT, "max.message.bytes": str(_MESSAGE_BYTES)}
         new = NewTopic(name, partitions, -1, {}, settings)  # with as many copies as is usual there
         for _, code, *_ in (await admin.create_topics([new])).topic_errors:
             error = for_code(code)
@@ -176,7 +247,7 @@ async def made(connection: dict[str, Any], name: str, partitions: int) -> None:
         await admin.close()
 
 
-async def forget(connection: dict[str, Any], partition: TopicPartition, offset: int) -> None:
+async def _forget(connection: dict[str, Any], partition: TopicPartition, offset: int) -> None:
     """Let go of a partition's messages before `offset`.  Raises KafkaError."""
     admin = AIOKafkaAdminClient(**connection)
     try:

@@ -10,7 +10,7 @@ from support.judge import Judge, access
 
 from triplewire.broker.rights import OPEN, Scope
 from triplewire.broker.security.authority import OpenAuthority
-from triplewire.gates.expiry import lapsed
+from triplewire.gates.journal.gate import lapsed
 
 
 @pytest.mark.parametrize("change", [{"1": None}, {"1": access(2e9, scopes=frozenset({Scope.QUERY}))}])

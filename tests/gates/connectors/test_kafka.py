@@ -16,11 +16,9 @@ from support.webhooks import folded
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.wire.subscribe import decode_broker
-from triplewire.gates.connectors.events import Event
-from triplewire.gates.connectors.kafka_sink import KafkaSink
-from triplewire.gates.connectors.kafka_source import KafkaSource
-from triplewire.gates.connectors.messages import Away
-from triplewire.gates.connectors.sink import Undelivered
+from triplewire.gates.connectors.events import Event, Undelivered
+from triplewire.gates.connectors.input import Away
+from triplewire.gates.connectors.kafka import KafkaSink, KafkaSource
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -7,9 +7,8 @@ import pytest
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.gates.connectors.events import Event
-from triplewire.gates.connectors.mqtt_sink import MqttSink
-from triplewire.gates.connectors.sink import Undelivered
+from triplewire.gates.connectors.events import Event, Undelivered
+from triplewire.gates.connectors.mqtt import MqttSink
 
 
 def events(count, key=None):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from triplewire.gates.connectors.messages import Message
-from triplewire.gates.connectors.taken_messages import TakenMessages
+from triplewire.gates.connectors.input import Message
+from triplewire.gates.connectors.state import TakenMessages
 
 
 def message(mark, *, is_new=False):

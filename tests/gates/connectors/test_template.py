@@ -9,8 +9,7 @@ import pytest
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, MalformedRequest
-from triplewire.gates.connectors.messages import Message
-from triplewire.gates.connectors.template import Template
+from triplewire.gates.connectors.input import Message, Template
 
 NOON = datetime(2026, 5, 4, 12, tzinfo=UTC)
 

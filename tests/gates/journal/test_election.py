@@ -8,7 +8,7 @@ import pytest
 
 pytest.importorskip("aiokafka")
 
-from triplewire.gates.journal.election import Election
+from triplewire.gates.journal.shared_writes import Election
 
 TOPIC = SimpleNamespace(name="topic", server="nowhere")
 
