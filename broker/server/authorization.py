@@ -18,7 +18,7 @@ from triplewire.broker.security.tokens import Grants, Tokens
 from triplewire.gates.oauth.routes import oauth_routes
 from triplewire.gates.oauth.server import AuthorizationServer, Parts
 
-from .admission import Admission
+from .wiring import Admission
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

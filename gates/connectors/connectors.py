@@ -20,9 +20,8 @@ if TYPE_CHECKING:
     from triplewire.broker.engine.scheduler import Scheduler
     from triplewire.gates.sparql.update import Writes
 
-    from .events import Sink
     from .input import Input, Source
-    from .output import Output
+    from .output import Output, Sink
     from .state import EventQueue, TakenMessages
 
 log = logging.getLogger("triplewire.gates.connectors")

@@ -13,8 +13,8 @@ from aiokafka.structs import OffsetAndMetadata
 
 from triplewire.clients.kafka.connection import connection_of, consumer_ended, producer_ended
 
-from .events import MEDIA_TYPE, Undelivered
 from .input import Away, Message
+from .output import MEDIA_TYPE, Undelivered
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from triplewire.broker.config.connectors import InputConfig, OutputConfig
     from triplewire.broker.config.topic_address import TopicAddress
 
-    from .events import Event
+    from .output import Event
 
 _LEAST_REQUEST = 1024 * 1024
 _MOST = 500  # messages at once

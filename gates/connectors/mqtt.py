@@ -17,8 +17,8 @@ from triplewire.clients.mqtt.settings import MqttSettings, Tls
 from triplewire.clients.protocol.finishing import finished
 from triplewire.clients.settings import ClientSettings
 
-from .events import MEDIA_TYPE, Undelivered
 from .input import Away, Message
+from .output import MEDIA_TYPE, Undelivered
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from triplewire.broker.config.topic_address import TopicAddress
     from triplewire.clients.mqtt.link import MqttMessage
 
-    from .events import Event
+    from .output import Event
 
 # What a level of a topic can't have in it (4.7.1), and what would make it two levels.
 _ESCAPED = str.maketrans({character: f"%{ord(character):02X}" for character in "/+#%\0"})

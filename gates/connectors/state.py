@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from triplewire.broker.errors import RequestError, StoreError
 from triplewire.broker.runtime.sqlite import exclusive
 
-from .events import Change, Event, parts, size_of
+from .output import Change, Event, parts, size_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -17,14 +17,14 @@ import httpx
 from triplewire.broker.errors import ConfigError
 from triplewire.clients.auth.server_login import tls_of
 
-from .events import MEDIA_TYPE, Undelivered
+from .output import MEDIA_TYPE, Undelivered
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from triplewire.broker.config.connectors import OutputConfig
 
-    from .events import Event
+    from .output import Event
 
 _PREFIX = "whsec_"
 _LEAST_KEY = 24  # bytes, as the specification has it

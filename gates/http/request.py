@@ -9,7 +9,6 @@ from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeAlias
-from urllib.parse import parse_qsl
 
 from pyoxigraph import NamedNode
 
@@ -20,8 +19,8 @@ from triplewire.broker.wire.marked_text import decoded, encoding_of
 from triplewire.broker.wire.media import essence, parameter
 from triplewire.gates.bearer import bearer_of
 
-from .escapes import PIECE, REST_S, unescaped
 from .inflating import Inflating
+from .parameters import PIECE, REST_S, Parameters
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, MutableMapping
@@ -37,7 +36,6 @@ if TYPE_CHECKING:
 
 FORM = "application/x-www-form-urlencoded"
 _HOST = re.compile(r"[A-Za-z0-9._~%:\[\]-]+")
-_MAX_FIELDS = 1000
 _LARGE_BYTES = 4 * 1024 * 1024  # to copy so much takes the event loop some milliseconds
 _UTF_8 = frozenset({"utf-8", "utf8", "us-ascii"})
 _BULK = re.compile(r"(?:^|,)\s*u=[567]\s*(?:,|;|$)")
@@ -328,72 +326,3 @@ class HttpRequest:
 def _address(scope: Scope) -> str:
     name, port = scope.get("server") or ("localhost", 80)
     return f"[{name}]:{port}" if ":" in name else f"{name}:{port}"
-
-
-def _too_many(where: str) -> MalformedRequest:
-    return MalformedRequest(f"{where} has more than {_MAX_FIELDS} parameters")
-
-
-@dataclass(frozen=True, slots=True)
-class Parameters:
-    """Parameters of a URL or form, in order; names may repeat."""
-
-    pairs: tuple[tuple[str, str], ...]
-
-    @classmethod
-    def parse(cls, data: bytes, where: str) -> Parameters:
-        """Percent-decoded once, strictly.
-
-        Raises:
-            MalformedRequest: they are not UTF-8, or there are too many.
-        """
-        if not data:
-            return _NO_PARAMETERS
-        try:
-            text = data.decode("utf-8")
-            return cls(
-                tuple(parse_qsl(text, keep_blank_values=True, errors="strict", max_num_fields=_MAX_FIELDS))
-            )
-        except UnicodeDecodeError as error:
-            raise MalformedRequest(f"the parameters of {where} are not UTF-8") from error
-        except ValueError as error:
-            raise _too_many(where) from error
-
-    @classmethod
-    async def parse_in_turns(cls, data: bytes, where: str) -> Parameters:
-        """The same of a long text, while others have their turn.
-
-        Raises:
-            MalformedRequest: see `parse`.
-        """
-        fields = data.split(b"&", _MAX_FIELDS)
-        if len(fields) > _MAX_FIELDS:
-            raise _too_many(where)
-        pairs = []
-        try:
-            for name, _, value in (one.partition(b"=") for one in fields if one):
-                pairs.append(((await unescaped(name)).decode(), (await unescaped(value)).decode()))
-        except UnicodeDecodeError as error:
-            raise MalformedRequest(f"the parameters of {where} are not UTF-8") from error
-        return cls(tuple(pairs))
-
-    def all(self, name: str) -> tuple[str, ...]:
-        """Every value of a parameter."""
-        return tuple(value for key, value in self.pairs if key == name) if self.pairs else ()
-
-    def one(self, name: str) -> str | None:
-        """The value of a parameter that may be there once.
-
-        Raises:
-            MalformedRequest: it is there more than once.
-        """
-        found = self.all(name)
-        if len(found) > 1:
-            raise MalformedRequest(f"the parameter {name} is given {len(found)} times; once is right")
-        return found[0] if found else None
-
-    def __contains__(self, name: str) -> bool:
-        return bool(self.all(name))
-
-
-_NO_PARAMETERS = Parameters(())

@@ -11,26 +11,30 @@ from __future__ import annotations
 import asyncio
 import logging
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
 
 from triplewire.broker.errors import BrokerError, EngineError, StoreError
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import access_of
 from triplewire.broker.telemetry import metrics
+from triplewire.broker.telemetry.tracing import COURSE
 from triplewire.gates.quotas import Quotas
 
 from .request import ClientGone, HttpRequest
 from .response import NO_SNIFFING, HttpResponse, Later, Reply, Written, cors, error_reply, preflight, written
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, MutableMapping
+    from collections.abc import Awaitable, Callable, MutableMapping
 
     from triplewire.broker.config import HttpConfig, LimitsConfig
     from triplewire.broker.rights import Access
     from triplewire.broker.security.authority import Authority
+    from triplewire.broker.telemetry.trace_export import Tracer
 
     from .request import Receive, Send
     from .request import Scope as Asked
+
+    ASGIApplication: TypeAlias = Callable[[Any, Any, Any], Awaitable[None]]
 
 log = logging.getLogger("triplewire.gates.http")
 
@@ -59,6 +63,55 @@ class QuickGate(Gate, Protocol):
             BrokerError: what the sender is told.
         """
         ...
+
+
+class TracedGate:
+    """Traces the writes of a gate: the trace of the request's headers goes on (W3C Trace Context)."""
+
+    def __init__(self, gate: Gate, tracing: Tracer) -> None:
+        self._gate = gate
+        self._tracing = tracing
+
+    async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
+        """See `Gate`."""
+        course = self._tracing.begin(request.header("traceparent"), request.header("tracestate"))
+        if course is None:
+            await self._gate.serve(request, response)
+            return
+        before = COURSE.set(course)
+        failure: tuple[str, int] | None = None
+        try:
+            await self._gate.serve(request, response)
+        except BrokerError as error:
+            failure = error.code, error.status
+            raise
+        except ClientGone:
+            raise
+        except Exception as error:
+            failure = type(error).__name__, 500
+            raise
+        finally:
+            COURSE.reset(before)
+            self._tracing.end(course, failure)
+
+
+class Deferred:
+    """An ASGI application that is made at its first request: what few requests need must not hold up the start.
+
+    It is made on a thread, so that nobody waits who does not ask for it.
+    """
+
+    def __init__(self, make: Callable[[], ASGIApplication]) -> None:
+        self._make = make
+        self._made: asyncio.Future[ASGIApplication] | None = None
+
+    async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
+        """One request; those that come while it is being made wait for the same, and what failed is tried again."""
+        if self._made is None or (self._made.done() and self._made.exception() is not None):
+            self._made = asyncio.ensure_future(asyncio.to_thread(self._make))
+        # Whoever hangs up must not end it for the others
+        application = await asyncio.shield(self._made)
+        await application(scope, receive, send)
 
 
 class _Route(NamedTuple):

@@ -13,7 +13,8 @@ from triplewire.broker.errors import MalformedRequest, RequestError, Unauthorize
 from triplewire.broker.rights import Scope
 from triplewire.broker.wire.media import essence
 from triplewire.gates.http.bodies import whole_body
-from triplewire.gates.http.request import FORM, Parameters
+from triplewire.gates.http.parameters import Parameters
+from triplewire.gates.http.request import FORM
 
 from .answers import answer, token_answer
 

@@ -8,8 +8,7 @@ from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.rights import Scope
 from triplewire.gates.http.request import FORM
 
-from .description import asks_for_description, describe
-from .query import QueryGate, query_of
+from .query import QueryGate, asks_for_description, describe, query_of
 from .update import SPARQL_UPDATE, UpdateGate
 
 if TYPE_CHECKING:

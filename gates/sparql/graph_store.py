@@ -9,26 +9,29 @@ import asyncio
 import logging
 import re
 import time
+from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import urljoin
 from uuid import uuid4
 
-from pyoxigraph import NamedNode
+import pyoxigraph
+from pyoxigraph import NamedNode, RdfFormat
 
 from triplewire.broker.errors import Forbidden, GraphNotFound, MalformedRequest, MethodNotAllowed
 from triplewire.broker.model import GraphEdit, GraphWrite, Query
 from triplewire.broker.rights import DEFAULT, Scope
 from triplewire.broker.wire.documents import documents_of, to_nquads, to_ntriples
-from triplewire.broker.wire.media import negotiate
+from triplewire.broker.wire.media import N_QUADS, TRIG, negotiate
 
 from .update import sequence_header
-from .whole_dataset import FORMATS, all_quads
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import AsyncIterator, Callable
 
+    from triplewire.broker.engine.answer import Answer
     from triplewire.broker.engine.scheduler import Scheduler
     from triplewire.broker.wire.documents import Document
+    from triplewire.broker.wire.media import AnswerFormat
     from triplewire.gates.http.request import HttpRequest
     from triplewire.gates.http.response import HttpResponse
 
@@ -38,9 +41,13 @@ if TYPE_CHECKING:
 log = logging.getLogger("triplewire.gates.sparql")
 
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS")
-_QUADS = frozenset(name for format_ in FORMATS for name in (format_.media_type, *format_.names))
+_FORMATS = (N_QUADS, TRIG)  # of the whole dataset
+_QUAD_TYPES = frozenset(name for format_ in _FORMATS for name in (format_.media_type, *format_.names))
 _INLINE_BYTES = 16 * 1024
 _ABSOLUTE = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
+_ALL_QUADS = "SELECT ?s ?p ?o ?g { { ?s ?p ?o %s} UNION { GRAPH ?g { ?s ?p ?o } } }"
+_NOWHERE_ELSE = "FILTER NOT EXISTS { GRAPH ?any { ?s ?p ?o } } "
+_ROW = re.compile(rb"^([^\t\n]*)\t([^\t\n]*)\t([^\t\n]*)\t([^\t\n]*)$", re.MULTILINE)
 
 
 class GraphStoreGate:
@@ -71,8 +78,8 @@ class GraphStoreGate:
                 await self._read(request, response, graph)
             else:
                 query = Query(all_quads(union=self._union), readable=request.access.rights.read)
-                format_ = negotiate(request.header("accept"), FORMATS)
-                await self._query.answer(request, response, query, format_)
+                format_ = negotiate(request.header("accept"), _FORMATS)
+                await self._query.answer(request, response, query, partial(Quads, format_=format_))
         elif request.method == "DELETE":
             if not named:
                 raise MalformedRequest("which graph? give ?graph=IRI or ?default")
@@ -112,7 +119,7 @@ class GraphStoreGate:
         headers: list[tuple[str, str]] = []
         edit = GraphEdit(request.method)
         if not named:
-            if request.media_type in _QUADS:
+            if request.media_type in _QUAD_TYPES:
                 quads = await self._document(request, request.url, to_nquads)
                 await self._write(
                     GraphWrite(edit, None, quads, request.access.rights, whole=True), request, response, []
@@ -172,3 +179,45 @@ def _iri(graph: str) -> str:
         return NamedNode(graph).value
     except ValueError as error:
         raise MalformedRequest(f"the graph {graph!r:.200} is not an absolute IRI: {error}") from error
+
+
+def all_quads(*, union: bool) -> str:
+    """The query for the whole dataset: so each store can answer, and each client sees what it may read.
+
+    Where the default graph is the `union` of all, it asks for those of its triples that are in no other.
+    """
+    return _ALL_QUADS % (_NOWHERE_ELSE if union else "")
+
+
+class Quads:
+    """The answer to that query as N-Quads or TriG; its rows come as TSV, whose terms are those of TriG."""
+
+    compressed = False
+
+    def __init__(self, answer: Answer, format_: AnswerFormat) -> None:
+        assert isinstance(format_.writer, RdfFormat)
+        self.format = format_
+        self._writer = format_.writer
+        self._answer = answer
+
+    @property
+    def whole(self) -> bytes | None:
+        """See `Answer`."""
+        rows = self._answer.whole
+        return None if rows is None else self._written(rows.partition(b"\n")[2])
+
+    async def chunks(self) -> AsyncIterator[bytes]:
+        """See `Answer`."""
+        rest, has_names = b"", True
+        async for chunk in self._answer.chunks():
+            rows, newline, rest = (rest + chunk).rpartition(b"\n")
+            if has_names and newline:
+                rows, has_names = (rows + newline).partition(b"\n")[2], False
+            if rows:
+                yield await asyncio.to_thread(self._written, rows)
+        if rest and not has_names:
+            yield self._written(rest)
+
+    def _written(self, rows: bytes) -> bytes:
+        quads = pyoxigraph.parse(_ROW.sub(rb"\4 { \1 \2 \3 }", rows), format=RdfFormat.TRIG)
+        return pyoxigraph.serialize(quads, format=self._writer) or b""

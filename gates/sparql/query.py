@@ -1,4 +1,7 @@
-"""The query operation (SPARQL 1.1 Protocol, 2.1): GET, form POST and direct POST; without a query, the description."""
+"""Serves the query operation (SPARQL 1.1 Protocol, 2.1): GET, form POST and direct POST.
+
+A GET without a query gets the SPARQL 1.1 Service Description.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,9 @@ import logging
 import time
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
+
+import pyoxigraph
+from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
 
 from triplewire.broker.errors import (
     DeadlineExceeded,
@@ -19,23 +25,23 @@ from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.rights import Scope
 from triplewire.broker.telemetry.logs import tell
 from triplewire.broker.wire.marked_text import MARK
-from triplewire.broker.wire.media import JSON, TSV, formats_of, negotiate
+from triplewire.broker.wire.media import GRAPHS, JSON, RESULTS, TSV, formats_of, negotiate
 from triplewire.broker.wire.results import encode_rows
 from triplewire.gates.http.request import FORM, ClientGone
 from triplewire.gates.http.response import HttpResponse, Reply, accepts_gzip
 
-from .description import asks_for_description, describe
-from .whole_dataset import Quads
-
 if TYPE_CHECKING:
-    from collections.abc import Coroutine
+    from collections.abc import Callable, Coroutine
 
     from triplewire.broker.config import LimitsConfig
     from triplewire.broker.engine.answer import Answer
     from triplewire.broker.engine.scheduler import Scheduler
     from triplewire.broker.rights import Access
     from triplewire.broker.wire.media import AnswerFormat
-    from triplewire.gates.http.request import HttpRequest, Parameters
+    from triplewire.gates.http.parameters import Parameters
+    from triplewire.gates.http.request import HttpRequest
+
+    from .graph_store import Quads
 
 log = logging.getLogger("triplewire.gates.sparql")
 
@@ -43,6 +49,22 @@ SPARQL_QUERY = "application/sparql-query"
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
 _PATIENCE_S = 0.05
 _ANSWERED = "query ok %.1fms"
+_SD = "http://www.w3.org/ns/sparql-service-description#"
+_RDF_TYPE = NamedNode("http://www.w3.org/1999/02/22-rdf-syntax-ns#type")
+_PREFIXES = {"sd": _SD, "formats": "http://www.w3.org/ns/formats/"}
+_FORMATS = (
+    "SPARQL_Results_JSON",
+    "SPARQL_Results_XML",
+    "SPARQL_Results_CSV",
+    "SPARQL_Results_TSV",
+    "Turtle",
+    "N-Triples",
+    "RDF_XML",
+    "JSON-LD",
+    "N3",
+    "TriG",
+    "N-Quads",
+)
 
 
 class QueryGate:
@@ -82,11 +104,15 @@ class QueryGate:
         )
 
     async def answer(
-        self, request: HttpRequest, response: HttpResponse, query: Query, quads: AnswerFormat | None = None
+        self,
+        request: HttpRequest,
+        response: HttpResponse,
+        query: Query,
+        quads: Callable[[Answer], Quads] | None = None,
     ) -> None:
         """Evaluate and send; small answers with their length, large ones as they come.
 
-        Rows of `all_quads` are sent as `quads`.
+        With `quads`, what it makes of the rows in TSV is sent.
 
         Raises:
             BrokerError: before anything was sent.
@@ -96,7 +122,11 @@ class QueryGate:
             await self._answer(request, response, query, quads)
 
     async def _answer(
-        self, request: HttpRequest, response: HttpResponse, query: Query, quads: AnswerFormat | None
+        self,
+        request: HttpRequest,
+        response: HttpResponse,
+        query: Query,
+        quads: Callable[[Answer], Quads] | None,
     ) -> None:
         started = time.perf_counter()
 
@@ -106,7 +136,7 @@ class QueryGate:
         compress = quads is None and accepts_gzip(request)
         answer = await _unless_gone(request, self._scheduler.query(query, choose, compress=compress))
         try:
-            await self._send(request, response, answer if quads is None else Quads(answer, quads))
+            await self._send(request, response, answer if quads is None else quads(answer))
         finally:
             answer.close()
         tell(log, _ANSWERED, (time.perf_counter() - started) * 1e3)
@@ -222,3 +252,51 @@ def query_of(parameters: Parameters, access: Access) -> Query:
 def _dataset(sparql: str, graphs: Parameters, access: Access) -> Query:
     default, named = graphs.all("default-graph-uri"), graphs.all("named-graph-uri")
     return Query(sparql.removeprefix(MARK), default, named, access.rights.read)
+
+
+assert len(_FORMATS) == len(RESULTS) + len(GRAPHS)
+
+
+def _sd(name: str) -> NamedNode:
+    return NamedNode(_SD + name)
+
+
+def description(endpoint: str, languages: tuple[str, ...]) -> list[Triple]:
+    """The triples that describe the service at `endpoint` (Service Description, 3)."""
+    service, dataset, graph = BlankNode("service"), BlankNode("dataset"), BlankNode("graph")
+    triples = [
+        Triple(service, _RDF_TYPE, _sd("Service")),
+        Triple(service, _sd("endpoint"), NamedNode(endpoint)),
+        Triple(service, _sd("defaultDataset"), dataset),
+        Triple(dataset, _RDF_TYPE, _sd("Dataset")),
+        Triple(dataset, _sd("defaultGraph"), graph),
+        Triple(graph, _RDF_TYPE, _sd("Graph")),
+    ]
+    triples += [Triple(service, _sd("supportedLanguage"), _sd(language)) for language in languages]
+    triples.append(Triple(service, _sd("feature"), _sd("EmptyGraphs")))
+    for name in _FORMATS:
+        format_ = NamedNode(_PREFIXES["formats"] + name)
+        triples.append(Triple(service, _sd("resultFormat"), format_))
+        if not name.startswith("SPARQL"):
+            triples.append(Triple(service, _sd("inputFormat"), format_))
+    return triples
+
+
+def asks_for_description(request: HttpRequest) -> bool:
+    """A GET without any parameter does (Service Description, 2)."""
+    return request.method in {"GET", "HEAD"} and not request.parameters().pairs
+
+
+async def describe(request: HttpRequest, response: HttpResponse, *, updates: bool) -> None:
+    """Answer a GET without a query by what this endpoint is, in RDF; `updates` tells whether this path takes them.
+
+    Raises:
+        NotAcceptable: none of the RDF formats is wanted.
+    """
+    format_ = negotiate(request.header("accept"), GRAPHS)
+    assert isinstance(format_.writer, RdfFormat)
+    languages = ("SPARQL10Query", "SPARQL11Query", *(("SPARQL11Update",) if updates else ()))
+    body = pyoxigraph.serialize(
+        description(request.url, languages), format=format_.writer, prefixes=_PREFIXES
+    )
+    await response.send(200, format_.content_type, body or b"", [("Vary", "Accept")])

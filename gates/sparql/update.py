@@ -21,7 +21,8 @@ from triplewire.gates.http.response import JSON_TYPE, SEQUENCE, Later, Reply
 if TYPE_CHECKING:
     from triplewire.broker.model import Request, Updated
     from triplewire.broker.rights import Access, Graphs
-    from triplewire.gates.http.request import HttpRequest, Parameters
+    from triplewire.gates.http.parameters import Parameters
+    from triplewire.gates.http.request import HttpRequest
     from triplewire.gates.http.response import HttpResponse
 
 log = logging.getLogger("triplewire.gates.sparql")

@@ -20,10 +20,10 @@ from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from triplewire.broker.model import Notification
 from triplewire.broker.telemetry import metrics
+from triplewire.broker.wire.results import encode_delta
 from triplewire.broker.wire.subscribe import broker_bytes
 
 from .buffer import ROW_BYTES, Line, Pending, rows_of
-from .encoding import ROWS_ENCODED_HERE, encoded, is_large
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -37,6 +37,10 @@ BATCH_BYTES = 64 * 1024
 
 # Messages with their texts in UTF-8.
 Batch: TypeAlias = "list[tuple[Message | Renewed, bytes]]"
+# Encoding costs about 3 us a row.
+ROWS_ENCODED_HERE = 1000
+
+_encoding: dict[int, asyncio.Task[bytes]] = {}
 
 
 class SlowSubscriber(Exception):
@@ -336,3 +340,18 @@ class Outbox:
 def _size(told: Notification) -> int:
     encoded = told.delta.encoded
     return len(encoded[0]) if encoded else ROW_BYTES * (1 + rows_of(told.delta))
+
+
+def is_large(delta: BindingsDelta) -> bool:
+    """Whether it takes longer than others should wait, and was not encoded before."""
+    return rows_of(delta) > ROWS_ENCODED_HERE and not delta.encoded
+
+
+async def encoded(delta: BindingsDelta) -> None:
+    """Encode a large change on a thread, once for all whom it concerns, so that the event loop goes on."""
+    task = _encoding.get(id(delta))
+    if task is None:
+        task = asyncio.create_task(asyncio.to_thread(encode_delta, delta))
+        _encoding[id(delta)] = task
+        task.add_done_callback(lambda _: _encoding.pop(id(delta)))
+    await asyncio.shield(task)

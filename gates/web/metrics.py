@@ -1,7 +1,7 @@
 """The broker's figures for Prometheus: read when they are asked for, so that they cost nothing otherwise.
 
 Names follow Prometheus' own rules: base units, `_total` for what only grows.  A label has few values, which are known
-beforehand.  What no state tells is counted where it happens (`broker.meters`).
+beforehand.  What no state tells is counted where it happens (`broker.telemetry.metrics`).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The FastAPI part of the HTTP port: the page, health, the OpenAPI description; OAuth and administration belong here.
+"""Makes the FastAPI part of the HTTP port: the page, health, metrics, operations and the OpenAPI description.
 
 The page is in page/, plain modules that are served as they are; index.html is its frame.
 """
@@ -11,7 +11,7 @@ from importlib.metadata import version
 from importlib.resources import files
 from typing import TYPE_CHECKING, Any
 
-from fastapi import FastAPI, Request
+from fastapi import APIRouter, FastAPI, Request
 from fastapi.responses import JSONResponse, Response
 from starlette.exceptions import HTTPException
 
@@ -25,18 +25,18 @@ from .openapi import serve_description
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from fastapi import APIRouter
-
     from triplewire.broker.config import PathsConfig
+    from triplewire.broker.model import SubscriberId
     from triplewire.broker.rights import Access
 
     from .metrics import Metrics
-
+    from .watch import Watch
 
 # What may stand in the policy: the name is a Host header's at times; IPv6 addresses can't (CSP Level 3, 2.3.1).
 _ORIGIN = re.compile(r"(https?://[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?(?::[0-9]{1,5})?)(?:/.*)?")
 _LATER = "/vendor/land.js"  # fetched with the first map
 _CODES = {404: "not_found", 405: "method_not_allowed"}
+_CONNECTIONS_TOLD = 500
 
 
 def application(  # noqa: PLR0913 - all that it shows
@@ -106,6 +106,35 @@ def application(  # noqa: PLR0913 - all that it shows
         return JSONResponse(body, error.status_code, headers=error.headers)
 
     return app
+
+
+def operation_routes(watch: Watch, held: Callable[[SubscriberId], int]) -> APIRouter:
+    """What operators ask first, with the scope admin: /alerts, /errors, /connections; `held` counts subscriptions."""
+    router = APIRouter()
+
+    @router.get("/alerts")
+    async def wrong() -> JSONResponse:
+        """The alert rules that are firing, or will be if it goes on."""
+        return JSONResponse({"alerts": watch.alerts()})
+
+    @router.get("/errors")
+    async def failed() -> JSONResponse:
+        """The latest errors and refused requests, the newest first."""
+        return JSONResponse({"errors": watch.errors.told()})
+
+    @router.get("/connections")
+    async def there() -> JSONResponse:
+        """The connections that can hold subscriptions, those with most unread first."""
+        return JSONResponse({"connections": watch.connections.told(_CONNECTIONS_TOLD, held)})
+
+    @router.delete("/connections/{number}", status_code=204)
+    async def end(number: int) -> Response:
+        """Disconnect one; its client may come back."""
+        if not watch.connections.end(number):
+            raise HTTPException(404, "there is no such connection any more")
+        return Response(status_code=204)
+
+    return router
 
 
 def _serve_page(app: FastAPI, paths: PathsConfig, streams: Callable[[str | None, str], str]) -> None:

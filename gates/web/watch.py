@@ -18,14 +18,18 @@ if TYPE_CHECKING:
     from .alerts import Alerts
     from .metrics import Metrics
 
+log = logging.getLogger("triplewire.gates.web")
 
+_EVERY_S = 15.0
+_FRESH_S = 5.0  # who asks more often is told the same
+_OURS = "triplewire"  # the logger above all of ours
 _KEPT = 100
 _CHARACTERS = 500
 _MARK = "!"  # what of the log's lines is wrong begins with it
 
 
-class Mistakes(logging.Handler):
-    """Keeps the last ones; a line that comes again counts."""
+class RecentErrors(logging.Handler):
+    """Keeps the latest errors and refusals in the log; a line that comes again counts."""
 
     def __init__(self) -> None:
         super().__init__(logging.INFO)
@@ -49,13 +53,6 @@ class Mistakes(logging.Handler):
         return list(reversed(self._kept))
 
 
-log = logging.getLogger("triplewire.gates.web")
-
-_EVERY_S = 15.0
-_FRESH_S = 5.0  # who asks more often is told the same
-_OURS = "triplewire"  # the logger above all of ours
-
-
 class Watch:
     """Looks at the metrics again and again while it is `running`."""
 
@@ -64,19 +61,19 @@ class Watch:
         self._alerts: Alerts | None = None
         self._looked = 0.0
         self.connections = Connections()
-        self.mistakes = Mistakes()
+        self.errors = RecentErrors()
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         """Until the block ends."""
         logger = logging.getLogger(_OURS)
-        logger.addHandler(self.mistakes)
+        logger.addHandler(self.errors)
         task = asyncio.create_task(self._look())
         try:
             yield
         finally:
             task.cancel()
-            logger.removeHandler(self.mistakes)
+            logger.removeHandler(self.errors)
 
     def alerts(self) -> list[dict[str, Any]]:
         """What is wrong at this moment."""

@@ -8,13 +8,15 @@ Where clients have to say who they are, each message has its token; what it asks
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import math
 import time
+from collections import deque
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from triplewire.broker.errors import BrokerError, Overloaded
+from triplewire.broker.errors import BrokerError, Overloaded, ShuttingDown
 from triplewire.broker.model import Failure, Subscribe, Unsubscribe
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import access_of
@@ -30,11 +32,12 @@ from triplewire.broker.wire.subscribe import (
 from triplewire.gates.quotas import Holdings
 from triplewire.gates.subscribers.leases import outbox_for
 
-from .endings import Endings
-
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from triplewire.broker.config import LimitsConfig
     from triplewire.broker.engine.scheduler import Scheduler
+    from triplewire.broker.model import SubscriberId
     from triplewire.broker.rights import Access
     from triplewire.broker.security.authority import Authority
     from triplewire.broker.wire.subscribe import ClientMessage
@@ -43,6 +46,8 @@ if TYPE_CHECKING:
 log = logging.getLogger("triplewire.gates.websocket")
 
 _ELIDED = 75  # characters of a query in the log
+
+_AGAIN_S = 0.25
 
 
 class Session:
@@ -150,6 +155,41 @@ class Session:
         log.info("! %d %s: %.200s", self.subscriber, code, description)
         metrics.refused("websocket", status)
         self.outbox.put(Failure(code, status, description, alias))
+
+
+class Endings:
+    """Unsubscribes what a connection ends by itself: in the background, and again where the core has no time."""
+
+    def __init__(self, scheduler: Scheduler) -> None:
+        self._scheduler = scheduler
+        self._spuids: deque[str] = deque()
+        self._task: asyncio.Task[None] | None = None
+        self.subscriber: SubscriberId = 0
+
+    def add(self, spuids: Iterable[str]) -> None:
+        """End these, too."""
+        self._spuids.extend(spuids)
+        if self._spuids and (self._task is None or self._task.done()):
+            self._task = asyncio.create_task(self._run())
+
+    def close(self) -> None:
+        """The connection ends, and all its subscriptions with it."""
+        self._spuids.clear()
+        if self._task is not None:
+            self._task.cancel()
+
+    async def _run(self) -> None:
+        while self._spuids:
+            try:
+                await self._scheduler.submit(Unsubscribe(self._spuids[0], self.subscriber))
+            except ShuttingDown:
+                return
+            except Overloaded:
+                await asyncio.sleep(_AGAIN_S)
+                continue
+            except BrokerError as error:  # the core has ended it already
+                log.debug("= %d %s", self.subscriber, error.description)
+            self._spuids.popleft()
 
 
 def _shown(said: ClientMessage) -> str:

@@ -9,7 +9,7 @@ from triplewire.broker.errors import ConfigError, Unauthorized
 from triplewire.broker.rights import OPEN
 from triplewire.broker.security.authority import OpenAuthority
 from triplewire.broker.security.guarded import Guarded
-from triplewire.broker.server.admission import admission
+from triplewire.broker.server.wiring import admission
 
 CHEAP = {"enabled": True, "secret_kib": 1024}
 

@@ -11,7 +11,7 @@ import pytest
 from triplewire.broker.errors import StoreError
 from triplewire.broker.runtime.clock import Clock
 from triplewire.broker.runtime.threads import Workers
-from triplewire.broker.server.background import background
+from triplewire.broker.server.app import background
 from triplewire.broker.telemetry.health import PARTS, Health
 
 

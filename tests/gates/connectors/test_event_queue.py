@@ -15,7 +15,7 @@ from support.webhooks import folded
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import RequestError, StoreError
 from triplewire.broker.wire.subscribe import decode_broker
-from triplewire.gates.connectors.events import Change
+from triplewire.gates.connectors.output import Change
 from triplewire.gates.connectors.state import EventQueue
 
 PLAIN = OutputConfig()

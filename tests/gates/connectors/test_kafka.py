@@ -16,9 +16,9 @@ from support.webhooks import folded
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.wire.subscribe import decode_broker
-from triplewire.gates.connectors.events import Event, Undelivered
 from triplewire.gates.connectors.input import Away
 from triplewire.gates.connectors.kafka import KafkaSink, KafkaSource
+from triplewire.gates.connectors.output import Event, Undelivered
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -7,8 +7,8 @@ import pytest
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.gates.connectors.events import Event, Undelivered
 from triplewire.gates.connectors.mqtt import MqttSink
+from triplewire.gates.connectors.output import Event, Undelivered
 
 
 def events(count, key=None):

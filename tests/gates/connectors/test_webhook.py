@@ -11,7 +11,7 @@ from support.webhooks import WebhookServer
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
-from triplewire.gates.connectors.events import Event, Undelivered
+from triplewire.gates.connectors.output import Event, Undelivered
 from triplewire.gates.connectors.webhook import Webhook, signed, signing_key
 
 EVENT = Event(1, "run-1", "triplewire.added", "2026-05-04T12:00:00.000Z", 'räum "1" %', b'{"a":1}')

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.gates.http import escapes
-from triplewire.gates.http.escapes import PIECE, unescaped
+from triplewire.gates.http import parameters
+from triplewire.gates.http.parameters import PIECE, unescaped
 
 PARTS = st.lists(
     st.one_of(st.sampled_from([b"%41", b"%", b"%4", b"+", b"%%", b"%zz"]), st.binary(max_size=4))
@@ -20,8 +20,8 @@ PARTS = st.lists(
 def small_pieces():
     """Many borders in little data."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(escapes, "PIECE", 3)
-        patch.setattr(escapes, "REST_S", 0)
+        patch.setattr(parameters, "PIECE", 3)
+        patch.setattr(parameters, "REST_S", 0)
         yield
 
 
@@ -40,7 +40,7 @@ async def test_what_was_encoded_comes_back(text):
 @pytest.mark.parametrize("shift", range(4))
 async def test_an_escape_at_the_border_of_real_pieces_is_not_cut(shift, monkeypatch):
     """The same with their real size."""
-    monkeypatch.setattr(escapes, "PIECE", PIECE)
+    monkeypatch.setattr(parameters, "PIECE", PIECE)
     data = b"x" * (PIECE - shift) + b"%41%42"
 
     assert await unescaped(data) == b"x" * (PIECE - shift) + b"AB"

@@ -19,7 +19,8 @@ from triplewire.broker.errors import (
     TooManyRequests,
     UnsupportedMediaType,
 )
-from triplewire.gates.http.request import ClientGone, HttpRequest, Parameters
+from triplewire.gates.http.parameters import Parameters
+from triplewire.gates.http.request import ClientGone, HttpRequest
 
 
 def request_of(*parts: bytes | None, path: str = "/query", **headers: str) -> HttpRequest:

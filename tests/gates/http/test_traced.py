@@ -9,7 +9,7 @@ import pytest
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.telemetry.tracing import COURSE, Course
 from triplewire.gates.http.request import ClientGone
-from triplewire.gates.http.traced import TracedGate
+from triplewire.gates.http.router import TracedGate
 
 
 class Tracing:

@@ -15,10 +15,15 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import BindingsDelta, Failure, Notification, Unsubscribed
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.wire import results
-from triplewire.gates.subscribers import encoding as module
+from triplewire.gates.subscribers import outbox as module
 from triplewire.gates.subscribers.buffer import ROW_BYTES
-from triplewire.gates.subscribers.encoding import ROWS_ENCODED_HERE
-from triplewire.gates.subscribers.outbox import BATCH_BYTES, Outbox, SlowSubscriber, TakenOver
+from triplewire.gates.subscribers.outbox import (
+    BATCH_BYTES,
+    ROWS_ENCODED_HERE,
+    Outbox,
+    SlowSubscriber,
+    TakenOver,
+)
 
 
 async def test_messages_leave_in_the_order_they_came():

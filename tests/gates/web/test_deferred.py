@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from triplewire.gates.web.deferred import Deferred
+from triplewire.gates.http.router import Deferred
 
 
 def deferred(outcomes):

@@ -8,13 +8,13 @@ import logging
 import pytest
 
 from triplewire.gates.web import watch
-from triplewire.gates.web.watch import Mistakes
+from triplewire.gates.web.watch import RecentErrors
 
 
 @pytest.fixture
 def mistakes():
     """Listening to a logger of its own."""
-    found = Mistakes()
+    found = RecentErrors()
     logger = logging.getLogger("triplewire.test_mistakes")
     logger.setLevel(logging.INFO)
     logger.addHandler(found)

@@ -8,8 +8,8 @@ import pytest
 
 from triplewire.broker.errors import ShuttingDown, TooManyRequests, UnknownSubscription
 from triplewire.broker.model import Unsubscribe
-from triplewire.gates.websocket import endings
-from triplewire.gates.websocket.endings import Endings
+from triplewire.gates.websocket import session
+from triplewire.gates.websocket.session import Endings
 
 
 class Busy:
@@ -29,7 +29,7 @@ class Busy:
 
 @pytest.fixture(autouse=True)
 def at_once(monkeypatch):
-    monkeypatch.setattr(endings, "_AGAIN_S", 0.001)
+    monkeypatch.setattr(session, "_AGAIN_S", 0.001)
 
 
 async def test_a_busy_core_is_asked_again():
