@@ -1,4 +1,4 @@
-"""Who this process is at another server, as its settings say it: `identity`, `credentials` and `ca`, in several sections."""
+"""Gets this process its tokens at another server, by the settings `identity`, `credentials` and `ca`, in several sections."""
 
 from __future__ import annotations
 

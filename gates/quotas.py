@@ -1,4 +1,4 @@
-"""How much one client, and one address, may ask of the broker: requests and bytes a second, and what is open at once.
+"""Limits what one client, and one address, may ask of the broker: requests and bytes a second, and what is open at once.
 
 A rate is kept as one moment, the one until which it is used up: each request moves it on by what it is worth (the generic
 cell rate algorithm, ITU-T I.371, A.1), and may come while the moment is not farther off than the burst.  Bytes are

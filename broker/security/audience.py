@@ -1,4 +1,4 @@
-"""Those who have to hear of a change at once, until they say that they need not any more."""
+"""Keeps a list of listeners, and calls them at each change until they unregister."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who bears a token, and what that lets them do: what the gates ask before anything else."""
+"""Declares what the gates ask before anything else: who bears a token, and what that lets them do."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The authority of a broker that is closed: who bears a token, by its own tokens and those of a provider.
+"""Authenticates bearer tokens, the broker's own and a provider's, and says what each allows.
 
 A token is verified once.  What it says is kept, and what it lets its bearer do is worked out of that, the permissions
 and the revocations; again whenever one of these has changed, which a generation's number tells.  So `known`, which is

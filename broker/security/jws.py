@@ -1,4 +1,4 @@
-"""A token's outer form: a signed JSON Web Token in compact serialization (RFC 7515, 7.1), read strictly.
+"""Parses a signed JSON Web Token in compact serialization (RFC 7515, 7.1) strictly, and verifies its signature.
 
 What is read here is what anybody may have written, until `verify` has returned.  The header chooses no key and no
 algorithm: `jwk`, `jku`, `x5u` and `x5c` are not looked at, and whoever verifies says with what.

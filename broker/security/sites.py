@@ -1,4 +1,4 @@
-"""Addresses as those who have them: what counts as one stranger."""
+"""Says which IP addresses count as one sender, for rate limits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The parts of security, put together: who judges tokens, and the authorization server that gives them."""
+"""Puts the parts of security together: who judges tokens, and the authorization server that gives them."""
 
 from __future__ import annotations
 
@@ -39,18 +39,10 @@ def authorization(config: Config) -> Iterator[Admission]:
         ConfigError: the settings can't be followed.
     """
     with contextlib.ExitStack() as stack:
-        directory = _directory(config)
-        is_server = directory is not None
-        if directory is None:
-            # With a provider alone nobody registers and no token is made here: what can't be missing is not kept
-            directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-")))
-        yield _assembled(config, directory, stack, is_server=is_server)
-
-
-def _directory(config: Config) -> Path | None:
-    if config.security.directory:
-        return Path(config.security.directory)
-    return Path(config.store.data) if config.store.data else None
+        kept = config.security.directory or config.store.data
+        # With a provider alone nobody registers and no token is made here: what can't be missing is not kept
+        directory = kept or stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-"))
+        yield _assembled(config, Path(directory), stack, is_server=bool(kept))
 
 
 def _assembled(config: Config, directory: Path, stack: contextlib.ExitStack, *, is_server: bool) -> Admission:
@@ -59,7 +51,7 @@ def _assembled(config: Config, directory: Path, stack: contextlib.ExitStack, *, 
     clients = Clients(directory, longest_s=security.token_s, most=security.clients)
     stack.callback(clients.close)
     keys = Keys(directory, security)
-    tokens = Tokens(keys, _issuer(config), security.audience)
+    tokens = Tokens(keys, security.issuer or f"https://localhost:{config.tls.https_port}", security.audience)
     provider = Provider(security) if security.provider else None
     guarded = Guarded(tokens, permissions, clients, provider, most=security.tokens_known)
     if not is_server:
@@ -83,10 +75,6 @@ def _assembled(config: Config, directory: Path, stack: contextlib.ExitStack, *, 
     stack.callback(server.close)
     routes = oauth_routes(server, config.paths)
     return Admission(guarded, (routes,), _open_paths(config, routes), guarded.reread)
-
-
-def _issuer(config: Config) -> str:
-    return config.security.issuer or f"https://localhost:{config.tls.https_port}"
 
 
 def _open_paths(config: Config, routes: APIRouter) -> frozenset[str]:

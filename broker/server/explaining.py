@@ -1,4 +1,4 @@
-"""How a subscription to a query would be followed, and when time alone may change its answer next."""
+"""Answers /explain: how a subscription to a query would be followed, and when time alone may change its answer next."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The ports: HTTP, WebSocket and streams, and the same over TLS.
+"""Opens the ports: HTTP, WebSocket and streams, and the same over TLS.
 
 One uvicorn server has both HTTP ports, so that limits and the end are theirs together; the WebSocket ports are the
 websockets library's, the stream ports our own.
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from websockets.asyncio.server import Server
 
     from triplewire.broker.config import Config
+    from triplewire.gates.http.connection import Quick
     from triplewire.gates.http.router import Router
     from triplewire.gates.quotas import Quotas
     from triplewire.gates.stream.port.server import StreamServer
@@ -33,14 +34,6 @@ if TYPE_CHECKING:
     from triplewire.gates.websocket.server import WebSocketGate
 
 _BACKLOG = 1024
-_UVICORN: dict[str, Any] = {
-    "lifespan": "off",
-    "log_config": None,
-    "access_log": False,
-    "server_header": False,
-    "proxy_headers": False,
-    "timeout_graceful_shutdown": 3,
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,18 +81,13 @@ class _Uvicorn(uvicorn.Server):
         await super().startup(sockets)
         if self._tls is None or self._secure is None:
             return
-        # As uvicorn's own does, but with a bound on the handshake.
-        self.servers.append(
-            await asyncio.get_running_loop().create_server(
-                lambda: self.config.http_protocol_class(  # type: ignore[call-arg]
-                    config=self.config, server_state=self.server_state, app_state=self.lifespan.state
-                ),
-                sock=self._secure,
-                ssl=self._tls.context,
-                ssl_handshake_timeout=self._tls.config.handshake_s,
-                backlog=_BACKLOG,
+
+        def connection() -> asyncio.Protocol:
+            return self.config.http_protocol_class(  # type: ignore[call-arg]  # as uvicorn's own startup calls it
+                config=self.config, server_state=self.server_state, app_state=self.lifespan.state
             )
-        )
+
+        self.servers.append(await _over_tls(connection, self._secure, self._tls))
 
 
 @contextlib.asynccontextmanager
@@ -137,11 +125,17 @@ async def http_ports(
     Raises:
         OSError: a port can't be opened.
     """
+
+    def websocket_side(**_: Any) -> Any:
+        return upgraded(websockets[0], config.websocket, config.limits.message_bytes)
+
+    trusted = config.http.trusted_proxies
+    application = Forwarded(router, trusted) if trusted else router
     with contextlib.ExitStack() as stack:
         plain = stack.enter_context(_bound(config.http.host, config.http.port))
         secure = stack.enter_context(_bound(tls.config.host, tls.config.https_port)) if tls else None
-        server = _Uvicorn(_uvicorn_config(config, router, websockets[0], quotas), tls, secure)
-        async with _serving(server, [plain]):
+        settings = _uvicorn_config(config, application, quotas, application, websocket_side)
+        async with _serving(_Uvicorn(settings, tls, secure), [plain]):
             yield _listening(config, [plain, *([secure] if secure else [])], websockets)
 
 
@@ -155,15 +149,8 @@ async def tracker_port(
         OSError: it can't be opened.
     """
     host = config.tracker.host
-    bodies = Bodies(config.limits.bodies_bytes)
     with contextlib.closing(_bound(host, config.tracker.port)) as bound:
-        settings = uvicorn.Config(
-            application,
-            http=connection_class(config.http, config.limits.sockets, bodies, quotas),
-            ws="none",
-            **_UVICORN,
-            timeout_keep_alive=config.http.keep_alive_s,  # type: ignore[arg-type]  # a float does as well
-        )
+        settings = _uvicorn_config(config, application, quotas)
         async with _serving(_Uvicorn(settings, tls, bound if tls else None), [] if tls else [bound]):
             yield f"{'https' if tls else 'http'}://{_address(host, bound)}"
 
@@ -180,19 +167,25 @@ async def _serving(server: _Uvicorn, sockets: list[socket.socket]) -> AsyncItera
         await serving
 
 
-def _uvicorn_config(config: Config, router: Router, websockets: Server, quotas: Quotas) -> uvicorn.Config:
+def _uvicorn_config(
+    config: Config,
+    application: Callable[..., Any],
+    quotas: Quotas,
+    quick: Quick | None = None,
+    ws: Any = "none",
+) -> uvicorn.Config:
+    """`quick`: see `connection_class`; `ws` makes the connection of a request that asks for a WebSocket."""
     bodies = Bodies(config.limits.bodies_bytes)
-
-    def websocket_side(**_: Any) -> Any:
-        return upgraded(websockets, config.websocket, config.limits.message_bytes)
-
-    trusted = config.http.trusted_proxies
-    application = Forwarded(router, trusted) if trusted else router
     return uvicorn.Config(
         application,
-        http=connection_class(config.http, config.limits.sockets, bodies, quotas, application),
-        ws=websocket_side,  # type: ignore[arg-type]  # called as a class is
-        **_UVICORN,
+        http=connection_class(config.http, config.limits.sockets, bodies, quotas, quick),
+        ws=ws,
+        lifespan="off",
+        log_config=None,
+        access_log=False,
+        server_header=False,
+        proxy_headers=False,
+        timeout_graceful_shutdown=3,
         timeout_keep_alive=config.http.keep_alive_s,  # type: ignore[arg-type]  # a float does as well
     )
 
@@ -213,8 +206,9 @@ async def stream_ports(
         secure = ""
         if tls is not None:
             bound = stack.enter_context(_bound(tls.config.host, tls.config.stream_port))
-            secure = _at(tls.config.host, bound.getsockname()[1])
-            await stack.enter_async_context(_over_tls(server, bound, tls))
+            secure = _address(tls.config.host, bound)
+            listener = await _over_tls(lambda: Connection(server), bound, tls)
+            stack.callback(listener.close)
         if workers is None:
             stack.push_async_callback(server.close)
             ports = await server.start()
@@ -226,19 +220,13 @@ async def stream_ports(
         yield _at(config.stream.host, ports[0]), secure
 
 
-@contextlib.asynccontextmanager
-async def _over_tls(server: StreamServer, bound: socket.socket, tls: Certificate) -> AsyncIterator[None]:
-    listener = await asyncio.get_running_loop().create_server(
-        lambda: Connection(server),
-        sock=bound,
-        ssl=tls.context,
-        ssl_handshake_timeout=tls.config.handshake_s,
-        backlog=_BACKLOG,
+async def _over_tls(
+    protocol: Callable[[], asyncio.Protocol], bound: socket.socket, tls: Certificate
+) -> asyncio.Server:
+    """Listen there, with a bound on the handshake."""
+    return await asyncio.get_running_loop().create_server(
+        protocol, sock=bound, ssl=tls.context, ssl_handshake_timeout=tls.config.handshake_s, backlog=_BACKLOG
     )
-    try:
-        yield
-    finally:
-        listener.close()
 
 
 def _bound(host: str, port: int) -> socket.socket:

@@ -1,4 +1,4 @@
-"""What the programs that run until they are told to stop have in common: broker, relay and tracker."""
+"""Sets up the process of a broker, a relay or a tracker: logging, the event loop, and signals."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The authorization server's answers: JSON that no cache keeps, errors in SEPA's flat form, which is RFC 6749's as well."""
+"""Makes the authorization server's responses: JSON that no cache keeps, errors in SEPA's flat form, which is RFC 6749's as well."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The path that takes both operations: what it is asked for tells which."""
+"""Serves /sparql, the path that takes both queries and updates: the request tells which."""
 
 from __future__ import annotations
 

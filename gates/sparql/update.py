@@ -91,7 +91,21 @@ class UpdateGate:
         await response.send(*_told(request, updated, started))
 
     def _keyed(self, update: Update, request: HttpRequest) -> Update:
-        return _keyed(update, request, "" if self._for_others else request.access.client)
+        """The update with the key that its sender gave it, which is this client's alone.
+
+        Raises:
+            MalformedRequest: the key is not a name and a number.
+        """
+        written = request.header("idempotency-key")
+        if written is None:
+            return update
+        found = _KEY.fullmatch(written)
+        if found is None:
+            raise MalformedRequest(
+                f"the Idempotency-Key {written!r:.100} is not NAME:NUMBER, as 3f2a9c:17; a name's numbers rise"
+            )
+        client = "" if self._for_others else request.access.client
+        return replace(update, key=f"{client} {found[1]}" if client else found[1])
 
 
 def _told(request: HttpRequest, updated: Updated | None, started: float) -> Reply:
@@ -117,23 +131,6 @@ def _told(request: HttpRequest, updated: Updated | None, started: float) -> Repl
         body = f'{body[:-1]}, "quads": {count_quads(seen) if is_counted else encode_quad_delta(seen)}}}'
         headers.append(("Preference-Applied", "return=representation"))
     return Reply(200, JSON_TYPE, body.encode(), headers)
-
-
-def _keyed(update: Update, request: HttpRequest, client: str) -> Update:
-    """The update with the key that its sender gave it, which is this client's alone.
-
-    Raises:
-        MalformedRequest: the key is not a name and a number.
-    """
-    written = request.header("idempotency-key")
-    if written is None:
-        return update
-    found = _KEY.fullmatch(written)
-    if found is None:
-        raise MalformedRequest(
-            f"the Idempotency-Key {written!r:.100} is not NAME:NUMBER, as 3f2a9c:17; a name's numbers rise"
-        )
-    return replace(update, key=f"{client} {found[1]}" if client else found[1])
 
 
 def sequence_header(updated: Updated, readable: Graphs) -> list[tuple[str, str]]:

@@ -1,4 +1,4 @@
-"""A page of ours on the wire: its frame, which is asked for each time, and its files, which are kept for ever."""
+"""Serves a web page: its HTML, which browsers ask for each time, and its files, which they cache for ever."""
 
 from __future__ import annotations
 

@@ -140,9 +140,9 @@ class Metrics:
     def collect(self) -> Iterator[Metric]:
         """The figures of this moment (the interface of a Prometheus collector)."""
         state = self._state()
-        up = GaugeMetricFamily("triplewire_healthy", "Whether the core answers in time")
-        up.add_metric([], float(state["status"] != "stuck"))
-        yield up
+        yield figure(
+            "triplewire_healthy", "Whether the core answers in time", state["status"] != "stuck", grows=False
+        )
         yield from _problems(state.get("problems"))
         yield build_info("triplewire_")
         yield from _kinds(state.get("kinds", ()))

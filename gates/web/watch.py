@@ -1,4 +1,7 @@
-"""What operators are told: alerts, errors, connections.  It is light, as it is there from the start; the rules are read later."""
+"""Keeps what operators are told: alerts, errors, connections.
+
+It is light, as it is there from the start; the rules are read later.
+"""
 
 from __future__ import annotations
 
