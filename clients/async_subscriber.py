@@ -9,7 +9,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.errors import ClientError, ConnectionLost
-from triplewire.clients.protocol.addresses import socket_url
+from triplewire.clients.protocol.addresses import Places, socket_url
 from triplewire.clients.protocol.authorization import Authorize
 from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.connection import (
@@ -24,7 +24,6 @@ from triplewire.clients.protocol.connection import (
     deliver,
     logger,
 )
-from triplewire.clients.protocol.places import Places
 from triplewire.clients.protocol.session import Session
 from triplewire.clients.protocol.sockets import AsyncSocket
 

@@ -1,6 +1,6 @@
 """The command line.  Exit codes: 0 well, 1 the broker refused or problems were found, 2 usage, 3 can't connect.
 
-Each command is a file of its own, which is imported when the command is used; what they share is in `clients/commands/common.py`.
+`SECTIONS` names each command's module in `clients/commands/`, which is imported when the command is used.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ SECTIONS = {
     "Servers": {
         "serve": Lazy("serve", "Run a broker"),
         "relay": Lazy("streams.relay", "Serve streams of other brokers and relays"),
-        "tracker": Lazy("streams.tracker", "Connect relays with each other"),
+        "tracker": Lazy("serve", "Connect relays with each other"),
         "config": Lazy("config", "Print the settings"),
     },
     "Data": {
         "query": Lazy("query", "Evaluate a SPARQL query"),
-        "update": Lazy("update", "Make a SPARQL update"),
+        "update": Lazy("query", "Make a SPARQL update"),
         "subscribe": Lazy("subscribe", "Print changes in the results of a query"),
         "load": Lazy("load", "Load RDF files"),
-        "explain": Lazy("explain", "Tell what a subscription to a query costs"),
+        "explain": Lazy("query", "Tell what a subscription to a query costs"),
     },
     "Streams": {
         "publish": Lazy("streams.publish", "Publish events to a stream"),

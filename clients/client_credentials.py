@@ -12,13 +12,15 @@ import logging
 import math
 import threading
 import time
+from contextlib import closing
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 from weakref import WeakKeyDictionary
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.clients.auth import oauth
 from triplewire.clients.auth.credentials import Credentials, CredentialsFile
+from triplewire.clients.protocol.addresses import Addresses
 from triplewire.clients.protocol.authorization import Token
 from triplewire.clients.protocol.exchange import HttpDriver
 
@@ -31,8 +33,10 @@ if TYPE_CHECKING:
     import httpx
 
     from triplewire.clients.auth.oauth import Granted, Secret
+    from triplewire.clients.protocol.authorization import Authorization
     from triplewire.clients.protocol.flows import Flow
 
+T = TypeVar("T")
 logger = logging.getLogger("triplewire.clients")
 
 # A server that gives tokens without a life must not be asked in a loop.
@@ -111,11 +115,7 @@ class ClientCredentials:
             known = self.known(refused)
             if known is not None:
                 return known
-            driver = HttpDriver(self._settings, transport=self._transport)
-            try:
-                return driver.run(self._renewal(refused))
-            finally:
-                driver.close()
+            return self._run(self._renewal(refused))
 
     async def token_async(self, refused: str | None = None) -> Token:
         """`token` under asyncio."""
@@ -128,11 +128,7 @@ class ClientCredentials:
     def register(self) -> str:
         """Register now, and keep the secret; returns the client_id.  Raises as `token` does."""
         with self._lock:
-            driver = HttpDriver(self._settings, transport=self._transport)
-            try:
-                return driver.run(self._registered()).client_id
-            finally:
-                driver.close()
+            return self._run(self._registered()).client_id
 
     def revoke(self, revoke_url: str | None = None) -> bool:
         """Revoke the token (RFC 7009); False if there was none.  The secret is kept.
@@ -145,11 +141,7 @@ class ClientCredentials:
             token = self._held.text if self._held is not None else kept.token if kept is not None else None
             if token is None:
                 return False
-            driver = HttpDriver(self._settings, transport=self._transport)
-            try:
-                driver.run(self._revoked(token, revoke_url))
-            finally:
-                driver.close()
+            self._run(self._revoked(token, revoke_url))
             self._held = None
             if self._file is not None and kept is not None:
                 self._file.keep(self.at, replace(kept, token=None, expires_at=None))
@@ -160,6 +152,13 @@ class ClientCredentials:
         with self._lock:
             self._held = self._secret = None
             return self._file is not None and self._file.forget(self.at, self.identity)
+
+    def __repr__(self) -> str:
+        return f"<ClientCredentials {self.identity!r} of {self.at}>"
+
+    def _run(self, flow: Flow[T]) -> T:
+        with closing(HttpDriver(self._settings, transport=self._transport)) as driver:
+            return driver.run(flow)
 
     def _renewal(self, refused: str | None) -> Flow[Token]:
         """The flow behind `token`: the file is read again first, since another process may have been here."""
@@ -173,9 +172,6 @@ class ClientCredentials:
             token = replace(held, renew_at=held.expires_at)
         self._held = token
         return token
-
-    def __repr__(self) -> str:
-        return f"<ClientCredentials {self.identity!r} of {self.at}>"
 
     def _fetched(self, refused: str | None) -> Flow[Token]:
         kept = self._known_credentials()
@@ -258,3 +254,19 @@ class ClientCredentials:
 
 def _token(text: str, life_s: float, began: float) -> Token:
     return Token(text, began + max(0.9 * life_s, life_s - 5), began + life_s)
+
+
+def tokens_for(
+    url: str, identity: str | None, authorization: Authorization | None, settings: ClientSettings | None
+) -> Authorization | None:
+    """Where tokens come from: an identity's credentials, as `triplewire register` keeps them, or what was given.
+
+    Raises:
+        ValueError: both were given, or an identity with a URL that is not a broker's HTTP port.
+    """
+    if identity is None:
+        return authorization
+    if authorization is not None:
+        raise ValueError("identity and authorization exclude each other")
+    at = Addresses.of(url)
+    return ClientCredentials(identity, at.register, at.token, settings=settings)

@@ -1,1 +1,1 @@
-"""The commands of `triplewire`, a file each."""
+"""The commands of `triplewire`; `common.py` has the options that they share."""

@@ -1,9 +1,12 @@
-"""What the commands share: options, texts from arguments or files, terminals."""
+"""What the commands share: options, texts from arguments or files, terminals, signals."""
 
 from __future__ import annotations
 
+import asyncio
 import functools
+import signal
 import sys
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, TypeVar
@@ -16,7 +19,7 @@ from triplewire.clients.protocol.addresses import Addresses
 from triplewire.clients.settings import ClientSettings
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Coroutine
 
     from triplewire.clients.protocol.authorization import Authorization
 
@@ -25,18 +28,41 @@ C = TypeVar("C", bound="Callable[..., object]")
 DEFAULT_URL = "http://localhost:8000"
 
 
-def url_option(command: C) -> C:
-    """`--url`, from the environment where it is not given."""
+def checked_by(check: Callable[[Any], object]) -> Callable[[click.Context, click.Parameter, Any], Any]:
+    """A callback of click's that makes wrong usage of a value for which `check` raises ValueError."""
+
+    def callback(_: click.Context, parameter: click.Parameter, value: Any) -> Any:
+        try:
+            for each in value if parameter.nargs == -1 else [value]:
+                if each is not None:
+                    check(each)
+        except ValueError as error:
+            raise click.BadParameter(str(error)) from error
+        return value
+
+    return callback
+
+
+def broker_url_option(
+    help_text: str, name: str = "url", check: Callable[[str], object] = Addresses.of
+) -> Callable[[C], C]:
+    """`--url` as the argument `name`, from the environment where it is not given."""
     return click.option(
         "--url",
+        name,
         envvar="TRIPLEWIRE_URL",
         default=DEFAULT_URL,
         show_default=True,
         show_envvar=True,
         metavar="URL",
-        help="The broker, or one SPARQL endpoint.",
-        callback=checked_url,
-    )(command)
+        help=help_text,
+        callback=checked_by(check),
+    )
+
+
+def url_option(command: C) -> C:
+    """`--url`, as most commands have it."""
+    return broker_url_option("The broker, or one SPARQL endpoint.")(command)
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,14 +108,15 @@ def access_options(command: C) -> C:
         if token is not None and token_file is not None:
             raise click.UsageError("--token and --token-file exclude each other")
         if token_file is not None:
-            token = _first_line(token_file)
+            with token_file.open(encoding="utf-8", errors="replace") as lines:
+                token = lines.readline(65_536).strip()
         if token is not None and not (token.isascii() and token.isprintable() and token):
             raise click.UsageError("the token is empty, or has characters that no token has")
         access = Access(given.pop("identity"), token, given.pop("ca"), given.pop("insecure"))
         return command(*args, access=access, **given)
 
     options = (
-        identity_option,
+        _identity_option(required=False),
         click.option(
             "--token",
             envvar="TRIPLEWIRE_TOKEN",
@@ -104,7 +131,7 @@ def access_options(command: C) -> C:
         ),
         *_tls_options(),
     )
-    made: C = _with(options, with_access)
+    made: C = with_options(options, with_access)
     return made
 
 
@@ -115,12 +142,11 @@ def login_options(command: C) -> C:
     def with_access(*args: Any, identity: str, ca: str | None, insecure: bool, **given: Any) -> object:
         return command(*args, access=Access(identity, None, ca, insecure), **given)
 
-    made: C = _with((functools.partial(identity_option, required=True), *_tls_options()), with_access)
+    made: C = with_options((_identity_option(required=True), *_tls_options()), with_access)
     return made
 
 
-def identity_option(command: C, *, required: bool = False) -> C:
-    """`--identity`, from the environment where it is not given."""
+def _identity_option(*, required: bool) -> Callable[..., Any]:
     return click.option(
         "--identity",
         envvar="TRIPLEWIRE_IDENTITY",
@@ -128,10 +154,11 @@ def identity_option(command: C, *, required: bool = False) -> C:
         required=required,
         metavar="NAME",
         help="Client ID.  It is registered at the broker when it is first used, and its secret is kept.",
-    )(command)
+    )
 
 
-def _with(options: tuple[Callable[..., Any], ...], command: Any) -> Any:
+def with_options(options: tuple[Callable[..., Any], ...], command: Any) -> Any:
+    """The command with these options, which its help lists in this order."""
     for option in reversed(options):
         command = option(command)
     return command
@@ -152,11 +179,6 @@ def _tls_options() -> tuple[Callable[..., Any], ...]:
             help="Accept any certificate.  Whoever is between you and the broker can then read everything.",
         ),
     )
-
-
-def _first_line(file: Path) -> str:
-    with file.open(encoding="utf-8", errors="replace") as lines:
-        return lines.readline(65_536).strip()
 
 
 def sparql_arguments(command: C) -> C:
@@ -206,10 +228,20 @@ def is_terminal() -> bool:
     return sys.stdout.isatty()
 
 
-def checked_url(_: click.Context, __: click.Parameter, url: str) -> str:
-    """An option's value, where it is a broker's URL."""
-    try:
-        Addresses.of(url)
-    except ValueError as error:
-        raise click.BadParameter(str(error)) from error
-    return url
+def until_signal(work: Coroutine[Any, Any, None]) -> None:
+    """Run `work` until it ends, or Ctrl-C or SIGTERM cancels it, which is how such commands are meant to end."""
+
+    async def cancelable() -> None:
+        main = asyncio.current_task()
+        assert main is not None
+        for number in (signal.SIGINT, signal.SIGTERM):
+            asyncio.get_running_loop().add_signal_handler(number, main.cancel)
+        with suppress(asyncio.CancelledError):
+            await work
+
+    asyncio.run(cancelable())
+
+
+def say_lost(error: Exception | None) -> None:
+    """Say that a connection is lost, None where the stream has ended, and is opened again."""
+    print(f"triplewire: {error or 'the stream has ended'}; connecting again", file=sys.stderr)

@@ -9,15 +9,15 @@ import socket
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from .help import example
-
-if TYPE_CHECKING:
-    from cryptography import x509
-    from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 
 _AUTHORITY_DAYS = 3650
 # Apple's clients take none that is good for longer.
@@ -70,7 +70,7 @@ class _Pair:
     """A certificate and the key it is of."""
 
     certificate: x509.Certificate
-    key: EllipticCurvePrivateKey
+    key: ec.EllipticCurvePrivateKey
 
 
 def _make(names: list[str]) -> dict[str, bytes]:
@@ -83,10 +83,6 @@ def _make(names: list[str]) -> dict[str, bytes]:
 
 
 def _authority() -> _Pair:
-    from cryptography import x509  # noqa: PLC0415 - so that other commands need not load it
-    from cryptography.hazmat.primitives import hashes  # noqa: PLC0415
-    from cryptography.hazmat.primitives.asymmetric import ec  # noqa: PLC0415
-
     key = ec.generate_private_key(ec.SECP256R1())
     # A serial number in the name: clients that know an older one must not take this for it
     name = _name(f"Triplewire {x509.random_serial_number():x}")
@@ -113,11 +109,6 @@ def _authority() -> _Pair:
 
 
 def _server(authority: _Pair, names: list[str]) -> _Pair:
-    from cryptography import x509  # noqa: PLC0415
-    from cryptography.hazmat.primitives import hashes  # noqa: PLC0415
-    from cryptography.hazmat.primitives.asymmetric import ec  # noqa: PLC0415
-    from cryptography.x509.oid import ExtendedKeyUsageOID  # noqa: PLC0415
-
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key())
     certificate = (
@@ -133,10 +124,8 @@ def _server(authority: _Pair, names: list[str]) -> _Pair:
 
 
 def _begun(
-    subject: x509.Name, issuer: x509.Name, key: EllipticCurvePrivateKey, days: int
+    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, days: int
 ) -> x509.CertificateBuilder:
-    from cryptography import x509  # noqa: PLC0415
-
     now = datetime.now(UTC)
     return (
         x509.CertificateBuilder()
@@ -150,8 +139,6 @@ def _begun(
 
 
 def _name(text: str) -> x509.Name:
-    from cryptography import x509  # noqa: PLC0415
-
     return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, text[:_NAME_CHARS])])
 
 
@@ -161,8 +148,6 @@ def _alternative(name: str) -> x509.GeneralName:
     Raises:
         click.BadParameter: it is neither.
     """
-    from cryptography import x509  # noqa: PLC0415
-
     try:
         return x509.IPAddress(ipaddress.ip_address(name))
     except ValueError:
@@ -181,8 +166,6 @@ def _dns(name: str) -> str:
 
 
 def _pem(pair: _Pair) -> tuple[bytes, bytes]:
-    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat  # noqa: PLC0415
-
     certificate = pair.certificate.public_bytes(Encoding.PEM)
     return certificate, pair.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 

@@ -11,7 +11,7 @@ from click.core import ParameterSource
 from triplewire.clients.application import Application
 from triplewire.clients.protocol.addresses import Addresses
 
-from .common import access_options, checked_url, url_option
+from .common import access_options, checked_by, url_option
 from .help import example
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ _OURS = frozenset({"mcp", "mcp_types", "jsonschema"})  # what the extra brings
 )
 @click.option(
     "--streams-url",
-    callback=lambda *given: given[2] and checked_url(*given),
+    callback=checked_by(lambda url: url and Addresses.of(url)),
     metavar="URL",
     help="The broker's stream port.  [its host, 8001]",
 )

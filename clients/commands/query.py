@@ -1,17 +1,15 @@
-"""`triplewire query`: a table on a terminal, otherwise the broker's own bytes."""
+"""`triplewire query`, `update` and `explain`: the commands that take one SPARQL text and end."""
 
 from __future__ import annotations
 
 import shutil
 import sys
+from functools import partial
 from typing import IO, TYPE_CHECKING
 
 import click
-from rich.console import Console
-from rich.table import Table
-from rich.text import Text
 
-from triplewire.broker.model import Bindings, Query
+from triplewire.broker.model import Bindings, Query, Update
 from triplewire.broker.wire import media
 from triplewire.clients.prefixes import Prefixes
 from triplewire.clients.protocol.addresses import Addresses
@@ -39,6 +37,7 @@ FORMATS = {
 }
 # For programs that read our output: whichever of the two can be made of the answer.
 PIPED = f"{media.TSV.media_type}, {media.N_TRIPLES.media_type};q=0.9"
+_WHOLE = "full: "  # how the broker says that a query is evaluated again
 
 
 @click.command(
@@ -81,6 +80,10 @@ def query(  # noqa: PLR0913, PLR0917 - one for each option
 
 
 def _show(answer: Answer, prefixes: Prefixes) -> None:
+    from rich.console import Console  # noqa: PLC0415 - for terminals only
+    from rich.table import Table  # noqa: PLC0415 - for terminals only
+    from rich.text import Text  # noqa: PLC0415 - for terminals only
+
     if isinstance(answer, Bindings):
         names, rows = answer.vars, answer.rows
     else:
@@ -95,3 +98,59 @@ def _show(answer: Answer, prefixes: Prefixes) -> None:
     console = Console(width=max(shutil.get_terminal_size().columns, 40))
     console.print(table)
     console.print(f"{len(rows)} row{'' if len(rows) == 1 else 's'}")
+
+
+@click.command(
+    epilog=example(
+        "triplewire update 'INSERT DATA { <http://example.org/kitchen> <http://example.org/temperature> 21.5 }'"
+    )
+)
+@url_option
+@access_options
+@click.option("--using-graph", "using", metavar="IRI", multiple=True, help="Like USING in each operation.")
+@click.option(
+    "--using-named-graph",
+    "using_named",
+    metavar="IRI",
+    multiple=True,
+    help="Like USING NAMED in each operation.",
+)
+@sparql_arguments
+def update(  # noqa: PLR0913, PLR0917 - one for each option
+    url: str,
+    using: tuple[str, ...],
+    using_named: tuple[str, ...],
+    sparql: str | None,
+    file: IO[bytes] | None,
+    access: Access,
+) -> None:
+    """Make a SPARQL update.
+
+    When the command ends with 0, the change is made and the notifications are on their way to the subscribers.
+    """
+    made = Update(sparql_text(sparql, file), using, using_named)
+    authorization = access.authorization(Addresses.of(url))
+    with SparqlClient(url, settings=access.settings(), authorization=authorization) as client:
+        client.update(made)
+
+
+@click.command(
+    epilog=example("triplewire explain 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'")
+)
+@sparql_arguments
+def explain(sparql: str | None, file: IO[bytes] | None) -> None:
+    """Tell what a subscription to a query would cost: which changes affect it, and what the broker evaluates then.
+
+    No broker is asked.  The prefixes are those of the query and the default ones.
+    """
+    from triplewire.broker.config import SparqlConfig  # noqa: PLC0415 - the other commands load no engine
+    from triplewire.spu.analysis.analysis import analyse  # noqa: PLC0415 - the other commands load no engine
+    from triplewire.spu.explanation import explanation  # noqa: PLC0415 - the other commands load no engine
+
+    config = SparqlConfig()
+    known = partial(analyse, base_iri=config.base_iri, prefixes=config.prefixes)
+    found = explanation(Query(sparql_text(sparql, file)), known)
+    reason = found.followed.removeprefix(_WHOLE)
+    print(f"{'re-evaluated' if reason != found.followed else 'incremental'}: {reason}")
+    for pattern in found.touched_by:
+        print(f"affected by {pattern}")

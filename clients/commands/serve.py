@@ -1,13 +1,33 @@
-"""`triplewire serve`: the one command that starts a broker rather than talking to one."""
+"""`triplewire serve` and `tracker`: the commands that run a server, and what `relay` shares with them."""
 
 from __future__ import annotations
 
+import errno
+import socket
+from contextlib import contextmanager
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from .help import example
-from .servers import config_option, ports_in_use, set_option
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+config_option = click.option(
+    "--config",
+    "config_path",
+    type=click.Path(path_type=Path),
+    help="A settings file (TOML): see `triplewire config`.",
+)
+set_option = click.option(
+    "--set",
+    "settings",
+    metavar="SECTION.KEY=VALUE",
+    multiple=True,
+    help="Set one setting, as limits.query_s=10.",
+)
 
 
 @click.command(epilog=example("triplewire serve --data data"))
@@ -81,14 +101,12 @@ def serve(  # noqa: PLR0913 - one for each option
         "store.data": "" if memory else data,
         "follow.url": follow,
     }
-    overrides = [f"{path}={value}" for path, value in given.items() if value is not None]
-    # Here, so that the other commands load no engine.
-    from triplewire.broker import config  # noqa: PLC0415
-    from triplewire.broker.server import app  # noqa: PLC0415
+    from triplewire.broker import config  # noqa: PLC0415 - the help loads no server
+    from triplewire.broker.server import app  # noqa: PLC0415 - the help loads no server
 
     found = config.load(
         path=config_path,
-        overrides=[*overrides, *settings],
+        overrides=as_overrides(given, settings),
         engine_jpar=engine_jpar,
         endpoint_jpar=endpoint_jpar,
     )
@@ -103,3 +121,77 @@ def serve(  # noqa: PLR0913 - one for each option
         ports["--set tls.stream_port"] = (found.tls.host, found.tls.stream_port)
     with ports_in_use(ports):
         app.run(found, repair=repair)
+
+
+@click.command(epilog=example("triplewire tracker --data tracker"))
+@config_option
+@click.option("--host", metavar="ADDRESS", help="Listen at this address.  [127.0.0.1]")
+@click.option("--port", type=int, metavar="PORT", help="Port; 0 takes any free one.  [8003]")
+@click.option("--data", metavar="DIR", help="Keep the signing key in this directory.")
+@click.option("--secure", is_flag=True, help="Require a token of relays and consumers.")
+@set_option
+def tracker(  # noqa: PLR0913 - one for each option
+    config_path: Path | None,
+    host: str | None,
+    port: int | None,
+    data: str | None,
+    *,
+    secure: bool,
+    settings: tuple[str, ...],
+) -> None:
+    """Run a tracker, until Ctrl-C or SIGTERM.
+
+    A tracker tells the relays of a stream which few others to connect to, and sends consumers to a relay near them.  No
+    events pass through it.
+    """
+    given = {
+        "tracker.host": host,
+        "tracker.port": port,
+        "tracker.data": data,
+        "security.enabled": "true" if secure else None,
+    }
+    from triplewire.broker import config  # noqa: PLC0415 - the help loads no server
+    from triplewire.broker.server.tracker import run  # noqa: PLC0415 - the help loads no server
+
+    found = config.load(path=config_path, overrides=as_overrides(given, settings))
+    with ports_in_use({"--port": (found.tracker.host, found.tracker.port)}):
+        run(found)
+
+
+def as_overrides(given: Mapping[str, object], settings: tuple[str, ...]) -> list[str]:
+    """The options that were given, by their settings' names, and then those of --set, which count more."""
+    return [*(f"{path}={value}" for path, value in given.items() if value is not None), *settings]
+
+
+@contextmanager
+def ports_in_use(options: Mapping[str, tuple[str, int]]) -> Iterator[None]:
+    """Where the block fails because a port is in use, name those that are; `options` has host and port of each option.
+
+    Raises:
+        click.ClickException: one is in use.
+    """
+    try:
+        yield
+    except OSError as error:
+        if error.errno != errno.EADDRINUSE:
+            raise
+        taken = {option: port for option, (host, port) in options.items() if _is_taken(host, port)}
+        if not taken:
+            raise
+        ports = ", ".join(map(str, taken.values()))
+        is_one = len(taken) == 1
+        raise click.ClickException(
+            f"port{'' if is_one else 's'} {ports} {'is' if is_one else 'are'} in use, perhaps by another broker:"
+            f" {', '.join(taken)} {'takes' if is_one else 'take'} another number, or 0 for any free port"
+        ) from error
+
+
+def _is_taken(host: str, port: int) -> bool:
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    with socket.socket(family, socket.SOCK_STREAM) as one:
+        one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            one.bind((host, port))
+        except OSError as error:
+            return error.errno == errno.EADDRINUSE
+    return False

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import signal
 import sys
-from dataclasses import dataclass
-from typing import IO, TYPE_CHECKING, Any
+from typing import IO, TYPE_CHECKING
 from urllib.parse import urlsplit
 
 import click
@@ -21,13 +19,15 @@ from triplewire.clients.prefixes import Prefixes
 from triplewire.clients.protocol.addresses import Addresses, socket_url
 
 from .common import (
-    DEFAULT_URL,
     Access,
     access_options,
+    broker_url_option,
     dataset_options,
     is_terminal,
+    say_lost,
     sparql_arguments,
     sparql_text,
+    until_signal,
 )
 from .help import example
 
@@ -37,8 +37,6 @@ if TYPE_CHECKING:
 
     from triplewire.broker.model import Notification, Row
     from triplewire.clients.callbacks import Event, Told
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.settings import ClientSettings
 
 
 _GREEN, _RED, _PLAIN = "\x1b[32m", "\x1b[31m", "\x1b[0m"
@@ -124,60 +122,6 @@ class Printer(Callbacks):
         self._out.flush()
 
 
-@dataclass(frozen=True, slots=True)
-class Given:
-    """The options and arguments that say what to follow, and where."""
-
-    url: str
-    profile: str | None
-    query_id: str | None
-    values: dict[str, str]
-    default_graphs: tuple[str, ...]
-    named_graphs: tuple[str, ...]
-    sparql: str | None
-    file: IO[bytes] | None
-    access: Access
-
-    def wanted(self, *, own_url: bool) -> Wanted:
-        """What they mean; a profile's URL counts unless another was given.
-
-        Raises:
-            click.UsageError: they do not go together.
-        """
-        if self.profile is None:
-            if self.query_id is not None or self.values:
-                raise click.UsageError("--id and --bind need --jsap")
-            query = Query(sparql_text(self.sparql, self.file), self.default_graphs, self.named_graphs)
-            authorization = self.access.authorization(Addresses.of(_http(self.url)))
-            return Wanted(query, socket_url(self.url), self.access.settings(), authorization)
-        if self.query_id is None or self.sparql is not None or self.file is not None:
-            raise click.UsageError("with --jsap, --id names the query, and no SPARQL is given")
-        application = Application(self.profile)
-        to = application.subscription(self.query_id, self.values)
-        settings = self.access.settings(application.settings(None))
-        authorization = application.authorization(self.access.bearer(), self.access.identity, settings)
-        url = socket_url(self.url) if own_url else to.url
-        return Wanted(to.operation, url, settings, authorization)
-
-
-@dataclass(frozen=True, slots=True)
-class Wanted:
-    """What to follow, where, and how."""
-
-    query: Query
-    url: str
-    settings: ClientSettings
-    authorization: Authorization | None
-
-
-def _url(_: click.Context, __: click.Parameter, url: str) -> str:
-    try:
-        socket_url(url)
-    except ValueError as error:
-        raise click.BadParameter(str(error)) from error
-    return url
-
-
 def _http(url: str) -> str:
     """Where tokens for a WebSocket URL come from: the same host and port, where a broker's HTTP port serves both."""
     if not url.startswith("ws"):
@@ -199,16 +143,7 @@ def _bindings(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> 
 @click.command(
     epilog=example("triplewire subscribe 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'")
 )
-@click.option(
-    "--url",
-    envvar="TRIPLEWIRE_URL",
-    default=DEFAULT_URL,
-    show_default=True,
-    show_envvar=True,
-    callback=_url,
-    metavar="URL",
-    help="The broker, or the WebSocket URL to subscribe at.",
-)
+@broker_url_option("The broker, or the WebSocket URL to subscribe at.", check=socket_url)
 @access_options
 @click.option(
     "--jsap",
@@ -236,8 +171,22 @@ def _bindings(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> 
 @dataset_options
 @sparql_arguments
 @click.pass_context
-def subscribe(
-    context: click.Context, /, *, alias: str | None, as_json: bool, count: int | None, **given: Any
+def subscribe(  # noqa: PLR0913 - one for each option
+    context: click.Context,
+    /,
+    *,
+    url: str,
+    access: Access,
+    profile: str | None,
+    query_id: str | None,
+    values: dict[str, str],
+    alias: str | None,
+    as_json: bool,
+    count: int | None,
+    default_graphs: tuple[str, ...],
+    named_graphs: tuple[str, ...],
+    sparql: str | None,
+    file: IO[bytes] | None,
 ) -> None:
     """Subscribe to a query: print its results, then each row that is added (+) or removed (-).
 
@@ -246,40 +195,45 @@ def subscribe(
 
     Ctrl-C (or SIGTERM) unsubscribes and ends with 0.
     """
-    own_url = context.get_parameter_source("url") is not ParameterSource.DEFAULT
-    wanted = Given(**given).wanted(own_url=own_url)
-    prefixes = Prefixes.of(wanted.query.sparql) if is_terminal() and not as_json else None
-    asyncio.run(_follow(wanted, alias, Printer(sys.stdout, prefixes, as_json=as_json, count=count)))
-
-
-async def _follow(wanted: Wanted, alias: str | None, printer: Printer) -> None:
-    main = asyncio.current_task()
-    assert main is not None
-    for number in (signal.SIGINT, signal.SIGTERM):
-        asyncio.get_running_loop().add_signal_handler(number, main.cancel)
+    if profile is None:
+        if query_id is not None or values:
+            raise click.UsageError("--id and --bind need --jsap")
+        query = Query(sparql_text(sparql, file), default_graphs, named_graphs)
+        settings, authorization = access.settings(), access.authorization(Addresses.of(_http(url)))
+    else:
+        if query_id is None or sparql is not None or file is not None:
+            raise click.UsageError("with --jsap, --id names the query, and no SPARQL is given")
+        application = Application(profile)
+        to = application.subscription(query_id, values)
+        query, settings = to.operation, access.settings(application.settings(None))
+        authorization = application.authorization(access.bearer(), access.identity, settings)
+        if context.get_parameter_source("url") is ParameterSource.DEFAULT:
+            url = to.url
     subscriber = AsyncSubscriber(
-        wanted.url,
-        settings=wanted.settings,
-        authorization=wanted.authorization,
-        on_disconnect=_say_lost,
+        url,
+        settings=settings,
+        authorization=authorization,
+        on_disconnect=say_lost,
         on_reconnect=_say_connected,
     )
-    try:
-        async with subscriber:
-            live = await subscriber.follow(wanted.query, alias, printer)
-            try:
-                await printer.stopped.wait()
-            finally:
-                main.uncancel()
-                await subscriber.unsubscribe(live)
-    except asyncio.CancelledError:
-        return  # Ctrl-C or SIGTERM, which is how this command is meant to end
+    prefixes = Prefixes.of(query.sparql) if is_terminal() and not as_json else None
+    until_signal(
+        _follow(subscriber, query, alias, Printer(sys.stdout, prefixes, as_json=as_json, count=count))
+    )
+
+
+async def _follow(subscriber: AsyncSubscriber, query: Query, alias: str | None, printer: Printer) -> None:
+    main = asyncio.current_task()
+    assert main is not None
+    async with subscriber:
+        live = await subscriber.follow(query, alias, printer)
+        try:
+            await printer.stopped.wait()
+        finally:
+            main.uncancel()
+            await subscriber.unsubscribe(live)
     if printer.error is not None:
         raise printer.error
-
-
-def _say_lost(error: Exception) -> None:
-    print(f"triplewire: {error}; connecting again", file=sys.stderr)
 
 
 def _say_connected(_: None) -> None:

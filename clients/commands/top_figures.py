@@ -7,14 +7,16 @@ import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeAlias
 
+from prometheus_client.parser import text_string_to_metric_families
+
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.clients.protocol.addresses import Addresses
 from triplewire.clients.protocol.exchange import HttpDriver
-from triplewire.clients.protocol.flows import Call, Flow, Flows
+from triplewire.clients.protocol.flows import Call, Flows
 from triplewire.clients.settings import ClientSettings
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Mapping
 
     from triplewire.clients.protocol.authorization import Authorization
 
@@ -35,9 +37,6 @@ class Reading:
         Raises:
             BrokerMisbehaved: it is not one, or not a broker's.
         """
-        # Here, so that the other commands do not load it.
-        from prometheus_client.parser import text_string_to_metric_families  # noqa: PLC0415
-
         samples: dict[str, dict[Labels, float]] = {}
         try:
             for family in text_string_to_metric_families(text):
@@ -119,13 +118,11 @@ class MetricsClient:
         *,
         settings: ClientSettings | None = None,
         authorization: Authorization | None = None,
-        clock: Callable[[], float] = time.monotonic,
     ) -> None:
         settings = settings or ClientSettings()
-        self._flows = _MetricsFlows(settings, authorization)
+        self._flows = Flows(settings, authorization)
         self._url = f"{Addresses.of(url).graph_store.removesuffix('/rdf-graph-store')}/metrics"
         self._driver = HttpDriver(settings)
-        self._clock = clock
 
     def read(self) -> Reading:
         """The figures of this moment.
@@ -135,15 +132,10 @@ class MetricsClient:
             BrokerRefused: it shows them to administrators only, or has none.
             BrokerMisbehaved: what came is not a broker's metrics.
         """
-        text = self._driver.run(self._flows.page(self._url))
-        return Reading.of(text, self._clock())
+        call = Call("GET", self._url, safe=True)
+        reply = self._driver.run(self._flows.exchange(call, "text/plain; version=0.0.4"))
+        return Reading.of(reply.body.decode("utf-8", "replace"), time.monotonic())
 
     def close(self) -> None:
         """Let go of the connection."""
         self._driver.close()
-
-
-class _MetricsFlows(Flows):
-    def page(self, url: str) -> Flow[str]:
-        reply = yield from self._exchange(Call("GET", url, safe=True), "text/plain; version=0.0.4")
-        return reply.body.decode("utf-8", "replace")

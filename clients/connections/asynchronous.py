@@ -6,25 +6,24 @@ import asyncio
 import random
 import time
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, TypedDict
 from urllib.parse import urlsplit
 
-from triplewire.broker.errors import ClientError, ConnectionLost
+from triplewire.broker.errors import ClientError, ConnectionLost, ProfileError
 from triplewire.clients.application import Addressed, Application
 from triplewire.clients.async_subscriber import AsyncSubscriber
 from triplewire.clients.changes import Waiting
-from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.client_credentials import tokens_for
+from triplewire.clients.protocol.addresses import Addresses, Places
 from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.exchange import AsyncHttpDriver
 from triplewire.clients.protocol.flows import SparqlFlows
-from triplewire.clients.protocol.places import Places
 from triplewire.clients.rows import rows_of
+from triplewire.jsap.joined import joined
 from triplewire.jsap.profile import Profile
 
-from .batch import Batch
-from .identity import tokens_for
-from .outbox import Outbox
-from .sender import Sender
+from .outbox import Outbox, Sender
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping
@@ -37,6 +36,39 @@ if TYPE_CHECKING:
     from triplewire.clients.protocol.flows import Answer
     from triplewire.clients.rows import Row
     from triplewire.clients.settings import ClientSettings
+
+
+class Batch:
+    """Takes updates in, and sends none: `Connection.batch` does, all of them as one request."""
+
+    def __init__(self, application: Application) -> None:
+        self._application = application
+        self._updates: list[Addressed[Update]] = []
+
+    def add(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
+        """One more update, by its name or as SPARQL, with values for its variables.
+
+        Raises:
+            ProfileError: a value is missing or wrong; or it goes elsewhere than the others.
+        """
+        to = self._application.update(update, {**(values or {}), **bindings})
+        if self._updates and _place(to) != _place(self._updates[0]):
+            raise ProfileError(
+                "", f"{update!r:.100} has another URL or other graphs than the updates before it"
+            )
+        self._updates.append(to)
+
+    def whole(self) -> Addressed[Update] | None:
+        """All of them as one, in order; None where there is none."""
+        if not self._updates:
+            return None
+        first = self._updates[0]
+        text = joined(each.operation.sparql for each in self._updates)
+        return replace(first, operation=replace(first.operation, sparql=text))
+
+
+def _place(to: Addressed[Update]) -> tuple[object, ...]:
+    return to.url, to.operation.using_graphs, to.operation.using_named_graphs
 
 
 class ConnectionOptions(TypedDict, total=False):

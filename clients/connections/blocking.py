@@ -19,8 +19,7 @@ if TYPE_CHECKING:
     from triplewire.clients.rows import Row
     from triplewire.jsap.profile import Profile
 
-    from .asynchronous import ConnectionOptions
-    from .batch import Batch
+    from .asynchronous import Batch, ConnectionOptions
 
 # They may block, and use the connection: so not on the thread that does its work.
 _CALLBACKS = {"on_disconnect", "on_reconnect", "on_refused"}

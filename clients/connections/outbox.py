@@ -1,4 +1,4 @@
-"""Updates that wait for their broker, in order, in a file or in memory.
+"""Updates that wait for their broker, in a file or in memory, and the task that sends them in order.
 
 Each has a key from the beginning on, `NAME:NUMBER`, by which the broker knows it when it comes again.  The name is that of
 this run, not of the file: were an older copy of the file put in its place, numbers would come twice.
@@ -6,22 +6,40 @@ this run, not of the file: were an older copy of the file put in its place, numb
 
 from __future__ import annotations
 
+import asyncio
+import inspect
 import json
+import logging
 import os
+import random
 import sqlite3
 import uuid
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from triplewire.broker.errors import ClientError, OutboxFull
+from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost, OutboxFull
 from triplewire.broker.model import Update
 from triplewire.broker.runtime.sqlite import exclusive
 from triplewire.clients.application import Addressed
+from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.flows import Method
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
     from os import PathLike
 
+    from triplewire.clients.protocol.addresses import Places
+    from triplewire.clients.protocol.exchange import AsyncHttpDriver
+    from triplewire.clients.protocol.flows import SparqlFlows
+    from triplewire.clients.settings import ClientSettings
+
 MEMORY = ":memory:"
+logger = logging.getLogger("triplewire.clients")
+
+# The broker, or what it stands on, can't take anything now; with 504 it may be the update that takes too long.
+_AWAY = {429, 502, 503}
+_FULL_DISK = "store_error"
+_REST_S = 1.0
 
 
 class Kept(NamedTuple):
@@ -44,7 +62,7 @@ class Outbox:
         self.path = os.fspath(path) if path is not None else MEMORY
         self._most = most_bytes
         self._name = uuid.uuid4().hex
-        try:
+        with self._own_errors():
             self._file = exclusive(self.path, self)
             # As the broker by default: a loss of power may take the last moment, the end of a process nothing
             self._file.execute("PRAGMA synchronous = NORMAL")
@@ -55,8 +73,6 @@ class Outbox:
             found = self._file.execute("SELECT COUNT(*), TOTAL(LENGTH(CAST(sparql AS BLOB))) FROM updates")
             count, size = found.fetchone()
             self._count, self._size = int(count), int(size)
-        except sqlite3.Error as error:
-            raise self._failed(error) from error
 
     def __len__(self) -> int:
         return self._count
@@ -77,12 +93,10 @@ class Outbox:
             )
         graphs = json.dumps([update.using_graphs, update.using_named_graphs])
         row = (self._name, to.url, to.method.value, update.sparql, graphs)
-        try:
+        with self._own_errors():
             done = self._file.execute(
                 "INSERT INTO updates (key, url, method, sparql, graphs) VALUES (?, ?, ?, ?, ?)", row
             )
-        except sqlite3.Error as error:
-            raise self._failed(error) from error
         self._count += 1
         self._size += size
         assert done.lastrowid is not None
@@ -90,10 +104,8 @@ class Outbox:
 
     def first(self) -> Kept | None:
         """The update whose turn it is; raises ClientError where the file can't be read."""
-        try:
+        with self._own_errors():
             found = self._file.execute("SELECT * FROM updates ORDER BY place LIMIT 1").fetchone()
-        except sqlite3.Error as error:
-            raise self._failed(error) from error
         if found is None:
             return None
         place, name, url, method, sparql, graphs = found
@@ -103,12 +115,10 @@ class Outbox:
 
     def drop(self, place: int) -> None:
         """It is done, or not wanted any more; raises ClientError where the file can't be written."""
-        try:
+        with self._own_errors():
             gone = self._file.execute(
                 "DELETE FROM updates WHERE place = ? RETURNING sparql", (place,)
             ).fetchall()
-        except sqlite3.Error as error:
-            raise self._failed(error) from error
         for (sparql,) in gone:
             self._count -= 1
             self._size -= len(sparql.encode())
@@ -117,8 +127,182 @@ class Outbox:
         """Let go of the file."""
         self._file.close()
 
-    def _failed(self, error: sqlite3.Error) -> ClientError:
-        locked = "locked" in str(error)
-        return ClientError(
-            f"the outbox {self.path} can't be used: {'another program has it' if locked else error}"
-        )
+    @contextmanager
+    def _own_errors(self) -> Iterator[None]:
+        """Raises ClientError for an error of SQLite."""
+        try:
+            yield
+        except sqlite3.Error as error:
+            why = "another program has it" if "locked" in str(error) else error
+            raise ClientError(f"the outbox {self.path} can't be used: {why}") from error
+
+
+class Sender:
+    """Sends one update at a time, each until the broker has carried it out or refused it; it closes its outbox."""
+
+    def __init__(  # noqa: PLR0913, PLR0917 - what a connection has anyway
+        self,
+        outbox: Outbox,
+        driver: AsyncHttpDriver,
+        flows: SparqlFlows,
+        settings: ClientSettings,
+        on_refused: Callable[[Update, ClientError], object] | None,
+        places: Places,
+    ) -> None:
+        self._outbox = outbox
+        self._driver = driver
+        self._flows = flows
+        self._settings = settings
+        self._on_refused = on_refused
+        self._places = places
+        self._waiting: dict[int, asyncio.Future[None]] = {}
+        self._sending: int | None = None
+        self._more = asyncio.Event()
+        self._empty = asyncio.Event()
+        # Nothing would be lost by an end now: it is empty, or in a file with nobody to send to
+        self._safe = asyncio.Event()
+        self._task: asyncio.Task[None] | None = None
+        self._told: set[asyncio.Future[object]] = set()
+        self._closed = False
+
+    def put(self, to: Addressed[Update]) -> int:
+        """Take an update in, and begin to send; raises as `Outbox.put` does."""
+        if self._closed:
+            raise ConnectionLost("this connection is closed")
+        place = self._outbox.put(to)
+        self.start()
+        return place
+
+    def start(self) -> None:
+        """Send what waits."""
+        self._empty.clear()
+        self._safe.clear()
+        self._more.set()
+        if self._task is None:
+            self._task = asyncio.create_task(self._run(), name="triplewire-outbox")
+
+    async def send(self, to: Addressed[Update]) -> None:
+        """Take an update in, and wait until it is carried out.
+
+        One that has not begun when the one who waits gives up is not sent any more.
+
+        Raises:
+            BrokerRefused: the broker's own error.
+            OutboxFull: there is no room for it.
+        """
+        place = self.put(to)
+        answered = self._waiting[place] = asyncio.get_running_loop().create_future()
+        try:
+            await answered
+        except asyncio.CancelledError:
+            if self._sending != place and not self._closed:
+                self._outbox.drop(place)
+            raise
+        finally:
+            self._waiting.pop(place, None)
+
+    async def sent(self) -> None:
+        """Wait until nothing waits any more."""
+        if len(self._outbox):
+            await self._empty.wait()
+
+    async def close(self) -> None:
+        """Send what can be sent within `timeout_s`, and no more; what is in a file stays there."""
+        self._closed = True
+        if self._task is not None:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self._settings.timeout_s):
+                    await self._safe.wait()
+            self._task.cancel()
+            await asyncio.wait({self._task})
+        for answered in self._waiting.values():
+            if not answered.done():
+                answered.set_exception(
+                    ConnectionLost("this connection was closed before the update was made")
+                )
+        if len(self._outbox):
+            logger.warning("! %d updates were not sent: %s", len(self._outbox), self._outbox.path)
+        self._outbox.close()
+
+    async def _run(self) -> None:
+        while True:
+            try:
+                await self._next()
+            except ClientError as error:
+                # The outbox's own; what was sent already is known to the broker when it comes again
+                logger.error("! %s", error)  # noqa: TRY400 - a full disk needs no traceback
+                await asyncio.sleep(_REST_S)
+
+    async def _next(self) -> None:
+        kept = self._outbox.first()
+        if kept is None:
+            self._empty.set()
+            self._safe.set()
+            self._more.clear()
+            await self._more.wait()
+            return
+        self._sending = kept.place
+        try:
+            await self._carry_out(kept)
+        except Exception as error:  # noqa: BLE001 - whoever waits for it is told
+            self._settle(kept, error)
+        else:
+            self._settle(kept, None)
+        self._sending = None
+        self._outbox.drop(kept.place)
+
+    async def _carry_out(self, kept: Kept) -> None:
+        to = kept.update
+        backoff = Backoff(random.Random(), self._settings)  # noqa: S311 - jitter, no secret
+        late, told = 0, False
+        while True:
+            try:
+                url = self._places.there(to.url)
+                return await self._driver.run(self._flows.update(url, to.operation, to.method))
+            except ConnectionLost as error:
+                reason: ClientError = error
+            except BrokerRefused as error:
+                late += error.status == 504
+                if (
+                    error.status not in _AWAY
+                    and error.code != _FULL_DISK
+                    and not 0 < late <= self._settings.retries
+                ):
+                    raise
+                reason = error
+            except Exception as error:
+                # A function that gives tokens raised: nobody else may lose an update by that
+                if isinstance(error, ClientError) or kept.place in self._waiting:
+                    raise
+                reason = ClientError(f"no token: {error!r}")
+            self._places.go_on()
+            if not told:
+                logger.warning("= updates wait for the broker: %s", reason)
+                told = True
+            if self._outbox.is_file:
+                self._safe.set()
+            await asyncio.sleep(backoff.next_s())
+
+    def _settle(self, kept: Kept, error: Exception | None) -> None:
+        answered = self._waiting.get(kept.place)
+        if answered is not None:
+            if not answered.done():
+                answered.set_result(None) if error is None else answered.set_exception(error)
+        elif isinstance(error, ClientError):
+            logger.error("! an update was refused: %s", error)
+            if self._on_refused is not None:
+                told = asyncio.ensure_future(_called(self._on_refused, kept.update.operation, error))
+                self._told.add(told)
+                told.add_done_callback(self._told.discard)
+
+
+async def _called(
+    function: Callable[[Update, ClientError], object], update: Update, error: ClientError
+) -> object:
+    """Beside the sending, so that it may use the connection."""
+    try:
+        result = function(update, error)
+        return await result if inspect.isawaitable(result) else result
+    except Exception:
+        logger.exception("! on_refused raised")
+        return None

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from triplewire.clients.callbacks import Callbacks
     from triplewire.clients.live_query import LiveQuery
     from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.protocol.flows import Flow, Reply
+    from triplewire.clients.protocol.flows import Reply
     from triplewire.clients.settings import ClientSettings
 
     from .limits import Limits
@@ -33,14 +33,6 @@ if TYPE_CHECKING:
 _ANSWERS = f"{TSV.media_type}, {N_TRIPLES.media_type};q=0.9"
 _CATALOGUE = "application/ld+json"
 _ITEMS = "application/ztreamy-stream"
-
-
-class _Flows(SparqlFlows):
-    """And those of streams, whose answers are read piece by piece."""
-
-    def get(self, url: str, accept: str, params: tuple[tuple[str, str], ...] = ()) -> Flow[Reply]:
-        """The answer to a GET, to be read piece by piece."""
-        return (yield from self._exchange(Call("GET", url, params, safe=True, streamed=True), accept))
 
 
 class Link:
@@ -60,7 +52,7 @@ class Link:
         self._limits = limits
         self._on_lost = on_lost
         self._on_back = on_back
-        self._flows = _Flows(settings, authorization)
+        self._flows = SparqlFlows(settings, authorization)
         self._driver = AsyncHttpDriver(settings)
         self._subscribers: dict[str, AsyncSubscriber] = {}  # by URL: a profile names a few
 
@@ -129,7 +121,8 @@ class Link:
         await self._driver.close()
 
     async def _get(self, url: str, accept: str, params: tuple[tuple[str, str], ...] = ()) -> bytes:
-        reply = await self._driver.run(self._flows.get(url, accept, params))
+        call = Call("GET", url, params, safe=True, streamed=True)
+        reply = await self._driver.run(self._flows.exchange(call, accept))
         data = bytearray()
 
         def take(chunk: bytes) -> bool:

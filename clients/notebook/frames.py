@@ -9,7 +9,7 @@ import pandas as pd
 from pyoxigraph import Triple
 
 from triplewire.broker.model import Bindings
-from triplewire.clients.connections.identity import tokens_for
+from triplewire.clients.client_credentials import tokens_for
 from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.sparql import SparqlClient
 

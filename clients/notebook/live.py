@@ -9,7 +9,7 @@ from html import escape
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ClientError
-from triplewire.clients.connections.identity import tokens_for
+from triplewire.clients.client_credentials import tokens_for
 from triplewire.clients.protocol.addresses import subscribe_url
 from triplewire.clients.subscriber import Subscriber
 

@@ -89,7 +89,7 @@ Flow: TypeAlias = Generator[Call | Wait | Authorize, Any, T]
 
 
 class Flows:
-    """Holds what all flows need, and no connection."""
+    """Makes flows of requests that carry a token and are repeated where that is safe; it holds no connection."""
 
     def __init__(
         self, settings: ClientSettings | None = None, authorization: Authorization | None = None
@@ -97,7 +97,7 @@ class Flows:
         self._settings = settings or ClientSettings()
         self._source = source_of(authorization)
 
-    def _exchange(self, call: Call, accept: str) -> Flow[Reply]:
+    def exchange(self, call: Call, accept: str) -> Flow[Reply]:
         """The successful reply to `call`.
 
         A broker that is too busy is asked again, a dropped query repeated once; and once, with another token, what was
@@ -141,23 +141,23 @@ class SparqlFlows(Flows):
 
     def query(self, url: str, query: Query, method: Method = Method.POST) -> Flow[Answer]:
         """The answer: Bindings for SELECT and ASK, triples for CONSTRUCT and DESCRIBE."""
-        reply = yield from self._exchange(query_call(url, query, method), ANSWERS)
+        reply = yield from self.exchange(query_call(url, query, method), ANSWERS)
         return answer(reply)
 
     def download(self, url: str, query: Query, accept: str) -> Flow[Reply]:
         """The answer as the broker wrote it, to be read piece by piece."""
         call = query_call(url, query, Method.POST, streamed=True)
-        return (yield from self._exchange(call, accept))
+        return (yield from self.exchange(call, accept))
 
     def update(self, url: str, update: Update, method: Method = Method.POST) -> Flow[None]:
         """Change the dataset; returns when the broker has told its subscribers."""
-        yield from self._exchange(update_call(url, update, method), "application/json")
+        yield from self.exchange(update_call(url, update, method), "application/json")
 
     def add_to_graph(self, url: str, graph: str | None, triples: bytes) -> Flow[None]:
         """Add N-Triples to a graph, None being the default graph (Graph Store Protocol, 5.5)."""
         params = (("default", ""),) if graph is None else (("graph", graph),)
         call = Call("POST", url, params, {"content-type": N_TRIPLES.media_type}, triples)
-        yield from self._exchange(call, "application/json")
+        yield from self.exchange(call, "application/json")
 
 
 def wait_s(reply: Reply, repeats: int, settings: ClientSettings) -> float:

@@ -11,7 +11,7 @@ from the kept answer.
 Aliases on the wire are ours and unique in the session, so that an answer finds its question even where a user gives one alias
 to two queries, or none; users see their own.
 
-Where tokens end (`bearer.py`), a new one is told to the broker before that.  A subscription that the broker holds back
+Where tokens end (`Bearer`), a new one is told to the broker before that.  A subscription that the broker holds back
 for want of a good token goes on with the next one, with all that it missed as one change; where the broker has let it
 go, or does not know renewals, it is asked for again, and the difference to the kept answer is told.
 
@@ -38,8 +38,7 @@ from triplewire.broker.wire.subscribe import (
 from triplewire.clients.callbacks import Callbacks, Changed, Ended, Event, Failed, FirstResults
 from triplewire.clients.live_query import LiveQuery, State
 
-from .authorization import source_of
-from .bearer import RENEW, Bearer
+from .authorization import RENEW, Bearer, source_of
 
 if TYPE_CHECKING:
     from .authorization import Authorization, Token, TokenSource

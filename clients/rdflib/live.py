@@ -10,7 +10,7 @@ from rdflib import Graph
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.sparql.lexer import tokens
-from triplewire.clients.connections.identity import tokens_for
+from triplewire.clients.client_credentials import tokens_for
 from triplewire.clients.protocol.addresses import subscribe_url
 from triplewire.clients.sparql import as_query
 from triplewire.clients.subscriber import Subscriber

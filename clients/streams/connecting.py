@@ -14,7 +14,7 @@ from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.clients.protocol.authorization import Authorize, Token, source_of, token_from
 from triplewire.clients.protocol.flows import Call, Reply, Wait, refused, wait_s
 
-from .redirects import REDIRECTS
+from .places import REDIRECTS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -22,8 +22,7 @@ if TYPE_CHECKING:
     from triplewire.clients.protocol.authorization import Authorization
     from triplewire.clients.protocol.backoff import Backoff
 
-    from .places import Places
-    from .redirects import Trail
+    from .places import Places, Trail
     from .settings import StreamSettings
 
 Parameters: TypeAlias = tuple[tuple[str, str], ...]

@@ -11,6 +11,7 @@ over those that it has.  So nothing is lost, and nothing comes twice while the i
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from contextlib import suppress
 from random import SystemRandom
 from typing import TYPE_CHECKING
@@ -24,7 +25,6 @@ from triplewire.clients.protocol.loop_thread import LoopThread
 
 from .addresses import published_url
 from .chunked_post import Answered, ChunkedPost
-from .outgoing import Outgoing
 from .settings import StreamSettings
 
 if TYPE_CHECKING:
@@ -35,9 +35,77 @@ if TYPE_CHECKING:
     from triplewire.clients.protocol.authorization import Authorization
     from triplewire.clients.protocol.flows import Reply
 
+
 # One for all publishers of the process.
 _LOOP = LoopThread()
 _STREAM = "application/ztreamy-stream"
+
+
+class Outgoing:
+    """What a continuous publisher still owes: items as bytes, in the order in which they were published.  No I/O.
+
+    They wait, go into a POST, and are forgotten when it has been answered; numbers count all items since the beginning.
+    """
+
+    def __init__(self, settings: StreamSettings) -> None:
+        self._most_waiting = settings.waiting_items
+        self._most_items = settings.post_items
+        self._most_bytes = settings.post_bytes
+        self._waiting: deque[bytes] = deque()
+        self._posted: list[bytes] = []
+        self._posted_bytes = 0
+        self.published = 0
+        self.taken = 0
+        self.wanted = 0  # up to which item somebody waits for an answer
+
+    @property
+    def is_crowded(self) -> bool:
+        """Whether no more can wait."""
+        return len(self._waiting) >= self._most_waiting
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing is owed."""
+        return self.published == self.taken
+
+    @property
+    def is_hungry(self) -> bool:
+        """Whether nothing waits for a POST."""
+        return not self._waiting
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the POST has to end, and be answered, before there can be more."""
+        return len(self._posted) >= self._most_items or self._posted_bytes >= self._most_bytes
+
+    @property
+    def is_asked(self) -> bool:
+        """Whether somebody waits for the answer to the POST, and all that this is about is in it."""
+        return self.taken < self.wanted <= self.taken + len(self._posted)
+
+    def put(self, wire: bytes) -> None:
+        """One more that waits."""
+        self._waiting.append(wire)
+        self.published += 1
+
+    def take(self) -> bytes:
+        """What waits goes into the POST, as far as there is room: the bytes to be sent."""
+        begin = len(self._posted)
+        while self._waiting and not self.is_full:
+            wire = self._waiting.popleft()
+            self._posted.append(wire)
+            self._posted_bytes += len(wire)
+        return b"".join(self._posted[begin:])
+
+    def again(self) -> bytes:
+        """All of the POST, to be sent once more."""
+        return b"".join(self._posted)
+
+    def answered(self) -> None:
+        """The POST has been taken."""
+        self.taken += len(self._posted)
+        self._posted.clear()
+        self._posted_bytes = 0
 
 
 class AsyncContinuousPublisher:
@@ -56,9 +124,8 @@ class AsyncContinuousPublisher:
         self._backoff = Backoff(SystemRandom(), self._settings)
         self._outgoing = Outgoing(self._settings)
         self._work = asyncio.Event()  # for the sender: there is more to send, or somebody wants an answer
-        self._progress = (
-            asyncio.Condition()
-        )  # for the others: less waits, more has been taken, or it has ended
+        # For the others: less waits, more has been taken, or it has ended
+        self._progress = asyncio.Condition()
         self._task: asyncio.Task[None] | None = None
         self._error: Exception | None = None  # what ended it
         self._lost: ConnectionLost | None = None  # why the last attempt failed
@@ -224,8 +291,7 @@ class ContinuousPublisher:
     def __init__(
         self, url: str, *, settings: StreamSettings | None = None, authorization: Authorization | None = None
     ) -> None:
-        published_url(url)  # what is wrong with it is told here
-        self._publisher = _LOOP.run(_made(url, settings, authorization))
+        self._publisher = AsyncContinuousPublisher(url, settings=settings, authorization=authorization)
 
     @property
     def unanswered(self) -> int:
@@ -249,10 +315,3 @@ class ContinuousPublisher:
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-
-async def _made(
-    url: str, settings: StreamSettings | None, authorization: Authorization | None
-) -> AsyncContinuousPublisher:
-    # What it waits with belongs to the loop that it is made on.
-    return AsyncContinuousPublisher(url, settings=settings, authorization=authorization)

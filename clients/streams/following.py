@@ -23,6 +23,7 @@ from __future__ import annotations
 
 import logging
 import time
+import zlib
 from collections import deque
 from collections.abc import Generator
 from dataclasses import dataclass
@@ -37,7 +38,6 @@ from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.flows import Call, Reply, Wait
 
 from .connecting import Connecting
-from .inflating import Inflating
 from .last_seen import LastSeen
 from .places import Places
 from .progress import Progress
@@ -56,6 +56,8 @@ logger = logging.getLogger("triplewire.clients")
 
 # Neither is in a history, and both tell of the connection only: what to do at its end is known without them.
 _OF_THE_CONNECTION = {TEST_CONNECTION, STREAM_FINISHED}
+_PIECE = 256 * 1024
+_BITS = {"deflate": zlib.MAX_WBITS, "gzip": 16 + zlib.MAX_WBITS, "x-gzip": 16 + zlib.MAX_WBITS}
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,3 +279,56 @@ def _parts(items: list[Item]) -> Iterator[list[Item]]:
             yield items[begin:place]
             begin = place
     yield items[begin:]
+
+
+class Inflating:
+    """Undoes one response's content coding as it comes: a stream never ends, so nothing may wait for its end.
+
+    What a server sends may be blocks of several compressors behind one header, each flushed: to zlib that is one stream
+    (RFC 1950).
+    """
+
+    def __init__(self, coding: str) -> None:
+        """`coding` is the value of Content-Encoding, "" for none.
+
+        Raises:
+            BrokerMisbehaved: it is one that was not asked for.
+        """
+        name = coding.strip().lower()
+        if name not in _BITS and name not in {"", "identity"}:
+            raise BrokerMisbehaved(f"the stream is encoded as {name!r}, which was not asked for")
+        self._bits = _BITS.get(name)
+        self._stream = None if self._bits is None else zlib.decompressobj(self._bits)
+        self._began = False
+
+    def pieces(self, data: bytes) -> Iterator[bytes]:
+        """What the next bytes inflate to, at most 256 KiB at a time, so that a little can't become too much.
+
+        Raises:
+            BrokerMisbehaved: they are not of the coding.
+        """
+        if self._stream is None:
+            yield data
+            return
+        while True:
+            piece = self._inflated(data)
+            data = self._stream.unused_data if self._stream.eof else self._stream.unconsumed_tail
+            if self._stream.eof and self._bits is not None:
+                self._stream = zlib.decompressobj(self._bits)
+            if piece:
+                yield piece
+            if not data and len(piece) < _PIECE:
+                return
+
+    def _inflated(self, data: bytes) -> bytes:
+        assert self._stream is not None
+        began, self._began = self._began, self._began or bool(data)
+        try:
+            return self._stream.decompress(data, _PIECE)
+        except zlib.error as error:
+            if began or self._bits != zlib.MAX_WBITS:
+                raise BrokerMisbehaved(f"the stream is not what its encoding says: {error}") from error
+        # `deflate` without its zlib header is a common mistake (RFC 9110, 8.4.1.2).
+        self._bits = -zlib.MAX_WBITS
+        self._stream = zlib.decompressobj(self._bits)
+        return self._inflated(data)

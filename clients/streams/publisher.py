@@ -56,7 +56,7 @@ class PublishFlows(Flows):
             ConnectionLost: it may have been taken, or not.
         """
         for batch in batches(items, self._most_items, self._most_bytes):
-            yield from self._exchange(self._call(url, batch), _ANSWERS)
+            yield from self.exchange(self._call(url, batch), _ANSWERS)
 
     def _call(self, url: str, items: Sequence[Item]) -> Call:
         if self._as_json:

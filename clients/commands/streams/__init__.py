@@ -1,1 +1,1 @@
-"""The commands for streams, relays and trackers."""
+"""The commands for streams and relays."""

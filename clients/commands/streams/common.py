@@ -1,10 +1,8 @@
-"""What the commands about streams share: `publish`, `consume` and `relay`."""
+"""What the commands about streams share: options, and messages about gaps."""
 
 from __future__ import annotations
 
-import asyncio
 import functools
-import signal
 import sys
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -13,22 +11,27 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import click
 
 from triplewire.broker.wire.gap_items import ANY_CHAIN
-from triplewire.clients.commands.common import DEFAULT_URL, Access, access_options, checked_url
+from triplewire.clients.commands.common import Access, access_options, broker_url_option, checked_by
 from triplewire.clients.prefixes import escaped
 from triplewire.clients.protocol.addresses import Addresses
 from triplewire.clients.streams.addresses import published_url
 from triplewire.clients.streams.settings import StreamSettings
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
+    from collections.abc import Callable
 
-    from triplewire.broker.errors import ClientError
     from triplewire.clients.protocol.authorization import Authorization
     from triplewire.clients.streams.following import Gap
 
 C = TypeVar("C", bound="Callable[..., object]")
-U = TypeVar("U", bound="str | None")
 _LAST_MOMENT: Final = 253_402_300_799  # the end of the year 9999
+
+checked_stream = checked_by(published_url)
+state_option = click.option(
+    "--state",
+    type=click.Path(dir_okay=False, writable=True),
+    help="Continue after the event whose ID is in this file, and keep it up to date.",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,58 +62,11 @@ def stream_options(command: C) -> C:
     def with_access(*args: Any, access: Access, broker_url: str, **given: Any) -> object:
         return command(*args, access=StreamAccess(access, broker_url), **given)
 
-    broker_option = click.option(
-        "--url",
-        "broker_url",
-        envvar="TRIPLEWIRE_URL",
-        default=DEFAULT_URL,
-        show_default=True,
-        show_envvar=True,
-        callback=checked_url,
-        metavar="URL",
-        help="With --identity: the broker that issues the tokens.",
+    broker_option: Any = broker_url_option(
+        "With --identity: the broker that issues the tokens.", "broker_url"
     )
-    made: Any = access_options(broker_option(with_access))
-    options: C = made
+    options: C = access_options(broker_option(with_access))
     return options
-
-
-def checked_stream(_: click.Context, __: click.Parameter, url: U) -> U:
-    """An argument's value, where it is a stream's URL, or was not given."""
-    try:
-        if url is not None:
-            published_url(url)
-    except ValueError as error:
-        raise click.BadParameter(str(error)) from error
-    return url
-
-
-def checked_streams(
-    context: click.Context, parameter: click.Parameter, urls: tuple[str, ...]
-) -> tuple[str, ...]:
-    """The same of several."""
-    return tuple(checked_stream(context, parameter, url) for url in urls)
-
-
-def until_told(work: Coroutine[Any, Any, None]) -> None:
-    """Do it, until it ends or Ctrl-C or SIGTERM ends it."""
-
-    async def cancelable() -> None:
-        main = asyncio.current_task()
-        assert main is not None
-        for number in (signal.SIGINT, signal.SIGTERM):
-            asyncio.get_running_loop().add_signal_handler(number, main.cancel)
-        try:
-            await work
-        except asyncio.CancelledError:
-            return  # Ctrl-C or SIGTERM, which is how these commands are meant to end
-
-    asyncio.run(cancelable())
-
-
-def say_lost(error: ClientError | None) -> None:
-    """That a connection is lost, None where the stream has ended, and is opened again."""
-    print(f"triplewire: {error or 'the stream has ended'}; connecting again", file=sys.stderr)
 
 
 def _moment(seconds: int) -> str:

@@ -11,14 +11,14 @@ import click
 
 from triplewire.broker.wire.item_json import encode_lines
 from triplewire.broker.wire.items import encode_item
-from triplewire.clients.commands.common import is_terminal
+from triplewire.clients.commands.common import is_terminal, say_lost, until_signal
 from triplewire.clients.commands.help import example
 from triplewire.clients.prefixes import escaped
 from triplewire.clients.streams.addresses import followed_url
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
 from triplewire.clients.streams.filters import filters_of
 
-from .common import checked_stream, checked_streams, say_gap, say_lost, stream_options, until_told
+from .common import checked_stream, say_gap, state_option, stream_options
 
 if TYPE_CHECKING:
     from triplewire.broker.wire.items import Item
@@ -38,11 +38,7 @@ def _filters(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> l
 @click.command(epilog=example("triplewire consume http://localhost:8001/events --filter event-type=alarm"))
 @stream_options
 @click.option("--last-seen", metavar="ID", help="Begin after the event with this ID.")
-@click.option(
-    "--state",
-    type=click.Path(dir_okay=False, writable=True),
-    help="Continue after the event whose ID is in this file, and keep it up to date.",
-)
+@state_option
 @click.option(
     "--filter",
     "filters",
@@ -63,7 +59,7 @@ def _filters(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> l
 @click.option("--count", type=click.IntRange(1), metavar="N", help="End after N events.")
 @click.option("--region", default="", metavar="NAME", help="Your region: a tracker chooses a relay near it.")
 @click.argument("stream_url", callback=checked_stream)
-@click.argument("others", metavar="[OTHER_URL]...", nargs=-1, callback=checked_streams)
+@click.argument("others", metavar="[OTHER_URL]...", nargs=-1, callback=checked_stream)
 def consume(  # noqa: PLR0913 - one for each option
     stream_url: str,
     others: tuple[str, ...],
@@ -96,7 +92,7 @@ def consume(  # noqa: PLR0913 - one for each option
         on_gap=say_gap,
         on_disconnect=say_lost,
     )
-    until_told(_print(consumer, form, count))
+    until_signal(_print(consumer, form, count))
 
 
 def _with_parameters(url: str, parameters: list[tuple[str, str]]) -> str:

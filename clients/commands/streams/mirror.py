@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
+from random import SystemRandom
 from typing import TYPE_CHECKING
 
 import click
 
+from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
+from triplewire.clients.commands.common import say_lost, until_signal
 from triplewire.clients.commands.help import example
-from triplewire.clients.streams import relaying
+from triplewire.clients.protocol.backoff import Backoff
+from triplewire.clients.protocol.flows import BUSY
 from triplewire.clients.streams.addresses import followed_url
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
 from triplewire.clients.streams.publisher import AsyncStreamPublisher
 
-from .common import checked_stream, say_gap, say_lost, stream_options, until_told
+from .common import checked_stream, say_gap, state_option, stream_options
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from triplewire.clients.streams.settings import StreamSettings
 
     from .common import StreamAccess
@@ -24,11 +31,7 @@ if TYPE_CHECKING:
     epilog=example("triplewire mirror http://plant.example:8001/events http://localhost:8001/events")
 )
 @stream_options
-@click.option(
-    "--state",
-    type=click.Path(dir_okay=False, writable=True),
-    help="Continue after the event whose ID is in this file, and keep it up to date.",
-)
+@state_option
 @click.argument("from_url", callback=checked_stream)
 @click.argument("to_url", callback=checked_stream)
 def mirror(from_url: str, to_url: str, *, access: StreamAccess, state: str | None) -> None:
@@ -37,11 +40,11 @@ def mirror(from_url: str, to_url: str, *, access: StreamAccess, state: str | Non
     Events keep their IDs, so repeating one changes nothing, and none is lost when a connection breaks.  A token is sent to
     both servers.
     """
-    between(from_url, to_url, access, state)
+    run_mirror(from_url, to_url, access, state)
 
 
-def between(from_url: str, to_url: str, access: StreamAccess, state: str | None) -> None:
-    """Until told to stop; an event is at the other server before it is kept as the last."""
+def run_mirror(from_url: str, to_url: str, access: StreamAccess, state: str | None) -> None:
+    """Copy until Ctrl-C or SIGTERM; an event is at the other server before it is kept as the last."""
     settings = access.settings
     consumer = AsyncStreamConsumer(
         followed_url(from_url, "priority"),
@@ -54,11 +57,39 @@ def between(from_url: str, to_url: str, access: StreamAccess, state: str | None)
         on_disconnect=say_lost,
     )
     publisher = AsyncStreamPublisher(to_url, settings=settings, authorization=access.authorization)
-    until_told(_relay(consumer, publisher, settings))
+
+    async def work() -> None:
+        async with consumer, publisher:
+            await copy_items(consumer, publisher, settings, say_lost)
+
+    until_signal(work())
 
 
-async def _relay(
-    consumer: AsyncStreamConsumer, publisher: AsyncStreamPublisher, settings: StreamSettings
+async def copy_items(
+    consumer: AsyncStreamConsumer,
+    publisher: AsyncStreamPublisher,
+    settings: StreamSettings,
+    on_lost: Callable[[ClientError], object],
 ) -> None:
-    async with consumer, publisher:
-        await relaying.relay(consumer, publisher, settings, say_lost)
+    """Publish what comes, as many items at a time as have come, until the consumer ends.
+
+    What can't be published is tried again, and `on_lost` is told; more is read when it has been taken, and only then
+    does it count as had.
+
+    Raises:
+        BrokerRefused: one of the servers answered with an error of ours (4xx).
+        ClientError: what the consumer raises.
+    """
+    backoff = Backoff(SystemRandom(), settings)
+    async for batch in consumer.batches():
+        while True:
+            try:
+                await publisher.publish(*batch)
+            except (ConnectionLost, BrokerRefused) as error:
+                if isinstance(error, BrokerRefused) and error.status < 500 and error.status not in BUSY:
+                    raise
+                on_lost(error)
+                await asyncio.sleep(backoff.next_s())
+            else:
+                backoff.reset()
+                break

@@ -2,19 +2,114 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import functools
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from triplewire.clients.commands.common import with_options
 from triplewire.clients.commands.help import example
+from triplewire.clients.commands.serve import as_overrides, config_option, ports_in_use, set_option
 
-from . import relay_overlay
 from .common import checked_stream, stream_options
-from .relay_overlay import overlay_options
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+    from pathlib import Path
+
     from .common import StreamAccess
-    from .relay_overlay import Overlay
+
+C = TypeVar("C", bound="Callable[..., object]")
+
+
+@dataclass(frozen=True, slots=True)
+class Overlay:
+    """What was said of the overlay: the options of `overlay_options`."""
+
+    trackers: tuple[str, ...] = ()
+    streams: tuple[str, ...] = ()
+    node: str | None = None
+    region: str | None = None
+    host: str | None = None
+    stream_port: int | None = None
+    link_port: int | None = None
+    streams_at: str | None = None
+    links_at: str | None = None
+    secure: bool = False
+    config_path: Path | None = None
+    settings: tuple[str, ...] = ()
+
+    def __bool__(self) -> bool:
+        return self != Overlay()
+
+    def overrides(self, access: StreamAccess) -> list[str]:
+        """The same as settings; `access` is how this process is known to the trackers.
+
+        Raises:
+            click.UsageError: it can't be known so.
+        """
+        given = {
+            "relay.trackers": ",".join(self.trackers) or None,
+            "relay.node": self.node,
+            "relay.region": self.region,
+            "relay.host": self.host,
+            # With tokens the streams are for the network over TLS only
+            "stream.host": None if self.secure else self.host,
+            "tls.host": self.host,
+            "stream.port": self.stream_port,
+            "relay.port": self.link_port,
+            "relay.streams_at": self.streams_at,
+            "relay.links_at": self.links_at,
+            "security.enabled": "true" if self.secure else None,
+            **_identity(access),
+            **{f"streams.{stream}.overlay": "true" for stream in self.streams},
+        }
+        return as_overrides(given, self.settings)
+
+
+def overlay_options(command: C) -> C:
+    """All of them, as one argument `overlay`."""
+
+    @functools.wraps(command)
+    def with_overlay(*args: Any, **given: Any) -> object:
+        overlay = Overlay(**{name: given.pop(name) for name in Overlay.__slots__})
+        return command(*args, overlay=overlay, **given)
+
+    options: C = with_options(_OPTIONS, with_overlay)
+    return options
+
+
+_OPTIONS = (
+    click.option(
+        "--tracker", "trackers", metavar="URL", multiple=True, help="Tracker to ask; repeat it for fallbacks."
+    ),
+    click.option(
+        "--stream", "streams", metavar="NAME", multiple=True, help="Stream to serve; repeat it for several."
+    ),
+    click.option("--node", metavar="ID", help="Name of this relay.  [a new one]"),
+    click.option(
+        "--region", metavar="NAME", help="Region of this relay: links within a region are preferred."
+    ),
+    click.option(
+        "--host", metavar="ADDRESS", help="Listen at this address; with --secure, over TLS only.  [127.0.0.1]"
+    ),
+    click.option(
+        "--stream-port", type=int, metavar="PORT", help="Port for consumers and publishers.  [8001]"
+    ),
+    click.option("--link-port", type=int, metavar="PORT", help="Port for other relays.  [8002]"),
+    click.option(
+        "--streams-at",
+        metavar="URL",
+        help="Public URL of the stream port, where it differs from the address above.",
+    ),
+    click.option(
+        "--links-at", metavar="URL", help="Public URL of the port for other relays, where it differs."
+    ),
+    click.option("--secure", is_flag=True, help="Require a token of consumers and publishers."),
+    config_option,
+    set_option,
+)
 
 
 @click.command(epilog=example("triplewire relay --tracker http://localhost:8003 --stream news"))
@@ -40,11 +135,37 @@ def relay(
     if from_url is None or to_url is None:
         if from_url is not None or state is not None or not overlay:
             raise click.UsageError("give FROM_URL and TO_URL, or --tracker and --stream")
-        relay_overlay.run(overlay, access)
+        _serve(overlay, access)
     elif overlay:
         raise click.UsageError("FROM_URL and TO_URL exclude the options of an overlay: --tracker and so on")
     else:
-        # Here, so that a relay loads no clients of streams
-        from .mirror import between  # noqa: PLC0415
+        from .mirror import run_mirror  # noqa: PLC0415 - a relay loads no clients of streams
 
-        between(from_url, to_url, access, state)
+        run_mirror(from_url, to_url, access, state)
+
+
+def _serve(overlay: Overlay, access: StreamAccess) -> None:
+    """Serve until told to stop."""
+    from triplewire.broker import config  # noqa: PLC0415 - the help loads no server
+    from triplewire.broker.server.relay import run  # noqa: PLC0415 - the help loads no server
+
+    found = config.load(path=overlay.config_path, overrides=overlay.overrides(access))
+    ports = {
+        "--stream-port": (found.stream.host, found.stream.port),
+        "--link-port": (found.relay.host, found.relay.port),
+    }
+    with ports_in_use(ports):
+        run(found)
+
+
+def _identity(access: StreamAccess) -> dict[str, str | None]:
+    who = access.access
+    if who.token is not None or who.insecure:
+        raise click.UsageError(
+            "--token and --insecure are for FROM_URL and TO_URL; trackers know an --identity"
+        )
+    return {
+        "relay.identity": who.identity,
+        "relay.login": access.broker_url if who.identity else None,
+        "relay.ca": who.ca_file,
+    }

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Store, Triple, parse
 
-from triplewire.clients.commands.batches import Unaddressable, batches
+from triplewire.clients.commands.load import Unaddressable, batches
 
 P = NamedNode("http://example.org/p")
 nodes = st.one_of(

@@ -13,7 +13,6 @@ from support.running import RunningBroker
 
 from triplewire.broker.errors import BrokerRefused, ClientError
 from triplewire.clients import AsyncConnection, ClientSettings, connect
-from triplewire.clients.connections import sender
 from triplewire.clients.connections.outbox import Outbox
 
 QUICK = ClientSettings(timeout_s=5, retries=1, backoff_first_s=0.01, backoff_longest_s=0.1)
@@ -75,7 +74,7 @@ async def test_who_gives_up_in_time_changes_nothing(fake):
 
 async def test_a_file_that_fails_for_a_while_ends_nothing(fake, tmp_path, monkeypatch):
     """What could not be taken out comes again with its key, and what follows is sent."""
-    monkeypatch.setattr(sender, "_REST_S", 0.01)
+    monkeypatch.setattr("triplewire.clients.connections.outbox._REST_S", 0.01)
     drop, failures = Outbox.drop, [ClientError("no space")] * 2
 
     def failing(self, place):

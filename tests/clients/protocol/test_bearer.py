@@ -3,8 +3,7 @@
 import pytest
 
 from triplewire.broker.wire.subscribe import RenewMessage, decode_client
-from triplewire.clients.protocol.authorization import Token
-from triplewire.clients.protocol.bearer import RENEW, Bearer
+from triplewire.clients.protocol.authorization import RENEW, Bearer, Token
 
 
 class Tokens:

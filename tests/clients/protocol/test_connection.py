@@ -10,9 +10,8 @@ from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.broker.model import Bindings, BindingsDelta, Failure, Notification, Query
 from triplewire.broker.wire.subscribe import Renewed, RenewMessage, decode_client, encode_broker
 from triplewire.clients.callbacks import Callbacks
-from triplewire.clients.protocol.authorization import Authorize, Token
+from triplewire.clients.protocol.authorization import RENEW, Authorize, Token
 from triplewire.clients.protocol.backoff import Backoff
-from triplewire.clients.protocol.bearer import RENEW
 from triplewire.clients.protocol.connection import (
     Connect,
     Hang,

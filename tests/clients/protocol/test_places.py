@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from triplewire.clients.protocol.places import Places
+from triplewire.clients.protocol.addresses import Places
 
 
 def test_the_one_that_answers_stays_the_first():

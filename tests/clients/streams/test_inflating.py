@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import BrokerMisbehaved
-from triplewire.clients.streams.inflating import Inflating
+from triplewire.clients.streams.following import Inflating
 
 TEXT = b"a stream that never ends, " * 40
 

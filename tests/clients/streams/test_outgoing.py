@@ -1,7 +1,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.clients.streams.outgoing import Outgoing
+from triplewire.clients.streams.continuous import Outgoing
 from triplewire.clients.streams.settings import StreamSettings
 
 

@@ -7,7 +7,7 @@ import pytest
 from triplewire.broker.errors import BrokerRefused
 from triplewire.broker.wire.items import PUBLISHED
 from triplewire.clients.protocol.flows import Reply
-from triplewire.clients.streams.redirects import MOST_HOPS, Origin, Trail, Trust
+from triplewire.clients.streams.places import MOST_HOPS, Origin, Trail, Trust
 
 TRACKER = "https://tracker.example/consume/events/compressed"
 STREAM = "https://host.example/events/compressed"

@@ -4,8 +4,8 @@ import pytest
 from support.fake_stream import FakeStream
 
 from triplewire.broker.errors import BrokerRefused
+from triplewire.clients.commands.streams.mirror import copy_items
 from triplewire.clients.streams import AsyncStreamConsumer, AsyncStreamPublisher
-from triplewire.clients.streams.relaying import relay
 
 
 @pytest.fixture
@@ -28,7 +28,7 @@ async def test_what_comes_is_published_before_more_is_read(stream, target, quick
         AsyncStreamConsumer(f"{stream.url}/priority", settings=quick) as consumer,
         AsyncStreamPublisher(target.url, settings=quick) as publisher,
     ):
-        task = asyncio.create_task(relay(consumer, publisher, quick, lost.append))
+        task = asyncio.create_task(copy_items(consumer, publisher, quick, lost.append))
         await reached(lambda: stream.followers)
         stream.publish(item(1), item(2))
         await reached(lambda: lost)
@@ -54,5 +54,5 @@ async def test_a_refusal_ends_it(stream, target, quick, item):
         AsyncStreamPublisher(target.url, settings=quick) as publisher,
     ):
         with pytest.raises(BrokerRefused, match="not you"):
-            await relay(consumer, publisher, quick, print)
+            await copy_items(consumer, publisher, quick, print)
     assert consumer.last_seen == "none"

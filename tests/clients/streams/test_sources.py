@@ -1,7 +1,8 @@
 import pytest
 
+from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import PUBLISHED, ItemError, encode_item
-from triplewire.clients.streams.sources import Lines, Whole, WireItems
+from triplewire.clients.commands.streams.publish import Lines, Whole
 
 
 def bodies(source, *pieces):
@@ -12,7 +13,7 @@ def bodies(source, *pieces):
 def test_items_are_read_as_they_are_on_the_wire(item):
     """Byte by byte, too."""
     wire = encode_item(item(1)) + encode_item(item(2))
-    source = WireItems()
+    source = ItemReader()
 
     assert [each for byte in wire for each in source.feed(bytes([byte]))] == [item(1), item(2)]
     assert source.finish() == []
@@ -20,7 +21,7 @@ def test_items_are_read_as_they_are_on_the_wire(item):
 
 def test_an_item_that_is_cut_off_is_an_error(item):
     """At the end only."""
-    source = WireItems()
+    source = ItemReader()
     assert source.feed(encode_item(item(1))[:-1]) == []
     with pytest.raises(ItemError, match="missing"):
         source.finish()

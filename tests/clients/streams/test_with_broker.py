@@ -16,6 +16,7 @@ from support.strict_consumer import LineConsumer, LineJsonConsumer, StrictConsum
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.clients import cli
+from triplewire.clients.commands.streams.mirror import copy_items
 from triplewire.clients.streams import (
     AsyncContinuousPublisher,
     AsyncStreamConsumer,
@@ -26,7 +27,6 @@ from triplewire.clients.streams import (
     StreamPublisher,
     StreamSettings,
 )
-from triplewire.clients.streams.relaying import relay
 
 STREAMS = """
 [streams.events]
@@ -194,7 +194,7 @@ async def test_a_relay_goes_from_one_stream_to_another(url, item):
     copy = url.removesuffix("events") + "copy"
     consumer = AsyncStreamConsumer(f"{url}/priority", settings=QUICK, compressed=False)
     publisher = AsyncStreamPublisher(copy, settings=QUICK)
-    task = asyncio.create_task(relay(consumer, publisher, QUICK, print))
+    task = asyncio.create_task(copy_items(consumer, publisher, QUICK, print))
     try:
         async with AsyncStreamConsumer(copy, settings=QUICK) as follower, AsyncStreamPublisher(url) as first:
             came = asyncio.create_task(anext(follower.batches()))
