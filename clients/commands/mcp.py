@@ -89,8 +89,7 @@ def mcp(  # noqa: PLR0913 - one for each option
     which is allowed at a loopback address only.
     """
     try:
-        # Other commands need none of it.
-        from triplewire.clients.mcp.serving import Place, over_http, over_stdio  # noqa: PLC0415
+        from triplewire.clients.mcp.serving import Place, over_http, over_stdio  # noqa: PLC0415 - it needs the extra
     except ModuleNotFoundError as error:
         missing = (error.name or "").partition(".")[0]
         if missing not in _OURS:
@@ -120,9 +119,9 @@ def _broker(  # noqa: PLR0913 - what the options say
     *,
     read_only: bool,
 ) -> BrokerServer:
-    from triplewire.clients.mcp.addressing import Addressing, streams_beside  # noqa: PLC0415
-    from triplewire.clients.mcp.limits import Limits  # noqa: PLC0415
-    from triplewire.clients.mcp.server import BrokerServer  # noqa: PLC0415
+    from triplewire.clients.mcp.limits import Limits  # noqa: PLC0415 - it needs the extra
+    from triplewire.clients.mcp.link import Addressing, streams_beside  # noqa: PLC0415 - it needs the extra
+    from triplewire.clients.mcp.server import BrokerServer  # noqa: PLC0415 - it needs the extra
 
     limits = Limits.of(given)
     if profile is None:

@@ -36,7 +36,7 @@ class Caller:
     def __init__(
         self, settings: ClientSettings, authorization: Authorization | None, limits: Limits, publish: Publish
     ) -> None:
-        self.link = Link(settings, authorization, limits, on_lost=self._lost, on_back=self._back)
+        self.link = Link(settings, authorization, limits)
         self.used_at = time.monotonic()
         self.calls = 0  # that are under way
         self._limits = limits
@@ -157,16 +157,6 @@ class Caller:
         followed.end(why)
         await self._leave(followed)
 
-    def _lost(self, url: str) -> None:
-        for followed in self.followed:
-            if followed.url == url:
-                followed.lost()
-
-    def _back(self, url: str) -> None:
-        for followed in self.followed:
-            if followed.url == url:
-                followed.back()
-
     def _changed(self, name: str) -> None:
         if name not in self._changing:
             self._changing.add(name)
@@ -189,11 +179,7 @@ class Callers:
     """The callers by their token; over stdio there is one, None, with the credentials that the command was given."""
 
     def __init__(
-        self,
-        settings: ClientSettings,
-        authorization: Authorization | None,
-        limits: Limits,
-        publish: Publish,
+        self, settings: ClientSettings, authorization: Authorization | None, limits: Limits, publish: Publish
     ) -> None:
         self._settings = settings
         self._authorization = authorization

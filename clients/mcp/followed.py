@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import re
+from collections import deque
+from dataclasses import dataclass
 from datetime import UTC, datetime
-from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from pyoxigraph import Literal
@@ -13,13 +14,12 @@ from pyoxigraph import Literal
 from triplewire.clients.callbacks import Callbacks
 
 from .errors import ToolRefused, told
-from .history import Change, History
 from .rows import fitting, size
 
 if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Iterator
 
+    from triplewire.broker.errors import ConnectionLost
     from triplewire.broker.model import Notification, Row, Term
     from triplewire.clients.live_query import LiveQuery
 
@@ -34,6 +34,68 @@ _BARE = {
     f"{_XSD}double": re.compile(r"[+-]?(?:[0-9]+\.[0-9]*|\.[0-9]+|[0-9]+)[eE][+-]?[0-9]+"),
     f"{_XSD}boolean": re.compile(r"true|false"),
 }
+SCHEME = "triplewire://subscriptions/"
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """Rows that came into the answer and rows that left it, as they are shown; `at` is a time as text."""
+
+    number: int
+    at: str
+    added: list[list[str | None]]
+    removed: list[list[str | None]]
+    after_loss: bool = False  # what changed while the connection was lost, told as one
+
+    @property
+    def rows(self) -> int:
+        """How many there are in it."""
+        return len(self.added) + len(self.removed)
+
+
+class History:
+    """What has changed in an answer: no more than `most_changes`, and no more than `most_rows` in all of them.
+
+    Changes are numbered from 1; 0 is the first answer.  A reader says behind which number it wants to begin.  Where changes
+    were dropped, or the connection was lost meanwhile, the reading has a marker: the present answer is right all the same.
+    """
+
+    def __init__(self, most_changes: int, most_rows: int) -> None:
+        self._most_changes = most_changes
+        self._most_rows = most_rows
+        self._changes: deque[Change] = deque()
+        self._rows = 0
+        self.number = 0  # of the last change
+
+    def add(self, change: Change) -> None:
+        """Keep a change, whose number is the next one, and let the oldest go where there are too many."""
+        assert change.number == self.number + 1
+        self.number = change.number
+        self._changes.append(change)
+        self._rows += change.rows
+        while self._changes and (len(self._changes) > self._most_changes or self._rows > self._most_rows):
+            self._rows -= self._changes.popleft().rows
+
+    def lost(self) -> None:
+        """What changes next can't be told: it takes a number, and is a gap for who reads."""
+        self._changes.clear()
+        self._rows = 0
+        self.number += 1
+
+    def since(self, number: int) -> Iterator[Change]:
+        """The changes behind that number that are kept, in their order."""
+        return (change for change in self._changes if change.number > number)
+
+    def gap(self, number: int) -> dict[str, Any] | None:
+        """Which changes behind that number are not kept; None where all are."""
+        first = next((change.number for change in self.since(number)), self.number + 1)
+        if first <= number + 1:
+            return None
+        return {
+            "from": number + 1,
+            "to": first - 1,
+            "note": "These changes are no longer kept. The present answer has their outcome.",
+        }
 
 
 def shown(term: Term) -> str:
@@ -48,9 +110,6 @@ def shown(term: Term) -> str:
 def shown_row(row: Iterable[Term | None] | Row) -> list[str | None]:
     """A row; an unbound variable is None."""
     return [None if term is None else shown(term) for term in row]
-
-
-SCHEME = "triplewire://subscriptions/"
 
 
 class Followed(Callbacks):
@@ -88,7 +147,7 @@ class Followed(Callbacks):
         if delta.added.total() + delta.removed.total() > self._limits.history_rows:
             self._history.lost()
         else:
-            added, removed = _rows(delta.added), _rows(delta.removed)
+            added, removed = _rows(delta.added.elements()), _rows(delta.removed.elements())
             self._history.add(Change(number, _now(), added, removed, after_loss=self._was_lost))
         self._was_lost = False
         self._tell()
@@ -97,13 +156,13 @@ class Followed(Callbacks):
         """See `Callbacks`."""
         self.end(told(error) or "the subscription has failed")
 
-    def lost(self) -> None:
+    def on_disconnect(self, _: ConnectionLost) -> None:
         """The connection is lost; it is opened again, and what is missed is told as one change."""
         if self.ended is None:
             self._lost_at = _now()
             self._tell()
 
-    def back(self) -> None:
+    def on_reconnect(self, _: None) -> None:
         """The connection is there again."""
         if self._lost_at is not None:
             self._lost_at, self._was_lost = None, True
@@ -183,7 +242,8 @@ class Followed(Callbacks):
     def _answer(self, rows: int, most_bytes: int) -> dict[str, Any]:
         count = self._count()
         most = min(rows, self._limits.rows)
-        given, _ = fitting(_rows(self._bag(), most), most, most_bytes)
+        kept = () if self.live is None else self.live.kept.rows.elements()
+        given, _ = fitting(map(shown_row, kept), most, most_bytes)
         answer: dict[str, Any] = {"rows": given, "count": count}
         if len(given) < count:
             answer["note"] = f"Cut: {len(given)} of the {count} rows of the present answer are given."
@@ -197,9 +257,6 @@ class Followed(Callbacks):
     def _vars(self) -> tuple[str, ...]:
         return () if self.live is None else self.live.kept.vars
 
-    def _bag(self) -> Iterable[tuple[Row, int]]:
-        return () if self.live is None else self.live.kept.rows.items()
-
     def _count(self) -> int:
         return 0 if self.live is None else self.live.kept.rows.total()
 
@@ -208,10 +265,8 @@ class Followed(Callbacks):
         self._changed()
 
 
-def _rows(bag: Counter[Row] | Iterable[tuple[Row, int]], most: int | None = None) -> list[list[str | None]]:
-    pairs = bag.items() if hasattr(bag, "items") else bag
-    each = (row for row, times in pairs for _ in range(times))
-    return [shown_row(row) for row in islice(each, most)]
+def _rows(rows: Iterable[Row]) -> list[list[str | None]]:
+    return [shown_row(row) for row in rows]
 
 
 def _shown(change: Change, most_rows: int, most_bytes: int) -> tuple[dict[str, Any], int]:

@@ -1,27 +1,30 @@
-"""One caller's connections to the broker: HTTP for queries, updates and streams, and a WebSocket for subscriptions."""
+"""One caller's way to the broker: where its requests go, and its connections over HTTP and WebSocket."""
 
 from __future__ import annotations
 
 import json
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote
+from urllib.parse import quote, urlsplit
 
 from triplewire.broker.errors import BrokerMisbehaved, ProtocolError
+from triplewire.broker.model import Query, Update
 from triplewire.broker.wire.item_json import encode_object
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.media import N_TRIPLES, TSV, essence
+from triplewire.clients.application import Addressed
 from triplewire.clients.async_subscriber import AsyncSubscriber
+from triplewire.clients.protocol.addresses import Addresses, socket_url
 from triplewire.clients.protocol.exchange import AsyncHttpDriver
-from triplewire.clients.protocol.flows import Call, SparqlFlows
+from triplewire.clients.protocol.flows import Call, Method, SparqlFlows
 
 from .errors import ToolRefused
 from .rows import CutAnswer, fitting
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
-    from triplewire.broker.model import Query, Update
-    from triplewire.clients.application import Addressed
+    from triplewire.clients.application import Application
     from triplewire.clients.callbacks import Callbacks
     from triplewire.clients.live_query import LiveQuery
     from triplewire.clients.protocol.authorization import Authorization
@@ -30,28 +33,64 @@ if TYPE_CHECKING:
 
     from .limits import Limits
 
+STREAM_PORTS = {"http": 8001, "https": 8444}
 _ANSWERS = f"{TSV.media_type}, {N_TRIPLES.media_type};q=0.9"
 _CATALOGUE = "application/ld+json"
 _ITEMS = "application/ztreamy-stream"
 
 
-class Link:
-    """Asks and changes a broker as one caller; `on_lost` and `on_back` hear of a WebSocket, by its URL."""
+@dataclass(frozen=True, slots=True)
+class Addressing:
+    """Where requests go: to the broker at `url`, or, where that is None, where the profile sends them.
 
-    def __init__(
-        self,
-        settings: ClientSettings,
-        authorization: Authorization | None,
-        limits: Limits,
-        *,
-        on_lost: Callable[[str], None],
-        on_back: Callable[[str], None],
-    ) -> None:
+    One of the two is there.  `streams` is the base of the stream port, as `http://localhost:8001`.
+    """
+
+    url: str | None
+    application: Application | None
+    streams: str
+
+    def query(self, text: str, values: Mapping[str, object] | None = None) -> Addressed[Query]:
+        """A SPARQL text, or with a profile also a query's id; raises ProfileError."""
+        if self.application is None:
+            return Addressed(Query(text), self._at.query)
+        to = self.application.query(text, values or {})
+        return to if self.url is None else replace(to, url=self._at.query, method=Method.POST)
+
+    def update(self, text: str, values: Mapping[str, object] | None = None) -> Addressed[Update]:
+        """As `query`."""
+        if self.application is None:
+            return Addressed(Update(text), self._at.update)
+        to = self.application.update(text, values or {})
+        return to if self.url is None else replace(to, url=self._at.update, method=Method.POST)
+
+    def subscription(self, text: str, values: Mapping[str, object] | None = None) -> Addressed[Query]:
+        """As `query`."""
+        if self.application is None:
+            return Addressed(Query(text), self._at.subscribe)
+        to = self.application.subscription(text, values or {})
+        return to if self.url is None else replace(to, url=socket_url(self.url))
+
+    @property
+    def _at(self) -> Addresses:
+        assert self.url is not None  # without a profile it was given
+        return Addresses.of(self.url)
+
+
+def streams_beside(url: str) -> str:
+    """Where the stream port of a broker is by default: on the host of its HTTP port."""
+    parts = urlsplit(url)
+    host = parts.hostname or "localhost"
+    return f"{parts.scheme}://{f'[{host}]' if ':' in host else host}:{STREAM_PORTS[parts.scheme]}"
+
+
+class Link:
+    """Asks and changes a broker as one caller."""
+
+    def __init__(self, settings: ClientSettings, authorization: Authorization | None, limits: Limits) -> None:
         self._settings = settings
         self._authorization = authorization
         self._limits = limits
-        self._on_lost = on_lost
-        self._on_back = on_back
         self._flows = SparqlFlows(settings, authorization)
         self._driver = AsyncHttpDriver(settings)
         self._subscribers: dict[str, AsyncSubscriber] = {}  # by URL: a profile names a few
@@ -75,11 +114,7 @@ class Link:
         """Subscribe; raises ClientError."""
         if to.url not in self._subscribers:
             self._subscribers[to.url] = AsyncSubscriber(
-                to.url,
-                settings=self._settings,
-                authorization=self._authorization,
-                on_disconnect=lambda _: self._on_lost(to.url),
-                on_reconnect=lambda _: self._on_back(to.url),
+                to.url, settings=self._settings, authorization=self._authorization
             )
         return await self._subscribers[to.url].follow(to.operation, None, callbacks)
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import logging
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from importlib.metadata import version
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl, urlsplit
 
 import anyio
 from mcp.server.lowlevel import Server
+from mcp.server.subscriptions import InMemorySubscriptionBus, ListenHandler, ResourceUpdated
 from mcp.shared.exceptions import MCPError
 from mcp.types import (
     INVALID_PARAMS,
@@ -28,13 +29,13 @@ from mcp.types import (
 from .callers import Callers
 from .errors import ToolRefused, told
 from .followed import SCHEME
-from .listening import Listening
 from .tools import Tools, as_text
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Iterator
 
     from mcp.server.context import ServerRequestContext
+    from mcp.server.session import ServerSession
     from mcp.types import (
         CallToolRequestParams,
         PaginatedRequestParams,
@@ -48,13 +49,14 @@ if TYPE_CHECKING:
     from triplewire.clients.protocol.authorization import Authorization
     from triplewire.clients.settings import ClientSettings
 
-    from .addressing import Addressing
     from .callers import Caller
     from .limits import Limits
+    from .link import Addressing
 
     Context = ServerRequestContext[Any]
 
 logger = logging.getLogger("triplewire.clients.mcp")
+_JSON = "application/json"
 
 
 def _instructions(*, read_only: bool) -> str:
@@ -64,9 +66,6 @@ def _instructions(*, read_only: bool) -> str:
         "tells exactly which rows of an answer were added and removed by each change. Look at what there is before you "
         "write a query, and use LIMIT."
     )
-
-
-_JSON = "application/json"
 
 
 class BrokerServer:
@@ -239,3 +238,63 @@ def _words(error: Exception) -> str:
         logger.error("! a tool failed", exc_info=error)
         return "The server failed; its log says why."
     return words
+
+
+class Listening:
+    """Tells who listens that a resource has changed: streams of updates (2026-07-28), and sessions of the revisions before.
+
+    A resource is told of to those only whose subscription it is.
+    """
+
+    def __init__(self, limits: Limits) -> None:
+        self._bus = InMemorySubscriptionBus()
+        self._streams = ListenHandler(self._bus, max_subscriptions=limits.sessions)
+        # By resource, of whose one caller it is the last that asked
+        self._sessions: dict[str, ServerSession] = {}
+
+    async def publish(self, uri: str, gone: bool) -> None:
+        """A resource has changed, or is gone, which is the last that is told of it."""
+        await self._bus.publish(ResourceUpdated(uri=uri))
+        session = self._sessions.get(uri)
+        if session is not None:
+            try:
+                await session.send_resource_updated(uri)
+            except Exception as error:  # noqa: BLE001 - the session is gone, in whatever way
+                logger.info("a session is not told any more: %s", type(error).__name__)
+                gone = True
+        if gone:
+            self.remove(uri)
+
+    async def listen(
+        self, ctx: ServerRequestContext[Any], params: SubscriptionsListenRequestParams, caller: Caller
+    ) -> SubscriptionsListenResult:
+        """Serve one stream of updates until the client ends it; it gets those of its own subscriptions."""
+        names = {followed.uri: followed.name for followed in caller.followed}
+        asked = params.notifications.resource_subscriptions or []
+        own = [uri for uri in asked if uri in names]
+        wanted = params.notifications.model_copy(update={"resource_subscriptions": own})
+        with ExitStack() as listening:
+            for uri in own:
+                listening.enter_context(_listens(caller, names[uri]))
+            return await self._streams(ctx, params.model_copy(update={"notifications": wanted}))
+
+    def add(self, uri: str, session: ServerSession) -> None:
+        """A session of a revision before 2026-07-28 wants to hear of a resource."""
+        self._sessions[uri] = session
+
+    def remove(self, uri: str) -> None:
+        """It wants to no more, or the resource is gone."""
+        self._sessions.pop(uri, None)
+
+    def close(self) -> None:
+        """End every stream with a goodbye."""
+        self._streams.close()
+
+
+@contextmanager
+def _listens(caller: Caller, name: str) -> Iterator[None]:
+    caller.listens(name, 1)
+    try:
+        yield
+    finally:
+        caller.listens(name, -1)

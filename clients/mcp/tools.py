@@ -16,8 +16,7 @@ from triplewire.spu.analysis.analysis import analyse
 from triplewire.spu.explanation import explanation
 
 from .errors import ToolRefused
-from .profile_tools import ProfileTool, profile_tools
-from .schemas import base_tools
+from .schemas import ProfileTool, base_tools, profile_tools
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -27,21 +26,19 @@ if TYPE_CHECKING:
     from triplewire.broker.model import Update
     from triplewire.clients.application import Addressed
 
-    from .addressing import Addressing
     from .callers import Caller
     from .limits import Limits
+    from .link import Addressing
 
     Work = Callable[[Caller, dict[str, Any]], Awaitable[dict[str, Any]]]
+_LONGEST_MISTAKE = 300
 
 
 def explained(query: Query) -> dict[str, Any]:
     """The way it is followed (`followed`), and the patterns of the quads that touch it (`touched_by`)."""
     config = SparqlConfig()
     known = partial(analyse, base_iri=config.base_iri, prefixes=config.prefixes)
-    return asdict(explanation(Query(query.sparql, query.default_graphs, query.named_graphs), known))
-
-
-_LONGEST_MISTAKE = 300
+    return asdict(explanation(query, known))
 
 
 class Tools:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from triplewire.clients.application import Application
-from triplewire.clients.mcp.addressing import Addressing, streams_beside
+from triplewire.clients.mcp.link import Addressing, streams_beside
 from triplewire.clients.protocol.flows import Method
 from triplewire.jsap.profile import Profile
 

@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 from pyoxigraph import Literal
 
-from triplewire.broker.errors import BrokerRefused
+from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.broker.model import BindingsDelta, Notification, Query
 from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.mcp.errors import ToolRefused
@@ -127,9 +127,9 @@ def test_no_reading_is_longer_than_an_answer_may_be():
 def test_a_lost_connection_is_said_and_so_is_what_it_hid():
     """The change behind it is marked, and no other."""
     told = Told()
-    told.followed.lost()
+    told.followed.on_disconnect(ConnectionLost("gone"))
     assert told.read()["state"].startswith("connection lost at ")
-    told.followed.back()
+    told.followed.on_reconnect(None)
     assert told.read()["state"] == "live"
     told.change(["a"])
     told.change(["b"])
@@ -144,7 +144,7 @@ def test_the_end_says_why():
     told = Told()
     told.followed.on_error(BrokerRefused("forbidden", 403, "revoked"))
     told.followed.end("another reason")
-    told.followed.lost()
+    told.followed.on_disconnect(ConnectionLost("gone"))
     read = told.read()
     assert (read["state"], "revoked" in read["ended"]) == ("ended", True)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.clients.mcp.history import Change, History
+from triplewire.clients.mcp.followed import Change, History
 
 
 def change(number, rows=1):

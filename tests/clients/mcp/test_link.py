@@ -16,13 +16,7 @@ from triplewire.clients.settings import ClientSettings
 
 @pytest.fixture
 async def link():
-    made = Link(
-        ClientSettings(timeout_s=5),
-        lambda: "the-token",
-        Limits(scanned_bytes=1000),
-        on_lost=lambda _: None,
-        on_back=lambda _: None,
-    )
+    made = Link(ClientSettings(timeout_s=5), lambda: "the-token", Limits(scanned_bytes=1000))
     yield made
     await made.close()
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from triplewire.clients.mcp.limits import Limits
-from triplewire.clients.mcp.listening import Listening
+from triplewire.clients.mcp.server import Listening
 
 
 class Session:

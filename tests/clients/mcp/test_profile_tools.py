@@ -10,7 +10,7 @@ import pytest
 from tests.support.agents import over_stdio
 from tests.support.running import RunningBroker
 from triplewire.clients.mcp.limits import Limits
-from triplewire.clients.mcp.profile_tools import profile_tools
+from triplewire.clients.mcp.schemas import profile_tools
 from triplewire.jsap.profile import Profile
 
 DOCUMENT = {

@@ -7,9 +7,9 @@ import json
 
 import pytest
 
-from triplewire.clients.mcp.addressing import Addressing
 from triplewire.clients.mcp.errors import ToolRefused
 from triplewire.clients.mcp.limits import Limits
+from triplewire.clients.mcp.link import Addressing
 from triplewire.clients.mcp.tools import Tools, as_text
 
 
