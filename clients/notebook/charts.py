@@ -11,10 +11,10 @@ import threading
 import time
 import uuid
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from . import pictures
-from .series import Choice
+from .pictures import Choice
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -23,14 +23,8 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from .live import Live
-
-
-class Screen(Protocol):
-    """Something that shows the last picture."""
-
-    def show(self, picture: bytes, words: str) -> None:
-        """Show this PNG in the place of the one before; `words` are for who can't see it."""
-        ...
+logger = logging.getLogger("triplewire.clients")
+_LOOK_S = 0.5  # how often a chart that is not to be drawn sees that it was stopped
 
 
 class CellScreen:
@@ -41,7 +35,7 @@ class CellScreen:
         self._shown = False
 
     def show(self, picture: bytes, words: str) -> None:
-        """See `Screen`."""
+        """Show this PNG in the place of the one before; `words` are for who can't see it."""
         from IPython.display import display, update_display  # noqa: PLC0415 - there where a notebook is
 
         data = {"image/png": base64.b64encode(picture).decode("ascii"), "text/plain": words}
@@ -58,7 +52,7 @@ class FileScreen:
         self._path = Path(path)
 
     def show(self, picture: bytes, words: str) -> None:  # noqa: ARG002 - a PNG has no place for them
-        """See `Screen`; raises OSError where the file can't be written."""
+        """As `CellScreen.show`; raises OSError where the file can't be written."""
         number, name = tempfile.mkstemp(prefix=f".{self._path.name}.", dir=self._path.parent)
         try:
             with os.fdopen(number, "wb") as file:
@@ -75,11 +69,6 @@ def in_notebook() -> bool:
     ipython: Any = sys.modules.get("IPython")  # a kernel has loaded it
     shell = None if ipython is None else ipython.get_ipython()
     return getattr(shell, "kernel", None) is not None
-
-
-logger = logging.getLogger("triplewire.clients")
-
-_LOOK_S = 0.5  # how often a chart that is not to be drawn sees that it was stopped
 
 
 def chart(  # noqa: PLR0913 - all but the live query are keywords
@@ -110,7 +99,7 @@ def chart(  # noqa: PLR0913 - all but the live query are keywords
     choice = Choice(x, (y,) if isinstance(y, str) else tuple(y), by, points)
     if not choice.y or points < 1 or every_s <= 0:
         raise ValueError("y names at least one variable, points is at least 1, and every_s more than 0")
-    screen: Screen | None = None
+    screen: CellScreen | FileScreen | None = None
     if to is not None:
         screen = FileScreen(to)
     elif in_notebook():
@@ -125,7 +114,7 @@ class Chart:
         self,
         live: Live,
         choice: Choice,
-        screen: Screen | None,
+        screen: CellScreen | FileScreen | None,
         *,
         title: str,
         every_s: float,

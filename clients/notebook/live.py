@@ -13,8 +13,7 @@ from triplewire.clients.client_credentials import tokens_for
 from triplewire.clients.protocol.addresses import subscribe_url
 from triplewire.clients.subscriber import Subscriber
 
-from .change_log import changes_frame
-from .feed import Feed
+from .feed import Feed, changes_frame
 from .frames import frame
 
 if TYPE_CHECKING:

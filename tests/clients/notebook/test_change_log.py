@@ -2,7 +2,7 @@ from datetime import UTC, datetime
 
 from pyoxigraph import Literal
 
-from triplewire.clients.notebook.change_log import Change, ChangeLog, changes_frame
+from triplewire.clients.notebook.feed import Change, ChangeLog, changes_frame
 
 NOON = datetime(2026, 5, 4, 12, tzinfo=UTC)
 

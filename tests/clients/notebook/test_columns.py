@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
-from triplewire.clients.notebook.columns import column
+from triplewire.clients.notebook.frames import column
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 

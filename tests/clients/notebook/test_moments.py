@@ -2,7 +2,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from triplewire.clients.notebook.columns import Moment
+from triplewire.clients.notebook.frames import Moment
 
 
 def nanoseconds(*parts):

@@ -4,8 +4,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from triplewire.clients.notebook.pictures import draw, new_figure, png, say, shortened
-from triplewire.clients.notebook.series import SERIES, Series
+from triplewire.clients.notebook.pictures import SERIES, Series, draw, new_figure, png, say, shortened
 
 
 def series(name="t", x=(1.0, 2.0), y=(3.0, 4.0), dtype=float):

@@ -2,7 +2,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from triplewire.clients.notebook.series import Choice
+from triplewire.clients.notebook.pictures import Choice
 
 DATA = pd.DataFrame(
     {
