@@ -82,19 +82,19 @@ def endpoint(url: str, operation: str) -> dict[str, Any]:
     }
 
 
-def until_stopped(work: Coroutine[Any, Any, int]) -> int:
-    """Run `work` until it ends, or is cancelled by SIGINT or SIGTERM, which is a good end; its exit code."""
+def until_stopped(work: Coroutine[Any, Any, int | None]) -> int:
+    """Run `work` until it ends, or is cancelled by SIGINT or SIGTERM, which is a good end; its exit code, 0 for None."""
     return asyncio.run(_until_stopped(work))
 
 
-async def _until_stopped(work: Coroutine[Any, Any, int]) -> int:
+async def _until_stopped(work: Coroutine[Any, Any, int | None]) -> int:
     loop = asyncio.get_running_loop()
     task = asyncio.create_task(work)
     for number in (signal.SIGINT, signal.SIGTERM):
         with contextlib.suppress(NotImplementedError):  # Windows: Ctrl-C raises KeyboardInterrupt instead
             loop.add_signal_handler(number, task.cancel)
     try:
-        return await task
+        return await task or 0
     except asyncio.CancelledError:
         return 0
 

@@ -16,9 +16,6 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("triplewire.conf")
 
-_TOO_MANY_REQUESTS = 429
-_SERVERS_OWN = 500  # and above: the request may be right, and another time it may go well
-
 
 async def persistently(
     update: Callable[[], Awaitable[object]],
@@ -37,7 +34,8 @@ async def persistently(
         try:
             await update()
         except (ConnectionLost, BrokerRefused) as error:
-            if not _passes(error):
+            # From 500 on the request may be right, and another time it may go well
+            if isinstance(error, BrokerRefused) and error.status != 429 and error.status < 500:
                 raise
             wait_s = backoff.next_s()
             logger.warning("! %s; again in %.1f s", error, wait_s)
@@ -53,9 +51,3 @@ async def _comes(event: asyncio.Event, within_s: float) -> bool:
             return await event.wait()
     except TimeoutError:
         return False
-
-
-def _passes(error: ConnectionLost | BrokerRefused) -> bool:
-    return isinstance(error, ConnectionLost) or (
-        error.status == _TOO_MANY_REQUESTS or error.status >= _SERVERS_OWN
-    )

@@ -61,24 +61,20 @@ class Tally(Listener):
         self.totals = Totals()
         self.moved = asyncio.Event()
 
-    def on_message(self, message: Message) -> None:
+    def on_message(self, _: Message) -> None:
         """See `Listener`."""
-        del message
         self.totals.received += 1
 
-    def on_known(self, message: NamedNode) -> None:
+    def on_known(self, _: NamedNode) -> None:
         """See `Listener`."""
-        del message
         self.totals.known += 1
 
-    def on_delivered(self, message: NamedNode) -> None:
+    def on_delivered(self, _: NamedNode) -> None:
         """See `Listener`."""
-        del message
         self.totals.delivered += 1
 
-    def on_removed(self, message: NamedNode) -> None:
+    def on_removed(self, _: NamedNode) -> None:
         """See `Listener`."""
-        del message
         self.totals.removed += 1
         self.moved.set()
 
@@ -87,9 +83,8 @@ class Tally(Listener):
         self.totals.events += 1
         self.moved.set()
 
-    def on_error(self, error: Exception) -> None:
+    def on_error(self, _: Exception) -> None:
         """See `Listener`."""
-        del error
         self.totals.errors += 1
         self.moved.set()
 
@@ -130,9 +125,8 @@ async def all_to_all(
         await _all_of([_talk(user, users, messages, tally) for user in users])
         total = clients * (clients - 1) * messages
         await tally.comes_to(lambda totals: totals.is_complete(total), patience_s)
-        counted = replace(
-            tally.totals
-        )  # leaving takes a user's messages out of the answers, where some are left
+        # Leaving takes a user's messages out of the answers, where some are left
+        counted = replace(tally.totals)
         for user in users:
             await user.leave()
     return counted

@@ -13,12 +13,10 @@ import click
 from triplewire.conf.brokers import broker_options, endpoint, overrides, run, until_stopped
 from triplewire.jsap import Profile
 
-from .mappings import Mapping
 from .services import together
-from .silence import OVERRIDES, Silence
 from .storing import StoringService
-from .topics_manager import TopicsManager
-from .values import Values
+from .topics_manager import Mapping, TopicsManager
+from .values import OVERRIDES, Silence, Values
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -74,7 +72,7 @@ def topics(
     profile = _profile(jsap, url, ws)
     mapping = Mapping.of(topic, entry, "the options") if topic is not None else None
 
-    async def work() -> int:
+    async def work() -> None:
         async with TopicsManager(profile) as manager:
             if remove is not None:
                 await manager.remove(remove)
@@ -82,7 +80,6 @@ def topics(
                 await manager.add(mapping)
             else:
                 print(f"{await manager.add_all()} mappings")
-        return 0
 
     return until_stopped(work())
 
@@ -98,14 +95,14 @@ def adapter(**options: str | None) -> int:
 @_options
 def values(**options: str | None) -> int:
     """Show the present values as they change."""
-    return until_stopped(_values(_profile(**options)))
+    return until_stopped(Values(_profile(**options), sys.stdout).run())
 
 
 @monitoring.command()
 @_options
 def silence(**options: str | None) -> int:
     """Tell which observations have had no value for five minutes, and when they have one again."""
-    return until_stopped(_silence(_profile(**options)))
+    return until_stopped(Silence(_profile(**options), sys.stdout).follow())
 
 
 @monitoring.command()
@@ -121,22 +118,21 @@ def everything(**options: str | None) -> int:
     """The profile's mappings, and then adapter, values and store in one process."""
     profile = _profile(**options)
 
-    async def work() -> int:
+    async def work() -> None:
         async with TopicsManager(profile) as manager:
             await manager.add_all()
         storing = StoringService(profile)
 
-        async def adapter_after_store() -> int:
+        async def adapter_after_store() -> None:
             await storing.following.wait()  # or the first values might not be stored
-            return await _adapter(profile)
+            await _adapter(profile)
 
-        await together(adapter_after_store(), _values(profile), _store(storing))
-        return 0
+        await together(adapter_after_store(), Values(profile, sys.stdout).run(), _store(storing))
 
     return until_stopped(work())
 
 
-async def _adapter(profile: Profile) -> int:
+async def _adapter(profile: Profile) -> None:
     from .adapter import MqttAdapter  # noqa: PLC0415 - the other agents do without MQTT's library
 
     agent = MqttAdapter(profile)
@@ -144,25 +140,13 @@ async def _adapter(profile: Profile) -> int:
         await agent.run()
     finally:
         _report("adapter", {**asdict(agent.counts), "repeated": agent.link.repeated, "lost": agent.link.lost})
-    return 0
 
 
-async def _values(profile: Profile) -> int:
-    await Values(profile, sys.stdout).run()
-    return 0
-
-
-async def _silence(profile: Profile) -> int:
-    await Silence(profile, sys.stdout).follow()
-    return 0
-
-
-async def _store(agent: StoringService) -> int:
+async def _store(agent: StoringService) -> None:
     try:
         await agent.run()
     finally:
         _report("store", {"stored": agent.stored, "refused": agent.refused})
-    return 0
 
 
 def _report(name: str, counts: dict[str, Any]) -> None:

@@ -20,8 +20,8 @@ from triplewire.clients.protocol.finishing import finished
 from triplewire.conf.persistence import persistently
 
 from .formats import Formats
-from .mappings import Topics
 from .services import together
+from .topics_manager import Topics
 
 if TYPE_CHECKING:
     from pyoxigraph import NamedNode

@@ -10,7 +10,7 @@ from triplewire.clients import AsyncConsumer
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
-    from triplewire.clients import ClientSettings
+    from triplewire.clients import ClientSettings, Solution
     from triplewire.jsap import Profile
 
 
@@ -43,6 +43,10 @@ class Follower(AsyncConsumer):
         await self._failed.wait()
         assert self._error is not None
         raise self._error
+
+    def on_first_results(self, rows: list[Solution]) -> object:
+        """What is there at the start is as good as what comes later."""
+        return self.on_added(rows)
 
     def on_error(self, error: Exception) -> None:
         """The first one counts."""

@@ -58,10 +58,6 @@ class StoringService(Follower):
             await asyncio.gather(work, return_exceptions=True)
             await self._producer.close()
 
-    async def on_first_results(self, rows: list[Solution]) -> None:
-        """The values of the moment."""
-        await self.on_added(rows)
-
     async def on_added(self, rows: list[Solution]) -> None:
         """New values."""
         for row in rows:

@@ -10,8 +10,7 @@ from support.monitoring import FORMATS, MAPPINGS, PRESENT, mapped, rows
 from support.running import RunningBroker
 
 from triplewire.conf.monitoring.adapter import Counts, MqttAdapter
-from triplewire.conf.monitoring.mappings import Mapping
-from triplewire.conf.monitoring.topics_manager import TopicsManager
+from triplewire.conf.monitoring.topics_manager import Mapping, TopicsManager
 
 
 async def test_a_mapping_counts_from_the_moment_it_is_added(profile_for, broker, mosquitto, quick):

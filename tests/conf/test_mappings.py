@@ -7,7 +7,7 @@ from pyoxigraph import Literal, NamedNode
 from support.applications import MONITORING
 
 from triplewire.broker.errors import ProfileError
-from triplewire.conf.monitoring.mappings import Mapping, Topics, mappings
+from triplewire.conf.monitoring.topics_manager import Mapping, Topics, mappings
 from triplewire.jsap import Profile
 
 ENTRY = {"observation": "monitor:A", "unit": "unit:DegreeCelsius", "location": "monitor:Hall"}

@@ -12,7 +12,7 @@ import httpx
 import pytest
 from support import preloaded
 
-from triplewire.conf.overlay.network import Arrivals, Network, shown
+from triplewire.conf.overlay.__main__ import Arrivals, Network, shown
 
 PROGRAM = (sys.executable, "-P", "-m", "triplewire.conf.overlay", "--port", "0")
 
@@ -61,6 +61,6 @@ async def test_an_item_that_does_not_come_is_told(capsys, monkeypatch):
 
 async def test_waiting_for_an_item_has_an_end(monkeypatch):
     """Whatever does not come."""
-    monkeypatch.setattr("triplewire.conf.overlay.network.PATIENCE_S", 0.01)
+    monkeypatch.setattr("triplewire.conf.overlay.__main__.PATIENCE_S", 0.01)
     with pytest.raises(TimeoutError):
         await Arrivals().everywhere("e1", 1)

@@ -9,7 +9,7 @@ from support.applications import running, until
 from support.monitoring import mapped
 
 from triplewire.clients import AsyncProducer
-from triplewire.conf.monitoring.silence import OVERRIDES, Silence
+from triplewire.conf.monitoring.values import OVERRIDES, Silence
 
 
 async def test_a_line_when_a_value_gets_old_and_one_when_there_is_a_new_one(profile_for):

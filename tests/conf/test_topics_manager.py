@@ -11,9 +11,8 @@ from support.monitoring import MAPPINGS, mapped, rows
 
 from triplewire.broker.errors import ProfileError
 from triplewire.conf.monitoring.adapter import MqttAdapter
-from triplewire.conf.monitoring.mappings import Mapping
 from triplewire.conf.monitoring.storing import StoringService
-from triplewire.conf.monitoring.topics_manager import TopicsManager
+from triplewire.conf.monitoring.topics_manager import Mapping, TopicsManager
 
 
 async def test_adding_a_mapping_again_keeps_the_value_and_notifies_nobody(
