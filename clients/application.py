@@ -21,7 +21,7 @@ from .client_credentials import ClientCredentials
 from .settings import ClientSettings
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Mapping, Sequence
     from os import PathLike
 
     from triplewire.clients.protocol.authorization import Authorization
@@ -65,8 +65,7 @@ class Application:
         each = [self.update(name, values) for values in rows]
         if not each:
             raise ProfileError(name, "there are no rows of values")
-        text = joined(one.operation.sparql for one in each)
-        return replace(each[0], operation=replace(each[0].operation, sparql=text))
+        return as_one(each)
 
     def subscription(self, name: str, values: Values) -> Addressed[Query]:
         """The query to follow; raises ProfileError."""
@@ -139,6 +138,13 @@ class Application:
         if name in self.profile.updates or not _is_sparql(name):
             return self.profile
         return replace(self.profile, updates={name: _entry(name, values)})
+
+
+def as_one(updates: Sequence[Addressed[Update]]) -> Addressed[Update]:
+    """Updates that go to the same place, at least one, as one request."""
+    first = updates[0]
+    text = joined(each.operation.sparql for each in updates)
+    return replace(first, operation=replace(first.operation, sparql=text))
 
 
 def _is_sparql(name: str) -> bool:

@@ -12,6 +12,7 @@ from triplewire.broker.errors import ClientError, ConnectionLost
 from triplewire.clients.protocol.addresses import Places, socket_url
 from triplewire.clients.protocol.authorization import Authorize
 from triplewire.clients.protocol.backoff import Backoff
+from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.protocol.connection import (
     Connect,
     Hang,
@@ -45,7 +46,7 @@ if TYPE_CHECKING:
     from .live_query import LiveQuery
 
 
-class AsyncSubscriber:
+class AsyncSubscriber(AsyncClosing):
     """`Subscriber` for asyncio; callbacks are functions or coroutine functions, and each is awaited before the next."""
 
     def __init__(  # noqa: PLR0913 - all but the URL are keywords
@@ -142,9 +143,6 @@ class AsyncSubscriber:
 
     async def __aenter__(self) -> Self:
         return await self.open()
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
 
     def _is_callback(self) -> bool:
         return self._task is not None and asyncio.current_task() is self._task

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
+
+from triplewire.clients.protocol.closing import AsyncClosing, Closing
 
 from .application import Application
 from .async_subscriber import AsyncSubscriber
@@ -12,7 +14,6 @@ from .subscriber import Subscriber
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from os import PathLike
-    from typing import Self
 
     from triplewire.clients.protocol.authorization import Authorization
     from triplewire.jsap.profile import Profile
@@ -21,12 +22,11 @@ if TYPE_CHECKING:
     from .settings import ClientSettings
 
 
-class Consumer(Callbacks):
-    """Subscribes to a query of an application profile.  Blocking, with a WebSocket and a thread of its own.
+S = TypeVar("S")  # the kind of subscriber
 
-    Callbacks are keywords (`on_added=print`), or methods of a subclass.  Another `subscribe`, with other values, ends the
-    previous subscription.
-    """
+
+class _ConsumerBase(Callbacks, Generic[S]):
+    """What both consumers are made from."""
 
     def __init__(  # noqa: PLR0913 - nearly all are keywords
         self,
@@ -45,8 +45,16 @@ class Consumer(Callbacks):
         self._alias = alias
         self._settings = self._application.settings(settings)
         self._authorization = self._application.authorization(authorization, identity, self._settings)
-        self._subscriber: Subscriber | None = None
+        self._subscriber: S | None = None
         self.live: LiveQuery | None = None
+
+
+class Consumer(_ConsumerBase[Subscriber], Closing):
+    """Subscribes to a query of an application profile.  Blocking, with a WebSocket and a thread of its own.
+
+    Callbacks are keywords (`on_added=print`), or methods of a subclass.  Another `subscribe`, with other values, ends the
+    previous subscription.
+    """
 
     def subscribe(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> LiveQuery:
         """Subscribe with these values for the forced bindings; returns when `on_first_results` has been called.
@@ -74,35 +82,9 @@ class Consumer(Callbacks):
         if self._subscriber is not None:
             self._subscriber.close()
 
-    def __enter__(self) -> Self:
-        return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-
-class AsyncConsumer(Callbacks):
+class AsyncConsumer(_ConsumerBase[AsyncSubscriber], AsyncClosing):
     """`Consumer` for asyncio; the callbacks may be coroutine functions."""
-
-    def __init__(  # noqa: PLR0913 - nearly all are keywords
-        self,
-        profile: Profile | str | PathLike[str],
-        query_id: str,
-        *,
-        alias: str | None = None,
-        settings: ClientSettings | None = None,
-        authorization: Authorization | None = None,
-        identity: str | None = None,
-        **callbacks: Any,
-    ) -> None:
-        super().__init__(**callbacks)
-        self._application = Application(profile)
-        self._query_id = query_id
-        self._alias = alias
-        self._settings = self._application.settings(settings)
-        self._authorization = self._application.authorization(authorization, identity, self._settings)
-        self._subscriber: AsyncSubscriber | None = None
-        self.live: LiveQuery | None = None
 
     async def subscribe(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> LiveQuery:
         """As `Consumer.subscribe`."""
@@ -125,9 +107,3 @@ class AsyncConsumer(Callbacks):
         """As `Consumer.close`."""
         if self._subscriber is not None:
             await self._subscriber.close()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()

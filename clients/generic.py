@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from typing import TYPE_CHECKING, Any
 
+from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.exchange import AsyncHttpDriver, HttpDriver
 from triplewire.clients.protocol.flows import SparqlFlows
 
@@ -16,7 +17,6 @@ from .subscriber import Subscriber
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from os import PathLike
-    from typing import Self
 
     from triplewire.clients.protocol.authorization import Authorization
     from triplewire.clients.protocol.flows import Answer
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from .settings import ClientSettings
 
 
-class GenericClient:
+class GenericClient(Closing):
     """Uses any query or update of an application profile.
 
     Threads can share a client, and subscriptions at one URL share a WebSocket.
@@ -86,12 +86,6 @@ class GenericClient:
             subscriber.close()
         self._driver.close()
 
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
     def _all(self) -> tuple[Subscriber, ...]:
         with self._lock:
             return tuple(self._subscribers.values())
@@ -105,7 +99,7 @@ class GenericClient:
             return self._subscribers[url]
 
 
-class AsyncGenericClient:
+class AsyncGenericClient(AsyncClosing):
     """`GenericClient` for asyncio; the callbacks may be coroutine functions."""
 
     def __init__(
@@ -161,12 +155,6 @@ class AsyncGenericClient:
         for subscriber in tuple(self._subscribers.values()):
             await subscriber.close()
         await self._driver.close()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
 
     def _subscriber(self, url: str) -> AsyncSubscriber:
         if url not in self._subscribers:

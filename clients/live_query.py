@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections import Counter
 from enum import Enum
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.model import BindingsDelta, Row
 
 from .solutions import Solution, solutions
 
 if TYPE_CHECKING:
+    import asyncio
+    from concurrent.futures import Future
+
     from triplewire.broker.model import Query, Resume
 
     from .callbacks import Callbacks
@@ -86,22 +89,6 @@ class State(Enum):
     ENDED = "ended"
 
 
-class Waiter(Protocol):
-    """Somebody who waits for an answer: a future of asyncio or of concurrent.futures."""
-
-    def done(self) -> bool:
-        """Whether it has its result."""
-        ...
-
-    def set_result(self, result: Any, /) -> None:
-        """Let it go on."""
-        ...
-
-    def set_exception(self, exception: Any, /) -> None:
-        """Let it go on with an error."""
-        ...
-
-
 class LiveQuery:
     """A subscription.  It outlives connections; its `spuid` can change with each."""
 
@@ -116,7 +103,9 @@ class LiveQuery:
         self.answered = False  # whether first results were ever told
         self.label = ""  # the alias on the wire: unique on its connection, as the user's need not be
         self.kept = KeptAnswer()
-        self.waiter: Waiter | None = None
+        self.waiter: asyncio.Future[None] | Future[None] | None = (
+            None  # of whoever waits for the broker's answer
+        )
 
     @property
     def vars(self) -> tuple[str, ...]:

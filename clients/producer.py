@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.exchange import AsyncHttpDriver, HttpDriver
 from triplewire.clients.protocol.flows import SparqlFlows
 
@@ -12,7 +13,6 @@ from .application import Application
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
     from os import PathLike
-    from typing import Self
 
     from triplewire.clients.protocol.authorization import Authorization
     from triplewire.jsap.profile import Profile
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from .settings import ClientSettings
 
 
-class Producer:
-    """Blocking; threads may share one."""
+class Producer(Closing):
+    """Makes one update of an application profile.  Blocking; threads may share one."""
 
     def __init__(
         self,
@@ -59,14 +59,8 @@ class Producer:
         """Close the connections."""
         self._driver.close()
 
-    def __enter__(self) -> Self:
-        return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-
-class AsyncProducer:
+class AsyncProducer(AsyncClosing):
     """`Producer` for asyncio."""
 
     def __init__(
@@ -98,9 +92,3 @@ class AsyncProducer:
     async def close(self) -> None:
         """As `Producer.close`."""
         await self._driver.close()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()

@@ -20,6 +20,7 @@ from triplewire.broker.errors import ClientError
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.clients.client_credentials import tokens_for
 from triplewire.clients.protocol.addresses import subscribe_url
+from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.sparql import as_query
 from triplewire.clients.subscriber import Subscriber
 
@@ -85,7 +86,7 @@ def graph(triples: Iterable[Triple]) -> rdflib.Graph:
     return made
 
 
-class LiveGraph(rdflib.Graph):
+class LiveGraph(Closing, rdflib.Graph):
     """The triples of a CONSTRUCT or DESCRIBE query, as they are now.
 
     ::
@@ -167,12 +168,6 @@ class LiveGraph(rdflib.Graph):
     def close(self, commit_pending_transaction: bool = False) -> None:  # noqa: ARG002 - rdflib's signature
         """End the subscription; the triples stay as they are."""
         self._end()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
 
 
 def _end(subscriber: Subscriber, followed: _LiveStore) -> None:

@@ -47,9 +47,8 @@ class Row(Mapping[str, Any]):
         return None if term is None else value_of(term)
 
     def __getattr__(self, name: str) -> Any:
-        if (
-            name.startswith("__") or name in Row.__slots__
-        ):  # asked by copies and pickles of what is not made yet
+        # Copies and pickles ask for these before the row is made
+        if name.startswith("__") or name in Row.__slots__:
             raise AttributeError(name)
         try:
             return self[name]

@@ -22,6 +22,4 @@ class ClientSettings:
     max_message_bytes: int = 64 * 1024 * 1024  # first results are one message, however many rows they have
     outbox_bytes: int = 64 * 1024 * 1024  # updates that wait for a broker that is away
     ca_file: str | None = None  # a PEM file of the authorities that are believed; None: the system's
-    verify: bool = (
-        True  # False believes any certificate: whoever is on the way can read and change everything
-    )
+    verify: bool = True  # False believes any certificate: whoever is on the way can read and change all

@@ -11,6 +11,7 @@ from pyoxigraph import Literal
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.broker.model import Bindings, Query, Update
 from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.exchange import AsyncHttpDriver, HttpDriver
 from triplewire.clients.protocol.flows import Method, SparqlFlows
 from triplewire.jsap.forced_bindings import bind, check_names
@@ -22,7 +23,6 @@ from .solutions import solutions_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator, Mapping
-    from typing import Self
 
     import httpx
     from pyoxigraph import Triple
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     Values: TypeAlias = Mapping[str, object]
 
 
-class SparqlClient:
+class SparqlClient(Closing):
     """Queries and updates a broker, or any SPARQL 1.1 endpoint.  Threads can share a client, which pools its connections.
 
     `url` is a broker (`http://localhost:8000`) or an endpoint; `update_url` is for servers with another one for updates.
@@ -115,14 +115,8 @@ class SparqlClient:
         """Close the connections; the client can't be used any more."""
         self._driver.close()
 
-    def __enter__(self) -> Self:
-        return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-
-class AsyncSparqlClient:
+class AsyncSparqlClient(AsyncClosing):
     """`SparqlClient` for asyncio."""
 
     def __init__(
@@ -186,12 +180,6 @@ class AsyncSparqlClient:
     async def close(self) -> None:
         """As `SparqlClient.close`."""
         await self._driver.close()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
 
 
 def as_query(query: str | Query, values: Values | None = None) -> Query:

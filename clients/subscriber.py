@@ -13,6 +13,7 @@ from triplewire.broker.errors import ClientError, ConnectionLost
 from triplewire.clients.protocol.addresses import Places, socket_url
 from triplewire.clients.protocol.authorization import Authorize
 from triplewire.clients.protocol.backoff import Backoff
+from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.protocol.connection import (
     Connect,
     Hang,
@@ -26,7 +27,7 @@ from triplewire.clients.protocol.connection import (
     logger,
 )
 from triplewire.clients.protocol.session import Session
-from triplewire.clients.protocol.sockets import Blocking, BlockingSocket
+from triplewire.clients.protocol.sockets import BlockingSocket, TlsSocket
 
 from .callbacks import Callbacks
 from .live_query import State
@@ -46,7 +47,7 @@ if TYPE_CHECKING:
     from .live_query import LiveQuery
 
 
-class Subscriber:
+class Subscriber(Closing):
     """Subscribes to queries over one WebSocket.  Threads can share a subscriber.
 
     The connection opens with the first `subscribe`, or by `open` or `with`, and is opened again when it is lost.  A thread
@@ -75,7 +76,7 @@ class Subscriber:
         self._lock = threading.Lock()  # around the session, and never while anything can block
         self._opening = threading.Lock()
         self._closing = threading.Event()
-        self._socket: Blocking | None = None
+        self._socket: BlockingSocket | TlsSocket | None = None
         self._thread: threading.Thread | None = None
         self._running = False
 
@@ -160,9 +161,6 @@ class Subscriber:
     def __enter__(self) -> Self:
         return self.open()
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
     def _is_callback(self) -> bool:
         return threading.current_thread() is self._thread
 
@@ -198,7 +196,7 @@ class Subscriber:
             socket, texts = self._socket, self._session.outgoing()
         self._send(socket, texts)
 
-    def _send(self, socket: Blocking | None, texts: list[str]) -> None:
+    def _send(self, socket: BlockingSocket | TlsSocket | None, texts: list[str]) -> None:
         try:
             for text in texts:
                 assert socket is not None  # the session has texts only for an open connection
@@ -258,7 +256,7 @@ class Subscriber:
             case Hang():
                 return self._connected().close()
 
-    def _connect(self) -> Blocking:
+    def _connect(self) -> BlockingSocket | TlsSocket:
         """To the same broker as before, else to another."""
         for url in self._places:
             try:
@@ -267,7 +265,7 @@ class Subscriber:
                 lost = error
         raise lost
 
-    def _connected(self) -> Blocking:
+    def _connected(self) -> BlockingSocket | TlsSocket:
         assert self._socket is not None  # `open` made the first one
         return self._socket
 

@@ -6,21 +6,20 @@ import asyncio
 import random
 import time
 from contextlib import asynccontextmanager, suppress
-from dataclasses import replace
 from typing import TYPE_CHECKING, TypedDict
 from urllib.parse import urlsplit
 
 from triplewire.broker.errors import ClientError, ConnectionLost, ProfileError
-from triplewire.clients.application import Addressed, Application
+from triplewire.clients.application import Addressed, Application, as_one
 from triplewire.clients.async_subscriber import AsyncSubscriber
 from triplewire.clients.changes import Waiting
 from triplewire.clients.client_credentials import tokens_for
 from triplewire.clients.protocol.addresses import Addresses, Places
 from triplewire.clients.protocol.backoff import Backoff
+from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.protocol.exchange import AsyncHttpDriver
 from triplewire.clients.protocol.flows import SparqlFlows
 from triplewire.clients.rows import rows_of
-from triplewire.jsap.joined import joined
 from triplewire.jsap.profile import Profile
 
 from .outbox import Outbox, Sender
@@ -60,11 +59,7 @@ class Batch:
 
     def whole(self) -> Addressed[Update] | None:
         """All of them as one, in order; None where there is none."""
-        if not self._updates:
-            return None
-        first = self._updates[0]
-        text = joined(each.operation.sparql for each in self._updates)
-        return replace(first, operation=replace(first.operation, sparql=text))
+        return as_one(self._updates) if self._updates else None
 
 
 def _place(to: Addressed[Update]) -> tuple[object, ...]:
@@ -83,7 +78,7 @@ class ConnectionOptions(TypedDict, total=False):
     on_refused: Callable[[Update, ClientError], object]
 
 
-class AsyncConnection:
+class AsyncConnection(AsyncClosing):
     """`Connection` for asyncio; `async with connect(...)` gives one."""
 
     def __init__(  # noqa: PLR0913 - all but the first are keywords
@@ -189,9 +184,6 @@ class AsyncConnection:
     async def __aenter__(self) -> Self:
         self._sender.start()  # what an earlier run has left in the file
         return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
 
     async def _asked(self, to: Addressed[Query]) -> Answer:
         """A broker that is away is waited for, as long as for an answer."""

@@ -6,6 +6,7 @@ import asyncio
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.protocol.loop_thread import LOOP
 
 from .asynchronous import AsyncConnection
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 _CALLBACKS = {"on_disconnect", "on_reconnect", "on_refused"}
 
 
-class Connection:
+class Connection(Closing):
     """An application's connection to its broker; `with connect(...)` gives one.  Threads can share it.
 
     Queries and updates are those of its profile, by name, or SPARQL texts.  Keywords, or a mapping, are values for their
@@ -129,9 +130,6 @@ class Connection:
     def __enter__(self) -> Self:
         LOOP.run(self._inner.__aenter__())
         return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
 
 
 async def _sent(connection: AsyncConnection, update: str, values: Mapping[str, object]) -> None:

@@ -28,9 +28,7 @@ class Limits:
     notify_s: float = 0.1  # the least time between two updates of one resource
     wait_s: float = 20.0  # the longest that `read_subscription` waits for a change
     time_s: float = 30.0  # one call of a tool but for its waiting
-    abandoned_s: float = (
-        300.0  # one that nobody has read, or listens to, for so long gives its place to another
-    )
+    abandoned_s: float = 300.0  # one that nobody has read or listened to for so long makes room for another
     idle_s: float = 3600.0  # over HTTP: nobody has read, or listens to, a subscription for so long: it ends
     callers: int = 100  # over HTTP: different tokens at a time
     sessions: int = 100  # over HTTP: clients of revisions before 2026-07-28, and streams of updates

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from triplewire.clients.solutions import Solution
 
 _TRIPLE = ("subject", "predicate", "object")
+
 # XML Schema 1.1 part 2, 3.3.7 (dateTime) and 3.3.9 (date); years of more than four digits are beyond what is counted here.
 _LEXICAL: Final = re.compile(
     r"(\d{4})-(\d\d)-(\d\d)"
@@ -52,10 +53,12 @@ _LEXICAL: Final = re.compile(
 )
 _EPOCH: Final = date(1970, 1, 1).toordinal()
 _SECOND: Final = 1_000_000_000
+
 Terms: TypeAlias = "Sequence[Term | None]"
 Number: TypeAlias = int | Decimal | float
 # A term's datatype, "" where it is text whatever it says, and its text; None is unbound.
 Cell: TypeAlias = tuple[str, str] | None
+
 _XSD: Final = "http://www.w3.org/2001/XMLSchema#"
 _DECIMALS: Final = f"{_XSD}decimal"
 _INTEGER: Final = re.compile(r"[+-]?\d+", re.ASCII)

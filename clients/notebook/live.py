@@ -11,14 +11,13 @@ from typing import TYPE_CHECKING
 from triplewire.broker.errors import ClientError
 from triplewire.clients.client_credentials import tokens_for
 from triplewire.clients.protocol.addresses import subscribe_url
+from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.subscriber import Subscriber
 
 from .feed import Feed, changes_frame
 from .frames import frame
 
 if TYPE_CHECKING:
-    from typing import Self
-
     import pandas as pd
 
     from triplewire.broker.model import Query
@@ -28,7 +27,7 @@ if TYPE_CHECKING:
 _SHOWN = 20  # rows, where a notebook shows it
 
 
-class Live:
+class Live(Closing):
     """Follows the answer to a query until it is closed, or nobody holds it any more.
 
     ::
@@ -151,12 +150,6 @@ class Live:
     def close(self) -> None:
         """Let the subscription and its connection go; `frame` and `changes` stay as they are."""
         self._close()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
 
     def __repr__(self) -> str:
         return f"<Live {', '.join(f'?{name}' for name in self.vars)}: {self._state()}>"

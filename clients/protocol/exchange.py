@@ -80,11 +80,11 @@ class HttpDriver:
         if isinstance(step, Authorize):
             return step.source.token(step.refused)
         try:
-            response = self._http.send(_request(self._http, step), stream=True)
+            response = self._http.send(request_of(self._http, step), stream=True)
             if step.streamed and response.is_success:
-                return Reply(response.status_code, _headers(response), stream=response)
+                return reply_of(response, streamed=True)
             try:
-                return Reply(response.status_code, _headers(response), response.read())
+                return reply_of(response, response.read())
             finally:
                 response.close()
         except httpx.HTTPError as error:
@@ -147,18 +147,19 @@ class AsyncHttpDriver:
         if isinstance(step, Authorize):
             return await step.source.token_async(step.refused)
         try:
-            response = await self._http.send(_request(self._http, step), stream=True)
+            response = await self._http.send(request_of(self._http, step), stream=True)
             if step.streamed and response.is_success:
-                return Reply(response.status_code, _headers(response), stream=response)
+                return reply_of(response, streamed=True)
             try:
-                return Reply(response.status_code, _headers(response), await response.aread())
+                return reply_of(response, await response.aread())
             finally:
                 await response.aclose()
         except httpx.HTTPError as error:
             raise translated(error, step.url) from error
 
 
-def _request(http: httpx.Client | httpx.AsyncClient, call: Call) -> httpx.Request:
+def request_of(http: httpx.Client | httpx.AsyncClient, call: Call) -> httpx.Request:
+    """The request that a flow asks for."""
     # httpx replaces the query of a URL by params, even by empty ones: an endpoint may have a query of its own.
     url = httpx.URL(call.url)
     return http.build_request(
@@ -166,11 +167,14 @@ def _request(http: httpx.Client | httpx.AsyncClient, call: Call) -> httpx.Reques
         url.copy_merge_params(call.params) if call.params else url,
         headers=dict(call.headers),
         content=call.body or None,
+        timeout=http.timeout if call.head_s is None else call.head_s,
     )
 
 
-def _headers(response: httpx.Response) -> dict[str, str]:
-    return {name.lower(): value for name, value in response.headers.items()}
+def reply_of(response: httpx.Response, body: bytes = b"", *, streamed: bool = False) -> Reply:
+    """The response as flows take it; of one that is `streamed`, more can be read."""
+    headers = {name.lower(): value for name, value in response.headers.items()}
+    return Reply(response.status_code, headers, body, stream=response if streamed else None)
 
 
 def translated(error: httpx.HTTPError, url: str) -> ClientError:

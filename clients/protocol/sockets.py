@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from websockets.asyncio.client import connect as connect_async
 from websockets.exceptions import ConnectionClosed, WebSocketException
@@ -30,47 +30,33 @@ _without_frames = logging.getLogger("triplewire.clients.sockets")
 _without_frames.setLevel(logging.INFO)
 
 
-class Blocking(Protocol):
-    """One open WebSocket; `close` may be called by any thread at any time."""
-
-    def send(self, text: str) -> None:
-        """Send one text message; raises ConnectionLost."""
-
-    def receive(self, within_s: float | None) -> str | bytes | None:
-        """The next message, or None after `within_s` seconds; raises ConnectionLost."""
-        ...
-
-    def close(self) -> None:
-        """Say goodbye and close; a `receive` that waits ends with ConnectionLost."""
-
-
 class TlsSocket:
-    """See `Blocking`; for wss URLs."""
+    """A blocking WebSocket for wss URLs: it hands each call over to an `AsyncSocket` on the shared loop."""
 
     def __init__(self, inner: AsyncSocket) -> None:
         self._inner = inner
 
     def send(self, text: str) -> None:
-        """See `Blocking`."""
+        """As in `BlockingSocket`."""
         LOOP.run(self._inner.send(text))
 
     def receive(self, within_s: float | None) -> str | bytes | None:
-        """See `Blocking`."""
+        """As in `BlockingSocket`."""
         return LOOP.run(self._inner.receive(within_s))
 
     def close(self) -> None:
-        """See `Blocking`."""
+        """As in `BlockingSocket`."""
         LOOP.run(self._inner.close())
 
 
 class BlockingSocket:
-    """See `Blocking`; for ws URLs."""
+    """A blocking WebSocket for ws URLs; `close` may be called by any thread at any time."""
 
     def __init__(self, connection: ClientConnection) -> None:
         self._connection = connection
 
     @classmethod
-    def open(cls, url: str, settings: ClientSettings) -> Blocking:
+    def open(cls, url: str, settings: ClientSettings) -> BlockingSocket | TlsSocket:
         """Connect, by either scheme.
 
         Raises:

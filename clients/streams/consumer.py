@@ -5,6 +5,8 @@ from __future__ import annotations
 from random import SystemRandom
 from typing import TYPE_CHECKING, Any
 
+from triplewire.clients.protocol.closing import AsyncClosing, Closing
+
 from .addresses import followed_url
 from .driver import AsyncFollowDriver, FollowDriver
 from .following import Following, Told
@@ -14,7 +16,6 @@ from .settings import StreamSettings
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Generator, Iterable
     from os import PathLike
-    from typing import Self
 
     import httpx
 
@@ -75,7 +76,7 @@ class _Consuming:
         self._following.done()
 
 
-class StreamConsumer(_Consuming):
+class StreamConsumer(_Consuming, Closing):
     """Iterates over the events of a stream, each once and in order, also over lost connections.
 
     ::
@@ -113,14 +114,8 @@ class StreamConsumer(_Consuming):
         """End the iteration, from any thread, and close the connection."""
         self._driver.close()
 
-    def __enter__(self) -> Self:
-        return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-
-class AsyncStreamConsumer(_Consuming):
+class AsyncStreamConsumer(_Consuming, AsyncClosing):
     """`StreamConsumer` for asyncio: `async with`, `async for`."""
 
     def _begin(self) -> None:
@@ -140,9 +135,3 @@ class AsyncStreamConsumer(_Consuming):
     async def close(self) -> None:
         """End the iteration, also one in another task, and close the connection."""
         await self._driver.close()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()

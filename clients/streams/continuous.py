@@ -20,6 +20,7 @@ from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.wire.items import encode_item
 from triplewire.clients.protocol.authorization import source_of
 from triplewire.clients.protocol.backoff import Backoff
+from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.flows import BUSY, refused, wait_s
 from triplewire.clients.protocol.loop_thread import LoopThread
 
@@ -29,7 +30,6 @@ from .settings import StreamSettings
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from typing import Self
 
     from triplewire.broker.wire.items import Item
     from triplewire.clients.protocol.authorization import Authorization
@@ -108,7 +108,7 @@ class Outgoing:
         self._posted_bytes = 0
 
 
-class AsyncContinuousPublisher:
+class AsyncContinuousPublisher(AsyncClosing):
     """Sends items to one stream in the background.
 
     What can't be sent now is tried again, with growing waits and without an end, while at most `waiting_items` wait.
@@ -181,12 +181,6 @@ class AsyncContinuousPublisher:
             if self._task is not None:
                 self._task.cancel()
                 await asyncio.wait([self._task])
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
 
     async def _until(self, reached: Callable[[], bool]) -> None:
         async with self._progress:
@@ -285,7 +279,7 @@ class AsyncContinuousPublisher:
             await asyncio.sleep(self._settings.buffering_s)
 
 
-class ContinuousPublisher:
+class ContinuousPublisher(Closing):
     """`AsyncContinuousPublisher` for blocking code; threads may share it."""
 
     def __init__(
@@ -309,9 +303,3 @@ class ContinuousPublisher:
     def close(self, timeout_s: float | None = None) -> None:
         """As `AsyncContinuousPublisher.close`."""
         _LOOP.run(self._publisher.close(timeout_s))
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()

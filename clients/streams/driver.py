@@ -18,7 +18,7 @@ import httpx
 
 from triplewire.broker.errors import ClientError
 from triplewire.clients.protocol.authorization import Authorize
-from triplewire.clients.protocol.exchange import translated
+from triplewire.clients.protocol.exchange import reply_of, request_of, translated
 from triplewire.clients.protocol.flows import Call, Reply, Wait
 from triplewire.clients.protocol.trust import tls_context
 
@@ -106,7 +106,7 @@ class FollowDriver:
 
     def _open(self, call: Call) -> Reply:
         self._hang_up()
-        request = _request(self._http, call)
+        request = request_of(self._http, call)
         request.extensions["trace"] = self._notice
         response = self._http.send(request, stream=True)
         _let_be_silent(request, response, call, self._settings)
@@ -117,7 +117,7 @@ class FollowDriver:
         patience = _Patience(response, call, self._settings)
         while patience.reads(body) and (data := next(self._chunks, b"")):
             body += data
-        return _reply(response, body)
+        return reply_of(response, body, streamed=True)
 
     def _notice(self, event: str, told: dict[str, Any]) -> None:
         if event in _OPENED:
@@ -186,7 +186,7 @@ class AsyncFollowDriver:
 
     async def _open(self, call: Call) -> Reply:
         await self._hang_up()
-        request = _request(self._http, call)
+        request = request_of(self._http, call)
         response = await self._http.send(request, stream=True)
         _let_be_silent(request, response, call, self._settings)
         self._response, self._chunks = response, response.aiter_raw()
@@ -194,7 +194,7 @@ class AsyncFollowDriver:
         patience = _Patience(response, call, self._settings)
         while patience.reads(body) and (data := await self._next()):
             body += data
-        return _reply(response, body)
+        return reply_of(response, body, streamed=True)
 
     async def _next(self) -> bytes:
         assert self._chunks is not None  # a Read comes after a Call
@@ -212,15 +212,6 @@ class AsyncFollowDriver:
 def _timeout(settings: StreamSettings) -> httpx.Timeout:
     # For the head of the response, too: there are servers that hold it back until there is something to send.
     return httpx.Timeout(settings.timeout_s, read=settings.silence_s)
-
-
-def _request(http: httpx.Client | httpx.AsyncClient, call: Call) -> httpx.Request:
-    url = httpx.URL(call.url)
-    merged = url.copy_merge_params(call.params) if call.params else url
-    request = http.build_request(call.method, merged, headers=dict(call.headers))
-    if call.head_s is not None:
-        request.extensions["timeout"] = httpx.Timeout(call.head_s).as_dict()
-    return request
 
 
 class _Patience:
@@ -251,11 +242,6 @@ def _let_be_silent(
     if _SECONDS.fullmatch(promised):
         silence_s = min(silence_s, max(_PROMISES * float(promised), _LEAST_SILENCE_S))
     request.extensions["timeout"]["read"] = silence_s
-
-
-def _reply(response: httpx.Response, body: bytes) -> Reply:
-    headers = {name.lower(): value for name, value in response.headers.items()}
-    return Reply(response.status_code, headers, body, stream=response)
 
 
 def _url_of(step: Call | Read) -> str:

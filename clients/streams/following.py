@@ -56,6 +56,7 @@ logger = logging.getLogger("triplewire.clients")
 
 # Neither is in a history, and both tell of the connection only: what to do at its end is known without them.
 _OF_THE_CONNECTION = {TEST_CONNECTION, STREAM_FINISHED}
+
 _PIECE = 256 * 1024
 _BITS = {"deflate": zlib.MAX_WBITS, "gzip": 16 + zlib.MAX_WBITS, "x-gzip": 16 + zlib.MAX_WBITS}
 

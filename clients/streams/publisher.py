@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.wire.item_json import encode_array
 from triplewire.broker.wire.items import encode_item
+from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.exchange import AsyncHttpDriver, HttpDriver
 from triplewire.clients.protocol.flows import Call, Flow, Flows
 
@@ -20,7 +21,6 @@ from .settings import StreamSettings
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
-    from typing import Self
 
     import httpx
 
@@ -85,7 +85,7 @@ def batches(items: Iterable[Item], most_items: int, most_bytes: int) -> Iterator
         yield batch
 
 
-class StreamPublisher:
+class StreamPublisher(Closing):
     """Publishes events to a stream.  Threads can share a publisher, which keeps its connections.
 
     `url` is the stream's (`http://localhost:8001/events`); `compressed` sends gzip, `as_json` JSON.
@@ -122,14 +122,8 @@ class StreamPublisher:
         """Close the connections."""
         self._driver.close()
 
-    def __enter__(self) -> Self:
-        return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
-
-class AsyncStreamPublisher:
+class AsyncStreamPublisher(AsyncClosing):
     """`StreamPublisher` for asyncio."""
 
     def __init__(  # noqa: PLR0913 - all but one are keywords
@@ -154,9 +148,3 @@ class AsyncStreamPublisher:
     async def close(self) -> None:
         """As `StreamPublisher.close`."""
         await self._driver.close()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()

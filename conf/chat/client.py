@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.broker.model import Bindings
 from triplewire.clients import AsyncAggregator, AsyncGenericClient, AsyncProducer, solutions_of
+from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.solutions import solutions
 from triplewire.conf.persistence import persistently
 
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from triplewire.jsap import Profile
 
 
-class Client:
+class Client(AsyncClosing):
     """One user; `async with` joins the chat and closes the connections at the end."""
 
     def __init__(
@@ -94,9 +95,6 @@ class Client:
             await self.close()
             raise
         return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
 
 
 class _Agent(AsyncAggregator):

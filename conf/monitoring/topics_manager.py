@@ -10,13 +10,13 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import ProfileError
 from triplewire.clients import AsyncGenericClient
+from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.jsap.shape import at, members, text
 
 from .services import Follower
 
 if TYPE_CHECKING:
     from collections.abc import Mapping as AbstractMapping
-    from typing import Self
 
     from triplewire.clients import ClientSettings, Solution
     from triplewire.jsap import Profile
@@ -92,7 +92,7 @@ class Topics(Follower):
                         del self._observations[topic]
 
 
-class TopicsManager:
+class TopicsManager(AsyncClosing):
     """Adds and removes mappings; an adapter that is running hears of each at once."""
 
     def __init__(self, profile: Profile, settings: ClientSettings | None = None) -> None:
@@ -127,9 +127,3 @@ class TopicsManager:
     async def close(self) -> None:
         """Close the connections."""
         await self._client.close()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
