@@ -9,13 +9,13 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.errors import ClientError, ConnectionLost
-from triplewire.clients.protocol.addresses import Places, socket_url
+from triplewire.clients.protocol.addresses import Failover, socket_url
 from triplewire.clients.protocol.authorization import Authorize
 from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.protocol.connection import (
+    Close,
     Connect,
-    Hang,
     Invoke,
     Pause,
     Receive,
@@ -61,7 +61,7 @@ class AsyncSubscriber(AsyncClosing):
         patient: bool = False,
     ) -> None:
         """With `patient`, a broker that is away is waited for from the beginning on, and never given up."""
-        self._places = Places(",".join(map(socket_url, Places(url).urls)))
+        self._failover = Failover(",".join(map(socket_url, Failover(url).urls)))
         self._settings = settings or ClientSettings()
         self._session = Session(reconnect=self._settings.reconnect, authorization=authorization)
         self._backoff = Backoff(rng or random.Random(), self._settings)  # noqa: S311 - jitter, no secret
@@ -76,7 +76,7 @@ class AsyncSubscriber(AsyncClosing):
     @property
     def url(self) -> str:
         """The broker that it is connected to, or was the last time."""
-        return self._places.urls[0]
+        return self._failover.urls[0]
 
     async def open(self) -> Self:
         """Connect, if that has not been done.
@@ -233,7 +233,7 @@ class AsyncSubscriber(AsyncClosing):
                 return await self._connected().send(text)
             case Authorize(source, refused):
                 return await source.token_async(refused)
-            case Hang():
+            case Close():
                 return await self._connected().close()
 
     async def _called(self, function: Callable[[Any], object], argument: Any) -> None:
@@ -253,7 +253,7 @@ class AsyncSubscriber(AsyncClosing):
 
     async def _connect(self) -> AsyncSocket:
         """To the same broker as before, else to another."""
-        for url in self._places:
+        for url in self._failover:
             try:
                 return await AsyncSocket.open(url, self._settings)
             except ConnectionLost as error:

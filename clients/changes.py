@@ -1,4 +1,4 @@
-"""What changes in the results of a query, as one thing after the other instead of calls.
+"""`ChangeQueue` turns a subscription's callbacks into `Change` objects that a program iterates over.
 
 Notifications are taken in as they come, since others share the connection.  What the program has not asked for yet
 waits here, each change by itself; from `MANY` rows on, further ones are put together with the last, as the broker does it
@@ -87,7 +87,7 @@ def _key(row: Row, names: tuple[str, ...]) -> tuple[object, ...]:
     return tuple(row.terms.get(name) for name in names)
 
 
-class Waiting(Callbacks):
+class ChangeQueue(Callbacks):
     """The changes of one subscription that have come and were not asked for yet; for one event loop."""
 
     def __init__(self, key: tuple[str, ...]) -> None:

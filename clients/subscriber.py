@@ -10,13 +10,13 @@ from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.errors import ClientError, ConnectionLost
-from triplewire.clients.protocol.addresses import Places, socket_url
+from triplewire.clients.protocol.addresses import Failover, socket_url
 from triplewire.clients.protocol.authorization import Authorize
 from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.protocol.connection import (
+    Close,
     Connect,
-    Hang,
     Invoke,
     Pause,
     Receive,
@@ -68,7 +68,7 @@ class Subscriber(Closing):
         on_disconnect: Callable[[ConnectionLost], object] = lambda _: None,
         on_reconnect: Callable[[None], object] = lambda _: None,
     ) -> None:
-        self._places = Places(",".join(map(socket_url, Places(url).urls)))
+        self._failover = Failover(",".join(map(socket_url, Failover(url).urls)))
         self._settings = settings or ClientSettings()
         self._session = Session(reconnect=self._settings.reconnect, authorization=authorization)
         self._backoff = Backoff(rng or random.Random(), self._settings)  # noqa: S311 - jitter, no secret
@@ -83,7 +83,7 @@ class Subscriber(Closing):
     @property
     def url(self) -> str:
         """The broker that it is connected to, or was the last time."""
-        return self._places.urls[0]
+        return self._failover.urls[0]
 
     def open(self) -> Self:
         """Connect, if that is not done yet.
@@ -253,12 +253,12 @@ class Subscriber(Closing):
                 return self._connected().send(text)
             case Authorize(source, refused):
                 return source.token(refused)
-            case Hang():
+            case Close():
                 return self._connected().close()
 
     def _connect(self) -> BlockingSocket | TlsSocket:
         """To the same broker as before, else to another."""
-        for url in self._places:
+        for url in self._failover:
             try:
                 return BlockingSocket.open(url, self._settings)
             except ConnectionLost as error:

@@ -1,4 +1,4 @@
-"""`triplewire top`: how a broker is, again and again."""
+"""`triplewire top`: a broker's load, latencies and queues, on a screen that is refreshed."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from triplewire.clients.settings import ClientSettings
 
 from .common import access_options, is_terminal, url_option
 from .help import example
-from .top_figures import Between, MetricsClient
+from .top_figures import Interval, MetricsClient
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -41,8 +41,8 @@ _WORK = (
 )
 
 
-def lines(between: Between, url: str) -> Iterator[str]:
-    """All of them."""
+def lines(between: Interval, url: str) -> Iterator[str]:
+    """The lines of the screen."""
     now = between.now
     yield _head(now, url)
     yield ""
@@ -70,12 +70,12 @@ def _state(now: Reading) -> str:
     return f"NOT WELL ({', '.join(failing)})" if failing else "well"
 
 
-def _errors(between: Between) -> str:
+def _errors(between: Interval) -> str:
     by_status = sorted(between.rates("triplewire_errors_total", "status").items())
     return "".join(f"   {escaped(status)}: {number(rate)}" for status, rate in by_status)
 
 
-def _holdings(between: Between) -> Iterator[str]:
+def _holdings(between: Interval) -> Iterator[str]:
     now = between.now
 
     def count(name: str) -> str:
@@ -126,7 +126,7 @@ def _journal(now: Reading) -> str:
     )
 
 
-def _process(between: Between) -> str:
+def _process(between: Interval) -> str:
     now = between.now
     busy = between.rate("process_cpu_seconds_total")
     cpu = "-" if busy is None else f"{busy * 100:.0f} %"
@@ -194,7 +194,7 @@ def top(url: str, interval: float, once: bool, access: Access) -> None:
         before = _read(client)
         if once:
             time.sleep(interval)
-            print("\n".join(lines(Between(before, _read(client)), url)))
+            print("\n".join(lines(Interval(before, _read(client)), url)))
         else:
             _watch(client, before, url, interval)
     finally:
@@ -217,7 +217,7 @@ def _watch(client: MetricsClient, before: Reading, url: str, interval: float) ->
             except ConnectionLost as error:
                 show([f"{escaped(str(error))}; trying again", "", *(shown if on_screen else [])])
                 continue
-            shown = list(lines(Between(before, now), url))
+            shown = list(lines(Interval(before, now), url))
             before = now
             show(shown)
     finally:

@@ -65,7 +65,7 @@ class Reading:
 
 
 @dataclass(frozen=True, slots=True)
-class Between:
+class Interval:
     """What happened from one reading to the next."""
 
     before: Reading

@@ -12,9 +12,9 @@ from urllib.parse import urlsplit
 from triplewire.broker.errors import ClientError, ConnectionLost, ProfileError
 from triplewire.clients.application import Addressed, Application, as_one
 from triplewire.clients.async_subscriber import AsyncSubscriber
-from triplewire.clients.changes import Waiting
+from triplewire.clients.changes import ChangeQueue
 from triplewire.clients.client_credentials import tokens_for
-from triplewire.clients.protocol.addresses import Addresses, Places
+from triplewire.clients.protocol.addresses import Addresses, Failover
 from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.protocol.exchange import AsyncHttpDriver
@@ -94,10 +94,10 @@ class AsyncConnection(AsyncClosing):
         on_refused: Callable[[Update, ClientError], object] | None = None,
     ) -> None:
         """See `connect`; raises ProfileError, and ClientError where the outbox can't be used."""
-        self._places = Places("")
+        self._failover = Failover("")
         if isinstance(broker, str) and broker.startswith(("http://", "https://")):
-            self._places = Places(broker)
-            broker = self._places.urls[0]
+            self._failover = Failover(broker)
+            broker = self._failover.urls[0]
             authorization = tokens_for(broker, identity, authorization, settings)
             identity, broker = None, profile_at(broker)
         self._application = Application(broker)
@@ -111,11 +111,11 @@ class AsyncConnection(AsyncClosing):
             self._flows,
             self._settings,
             on_refused,
-            self._places,
+            self._failover,
         )
         self._on_disconnect, self._on_reconnect = on_disconnect, on_reconnect
         self._subscribers: dict[str, AsyncSubscriber] = {}
-        self._followed: set[Waiting] = set()
+        self._followed: set[ChangeQueue] = set()
 
     @property
     def profile(self) -> Profile:
@@ -191,10 +191,10 @@ class AsyncConnection(AsyncClosing):
         backoff = Backoff(random.Random(), self._settings)  # noqa: S311 - jitter, no secret
         while True:
             try:
-                url = self._places.there(to.url)
+                url = self._failover.there(to.url)
                 return await self._driver.run(self._flows.query(url, to.operation, to.method))
             except ConnectionLost:
-                self._places.go_on()
+                self._failover.go_on()
                 pause = backoff.next_s()
                 if time.monotonic() + pause >= until:
                     raise
@@ -203,14 +203,14 @@ class AsyncConnection(AsyncClosing):
     async def _changes(self, to: Addressed[Query], key: tuple[str, ...]) -> AsyncGenerator[Change]:
         if to.url not in self._subscribers:
             self._subscribers[to.url] = AsyncSubscriber(
-                self._places.everywhere(to.url),
+                self._failover.everywhere(to.url),
                 settings=self._settings,
                 authorization=self._authorization,
                 patient=True,
                 on_disconnect=self._on_disconnect,
                 on_reconnect=self._on_reconnect,
             )
-        subscriber, waiting = self._subscribers[to.url], Waiting(key)
+        subscriber, waiting = self._subscribers[to.url], ChangeQueue(key)
         self._followed.add(waiting)
         live = None
         try:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from os import PathLike
 
-    from triplewire.clients.protocol.addresses import Places
+    from triplewire.clients.protocol.addresses import Failover
     from triplewire.clients.protocol.exchange import AsyncHttpDriver
     from triplewire.clients.protocol.flows import SparqlFlows
     from triplewire.clients.settings import ClientSettings
@@ -42,8 +42,8 @@ _FULL_DISK = "store_error"
 _REST_S = 1.0
 
 
-class Kept(NamedTuple):
-    """An update in its place."""
+class QueuedUpdate(NamedTuple):
+    """An update and its place in the outbox."""
 
     place: int
     update: Addressed[Update]
@@ -102,7 +102,7 @@ class Outbox:
         assert done.lastrowid is not None
         return done.lastrowid
 
-    def first(self) -> Kept | None:
+    def first(self) -> QueuedUpdate | None:
         """The update whose turn it is; raises ClientError where the file can't be read."""
         with self._own_errors():
             found = self._file.execute("SELECT * FROM updates ORDER BY place LIMIT 1").fetchone()
@@ -111,7 +111,7 @@ class Outbox:
         place, name, url, method, sparql, graphs = found
         using, named = json.loads(graphs)
         update = Update(sparql, tuple(using), tuple(named), key=f"{name}:{place}")
-        return Kept(place, Addressed(update, url, Method(method)))
+        return QueuedUpdate(place, Addressed(update, url, Method(method)))
 
     def drop(self, place: int) -> None:
         """It is done, or not wanted any more; raises ClientError where the file can't be written."""
@@ -147,14 +147,14 @@ class Sender:
         flows: SparqlFlows,
         settings: ClientSettings,
         on_refused: Callable[[Update, ClientError], object] | None,
-        places: Places,
+        failover: Failover,
     ) -> None:
         self._outbox = outbox
         self._driver = driver
         self._flows = flows
         self._settings = settings
         self._on_refused = on_refused
-        self._places = places
+        self._failover = failover
         self._waiting: dict[int, asyncio.Future[None]] = {}
         self._sending: int | None = None
         self._more = asyncio.Event()
@@ -234,30 +234,30 @@ class Sender:
                 await asyncio.sleep(_REST_S)
 
     async def _next(self) -> None:
-        kept = self._outbox.first()
-        if kept is None:
+        queued = self._outbox.first()
+        if queued is None:
             self._empty.set()
             self._safe.set()
             self._more.clear()
             await self._more.wait()
             return
-        self._sending = kept.place
+        self._sending = queued.place
         try:
-            await self._carry_out(kept)
+            await self._carry_out(queued)
         except Exception as error:  # noqa: BLE001 - whoever waits for it is told
-            self._settle(kept, error)
+            self._settle(queued, error)
         else:
-            self._settle(kept, None)
+            self._settle(queued, None)
         self._sending = None
-        self._outbox.drop(kept.place)
+        self._outbox.drop(queued.place)
 
-    async def _carry_out(self, kept: Kept) -> None:
-        to = kept.update
+    async def _carry_out(self, queued: QueuedUpdate) -> None:
+        to = queued.update
         backoff = Backoff(random.Random(), self._settings)  # noqa: S311 - jitter, no secret
         late, told = 0, False
         while True:
             try:
-                url = self._places.there(to.url)
+                url = self._failover.there(to.url)
                 return await self._driver.run(self._flows.update(url, to.operation, to.method))
             except ConnectionLost as error:
                 reason: ClientError = error
@@ -272,10 +272,10 @@ class Sender:
                 reason = error
             except Exception as error:
                 # A function that gives tokens raised: nobody else may lose an update by that
-                if isinstance(error, ClientError) or kept.place in self._waiting:
+                if isinstance(error, ClientError) or queued.place in self._waiting:
                     raise
                 reason = ClientError(f"no token: {error!r}")
-            self._places.go_on()
+            self._failover.go_on()
             if not told:
                 logger.warning("= updates wait for the broker: %s", reason)
                 told = True
@@ -283,15 +283,15 @@ class Sender:
                 self._safe.set()
             await asyncio.sleep(backoff.next_s())
 
-    def _settle(self, kept: Kept, error: Exception | None) -> None:
-        answered = self._waiting.get(kept.place)
+    def _settle(self, queued: QueuedUpdate, error: Exception | None) -> None:
+        answered = self._waiting.get(queued.place)
         if answered is not None:
             if not answered.done():
                 answered.set_result(None) if error is None else answered.set_exception(error)
         elif isinstance(error, ClientError):
             logger.error("! an update was refused: %s", error)
             if self._on_refused is not None:
-                told = asyncio.ensure_future(_called(self._on_refused, kept.update.operation, error))
+                told = asyncio.ensure_future(_called(self._on_refused, queued.update.operation, error))
                 self._told.add(told)
                 told.add_done_callback(self._told.discard)
 

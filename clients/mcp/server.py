@@ -83,7 +83,7 @@ class BrokerServer:
         self.limits = limits
         self.has_credentials = authorization is not None  # for callers that bring no token
         self.tools = Tools(addressing, limits, read_only=read_only)
-        self._listening = Listening(limits)
+        self._listening = Listeners(limits)
         self._callers = Callers(settings, authorization, limits, self._listening.publish)
         self.server: Server[None] = Server(
             "triplewire",
@@ -240,7 +240,7 @@ def _words(error: Exception) -> str:
     return words
 
 
-class Listening:
+class Listeners:
     """Tells who listens that a resource has changed: streams of updates (2026-07-28), and sessions of the revisions before.
 
     A resource is told of to those only whose subscription it is.

@@ -1,4 +1,4 @@
-"""Serves it: over standard input and output, or as Streamable HTTP on a port of this machine."""
+"""Runs the MCP server: over standard input and output, or as Streamable HTTP on a port of this machine."""
 
 from __future__ import annotations
 

@@ -73,8 +73,8 @@ def socket_url(url: str) -> str:
     return urlunsplit((_SOCKETS[parts.scheme], parts.netloc, path, parts.query, ""))
 
 
-class Places:
-    """Brokers that share a dataset, of which any one will do.
+class Failover:
+    """Takes turns among brokers that share a dataset, of which any one will do.
 
     Their URLs are given with commas in between; the first is that of the broker that is asked.
     """

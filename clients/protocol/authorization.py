@@ -59,7 +59,7 @@ class TokenSource(Protocol):
 Authorization: TypeAlias = Callable[[], str | None] | TokenSource
 
 
-class Asked:
+class FunctionTokens:
     """The tokens of a function, which is asked each time; it must not block."""
 
     def __init__(self, function: Callable[[], str | None]) -> None:
@@ -89,8 +89,8 @@ class Authorize:
 def source_of(authorization: Authorization | None) -> TokenSource:
     """What a user gave as a source; None gives no tokens."""
     if authorization is None:
-        return Asked(lambda: None)
-    return Asked(authorization) if callable(authorization) else authorization
+        return FunctionTokens(lambda: None)
+    return FunctionTokens(authorization) if callable(authorization) else authorization
 
 
 def token_from(source: TokenSource, refused: str | None = None) -> Generator[Authorize, Token, Token]:

@@ -5,7 +5,7 @@ It yields what must be done and is sent what came of it; where it can't be done,
     Connect()                  open a WebSocket; ConnectionLost
     Send(text)                 ConnectionLost
     Receive(within_s)          the next message, or None where none came within that time; ConnectionLost
-    Hang()                     close the WebSocket at once
+    Close()                    close the WebSocket at once
     Pause(seconds)
     Authorize(source, refused) have a token fetched, and send it in; ClientError
     Invoke(function, argument) call a user's function; whatever it raises
@@ -64,7 +64,7 @@ class Receive:
 
 
 @dataclass(frozen=True, slots=True)
-class Hang:
+class Close:
     """Close the WebSocket; what it still holds is of no use."""
 
 
@@ -83,7 +83,7 @@ class Invoke:
     argument: Any
 
 
-Step: TypeAlias = Connect | Send | Receive | Hang | Pause | Invoke | Authorize
+Step: TypeAlias = Connect | Send | Receive | Close | Pause | Invoke | Authorize
 Steps: TypeAlias = Generator[Step, Any, None]
 
 
@@ -113,7 +113,7 @@ def connection(
         began = now()
         error = yield from _conversation(session, backoff, now)
         logger.warning("= connection lost: %s", error)
-        yield Hang()
+        yield Close()
         events = session.lost(error)
         yield from _invoked(watcher.on_disconnect, error)
         yield from _told_all(session, "on_disconnect", error)

@@ -1,4 +1,4 @@
-"""Work that is not given up in its middle."""
+"""`finished` lets work run to its end although the task that waits for it is cancelled."""
 
 from __future__ import annotations
 

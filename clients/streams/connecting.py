@@ -32,7 +32,7 @@ ConnectFlow: TypeAlias = Generator[Call | Wait | Authorize, Any, Reply]
 _DOUBTED = REDIRECTS | {401, 403, 404}
 
 
-class Connecting:
+class Connector:
     """Asks at `places` for a stream from where `begins` says that a connection to a URL begins."""
 
     def __init__(  # noqa: PLR0913 - all but two are keywords

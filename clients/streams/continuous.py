@@ -41,7 +41,7 @@ _LOOP = LoopThread()
 _STREAM = "application/ztreamy-stream"
 
 
-class Outgoing:
+class SendBuffer:
     """What a continuous publisher still owes: items as bytes, in the order in which they were published.  No I/O.
 
     They wait, go into a POST, and are forgotten when it has been answered; numbers count all items since the beginning.
@@ -122,7 +122,7 @@ class AsyncContinuousPublisher(AsyncClosing):
         self._url = published_url(url, "publish-cont")
         self._source = source_of(authorization)
         self._backoff = Backoff(SystemRandom(), self._settings)
-        self._outgoing = Outgoing(self._settings)
+        self._outgoing = SendBuffer(self._settings)
         self._work = asyncio.Event()  # for the sender: there is more to send, or somebody wants an answer
         # For the others: less waits, more has been taken, or it has ended
         self._progress = asyncio.Condition()

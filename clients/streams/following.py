@@ -37,7 +37,7 @@ from triplewire.clients.protocol.authorization import Authorize
 from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.flows import Call, Reply, Wait
 
-from .connecting import Connecting
+from .connecting import Connector
 from .last_seen import LastSeen
 from .places import Places
 from .progress import Progress
@@ -136,7 +136,7 @@ class Following:
         self._progress = Progress(
             settings, self._places, seen, state=state, clock=clock, wall_clock=wall_clock
         )
-        self._connecting = Connecting(
+        self._connecting = Connector(
             self._places,
             settings,
             backoff=self._backoff,
@@ -209,7 +209,7 @@ class Following:
 
     def _read(self, reply: Reply) -> FollowFlow:
         reader = ItemReader(FOLLOWED, self._unfit)
-        coding = Inflating(reply.headers.get("content-encoding", ""))
+        coding = Decompressor(reply.headers.get("content-encoding", ""))
         while data := (yield Read(reply)):
             self._backoff.reset()
             self._progress.came()
@@ -282,7 +282,7 @@ def _parts(items: list[Item]) -> Iterator[list[Item]]:
     yield items[begin:]
 
 
-class Inflating:
+class Decompressor:
     """Undoes one response's content coding as it comes: a stream never ends, so nothing may wait for its end.
 
     What a server sends may be blocks of several compressors behind one header, each flushed: to zlib that is one stream

@@ -1,4 +1,4 @@
-"""Items that nobody has published before: with an id of their own and the time."""
+"""`new_item` makes an item to publish, with an id of its own and the present time."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """How far a stream was followed: what was had, where a connection goes on, and whether items may be missing between.
 
-What is had is remembered by `Remembered`, and the last of it kept in the state's file.  `following.py` has the rules.
+What is had is remembered by `SeenItems`, and the last of it kept in the state's file.  `following.py` has the rules.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from urllib.parse import unquote
 from triplewire.broker.wire.gap_items import missing_of
 
 from .last_seen import LastSeen
-from .remembered import Remembered, elapsed_s
+from .remembered import SeenItems, elapsed_s
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -61,7 +61,7 @@ class Progress:
         self._wall_clock = wall_clock
         self._seen = self._kept = seen
         before = filter(None, (seen.before, seen.last)) if seen is not None else ()
-        self._had = Remembered(settings.remembered_ids, clock, before, self._age_s())
+        self._had = SeenItems(settings.remembered_ids, clock, before, self._age_s())
         self._came_at = math.inf  # what comes now, in seconds since 1970,
         self._ahead_s = 0.0  # and by how much a publisher's clock was ahead of ours at least
         self._asked: str | None = None  # the item that this connection goes on behind,
@@ -118,7 +118,7 @@ class Progress:
             self._seen = LastSeen(unquote(position))
 
     def came(self) -> None:
-        """Something comes: see `Remembered.came`."""
+        """Something comes: see `SeenItems.came`."""
         self._had.came()
         self._came_at = self._wall_clock()
 

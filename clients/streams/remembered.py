@@ -61,7 +61,7 @@ class Beginning(NamedTuple):
     at: float
 
 
-class Remembered:
+class SeenItems:
     """The ids of the last `most` items that were had; `clock` tells seconds that do not go back."""
 
     def __init__(

@@ -11,7 +11,7 @@ from pyoxigraph import Literal
 from triplewire.broker.model import BindingsDelta, Notification
 from triplewire.clients import changes
 from triplewire.clients.callbacks import Changed, FirstResults
-from triplewire.clients.changes import Waiting
+from triplewire.clients.changes import ChangeQueue
 
 VARS = ("room", "t")
 
@@ -29,7 +29,7 @@ def told(waiting, kind, added, removed=()):
 async def test_a_slow_program_hears_of_each_change_until_there_are_many(monkeypatch):
     """Then the rest is one, in which what came and went cancels; the initial results stay apart."""
     monkeypatch.setattr(changes, "MANY", 4)
-    waiting = Waiting(("room",))
+    waiting = ChangeQueue(("room",))
     told(waiting, FirstResults, [row("a", 0)])
     for t in range(1, 100):
         told(waiting, Changed, [row("a", t)], [row("a", t - 1)])
@@ -44,7 +44,7 @@ async def test_a_slow_program_hears_of_each_change_until_there_are_many(monkeypa
 async def test_changes_that_cancel_are_none(monkeypatch):
     """While nobody looked, nothing happened."""
     monkeypatch.setattr(changes, "MANY", 0)
-    waiting = Waiting(())
+    waiting = ChangeQueue(())
     told(waiting, FirstResults, [])
     told(waiting, Changed, [row("a", 1)])
     told(waiting, Changed, [], [row("a", 1)])
@@ -58,7 +58,7 @@ rows = st.lists(st.builds(row, st.sampled_from("abc"), st.integers(0, 3)), max_s
 @given(rows, st.lists(rows, max_size=6))
 async def test_changes_add_up(first, later):
     """The initial results with every change are the rows of each moment, duplicates too, with a key or without."""
-    waiting, answer, adding_up = Waiting(("room",)), Counter(first), Counter()
+    waiting, answer, adding_up = ChangeQueue(("room",)), Counter(first), Counter()
     told(waiting, FirstResults, first)
     for following in map(Counter, later):
         told(waiting, Changed, following - answer, answer - following)

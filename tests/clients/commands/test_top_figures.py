@@ -7,7 +7,7 @@ from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, gene
 from support.running import RunningBroker
 
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost
-from triplewire.clients.commands.top_figures import Between, MetricsClient, Reading
+from triplewire.clients.commands.top_figures import Interval, MetricsClient, Reading
 
 
 class Page:
@@ -50,12 +50,12 @@ def test_a_rate_is_of_the_time_between(page):
     before = page.read(10)
     page.errors.labels("http", "401").inc(6)
     page.errors.labels("http", "429").inc(3)
-    between = Between(before, page.read(13))
+    between = Interval(before, page.read(13))
     assert between.rate("triplewire_errors_total") == pytest.approx(3)
     assert between.rate("triplewire_errors_total", status="401") == pytest.approx(2)
     assert between.rates("triplewire_errors_total", "status") == pytest.approx({"401": 2.0, "429": 1.0})
     assert between.rate("triplewire_nothing") is None
-    assert Between(between.now, before).rate("triplewire_errors_total") is None
+    assert Interval(between.now, before).rate("triplewire_errors_total") is None
 
 
 def test_a_quantile_is_of_what_came_between(page):
@@ -65,7 +65,7 @@ def test_a_quantile_is_of_what_came_between(page):
     before = page.read(0)
     for value in [0.05] * 50 + [0.15] * 50:
         page.times.observe(value)
-    between = Between(before, page.read(1))
+    between = Interval(before, page.read(1))
     assert between.quantile(0.5, "triplewire_update_seconds") == pytest.approx(0.1)
     assert between.quantile(0.25, "triplewire_update_seconds") == pytest.approx(0.05)
     assert between.quantile(0.99, "triplewire_update_seconds") == pytest.approx(0.198)
@@ -74,10 +74,10 @@ def test_a_quantile_is_of_what_came_between(page):
 def test_a_quantile_is_not_beyond_the_highest_limit(page):
     """As nothing is known there; and without an observation there is none."""
     before = page.read(0)
-    assert Between(before, page.read(1)).quantile(0.5, "triplewire_update_seconds") is None
+    assert Interval(before, page.read(1)).quantile(0.5, "triplewire_update_seconds") is None
     page.times.observe(77)
-    assert Between(before, page.read(1)).quantile(0.5, "triplewire_update_seconds") == pytest.approx(0.4)
-    assert Between(page.read(1), before).quantile(0.5, "triplewire_update_seconds") is None
+    assert Interval(before, page.read(1)).quantile(0.5, "triplewire_update_seconds") == pytest.approx(0.4)
+    assert Interval(page.read(1), before).quantile(0.5, "triplewire_update_seconds") is None
 
 
 @pytest.mark.parametrize(
@@ -94,7 +94,7 @@ def test_a_real_broker_is_read():
     broker = RunningBroker.start()
     client = MetricsClient(broker.http)
     try:
-        between = Between(client.read(), client.read())
+        between = Interval(client.read(), client.read())
     finally:
         client.close()
         broker.stop()

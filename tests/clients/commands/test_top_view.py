@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from triplewire.clients.commands.top import duration, lines, number, size
-from triplewire.clients.commands.top_figures import Between, Reading
+from triplewire.clients.commands.top_figures import Interval, Reading
 
 BEFORE = """
 triplewire_healthy 1
@@ -39,7 +39,7 @@ triplewire_following_lag_seconds 12.5
 
 
 def shown(before=BEFORE, now=NOW):
-    return list(lines(Between(Reading.of(before, 0), Reading.of(now, 2)), "http://there"))
+    return list(lines(Interval(Reading.of(before, 0), Reading.of(now, 2)), "http://there"))
 
 
 def test_the_first_line_says_how_it_is():

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from triplewire.clients.mcp.limits import Limits
-from triplewire.clients.mcp.server import Listening
+from triplewire.clients.mcp.server import Listeners
 
 
 class Session:
@@ -21,7 +21,7 @@ class Session:
 
 async def test_a_session_hears_of_its_resources_until_it_is_removed():
     """And of no others."""
-    listening, session = Listening(Limits()), Session()
+    listening, session = Listeners(Limits()), Session()
     listening.add("triplewire://subscriptions/a", session)
     for name in "ab":
         await listening.publish(f"triplewire://subscriptions/{name}", False)
@@ -32,7 +32,7 @@ async def test_a_session_hears_of_its_resources_until_it_is_removed():
 
 async def test_that_a_resource_is_gone_is_told_once():
     """And nothing more of it."""
-    listening, session = Listening(Limits()), Session()
+    listening, session = Listeners(Limits()), Session()
     listening.add("x", session)
     await listening.publish("x", True)
     await listening.publish("x", False)
@@ -41,7 +41,7 @@ async def test_that_a_resource_is_gone_is_told_once():
 
 async def test_a_session_that_is_gone_is_forgotten():
     """It holds up nobody."""
-    listening, session = Listening(Limits()), Session()
+    listening, session = Listeners(Limits()), Session()
     listening.add("x", session)
     session.gone = True
     await listening.publish("x", False)

@@ -1,6 +1,6 @@
 import pytest
 
-from triplewire.clients.protocol.authorization import Asked, Authorize, Token, source_of, token_from
+from triplewire.clients.protocol.authorization import Authorize, FunctionTokens, Token, source_of, token_from
 
 
 class Fetching:
@@ -19,7 +19,7 @@ def test_a_function_is_asked_each_time():
 
 async def test_a_function_is_asked_under_asyncio_too():
     """As it must not block."""
-    assert (await Asked(lambda: "one").token_async("refused")).text == "one"
+    assert (await FunctionTokens(lambda: "one").token_async("refused")).text == "one"
 
 
 def test_nothing_gives_no_tokens():

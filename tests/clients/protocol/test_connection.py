@@ -13,8 +13,8 @@ from triplewire.clients.callbacks import Callbacks
 from triplewire.clients.protocol.authorization import RENEW, Authorize, Token
 from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.connection import (
+    Close,
     Connect,
-    Hang,
     Invoke,
     Pause,
     Receive,
@@ -55,7 +55,7 @@ class Driver:
         return self._settle(self.steps.throw(error))
 
     def _settle(self, step):
-        while isinstance(step, Send | Hang | Invoke):
+        while isinstance(step, Send | Close | Invoke):
             if isinstance(step, Send):
                 self.said.append(decode_client(step.text))
             if isinstance(step, Invoke):

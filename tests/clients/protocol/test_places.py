@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from triplewire.clients.protocol.addresses import Places
+from triplewire.clients.protocol.addresses import Failover
 
 
 def test_the_one_that_answers_stays_the_first():
     """Where a loop ends with it; after a whole loop all is as before."""
-    places = Places("ws://a/subscribe, ws://b/s?x=1,2,ws://c")
+    places = Failover("ws://a/subscribe, ws://b/s?x=1,2,ws://c")
     assert list(places) == ["ws://a/subscribe", "ws://b/s?x=1,2", "ws://c"]
     for url in places:
         if url.startswith("ws://b"):
@@ -18,14 +18,14 @@ def test_the_one_that_answers_stays_the_first():
 
 def test_a_url_is_moved_to_another_broker():
     """With its path and its query; where there is one broker, it stays as it is."""
-    places = Places("http://a:8000,http://b:8010")
+    places = Failover("http://a:8000,http://b:8010")
     assert places.there("http://a:8000/query?x=1") == "http://a:8000/query?x=1"
     places.go_on()
     assert places.there("http://a:8000/query?x=1") == "http://b:8010/query?x=1"
     assert places.everywhere("ws://a:8000/subscribe") == "ws://b:8010/subscribe,ws://a:8000/subscribe"
     for alone in ("", "http://a:8000"):
         assert (
-            Places(alone).there("http://x/query")
-            == Places(alone).everywhere("http://x/query")
+            Failover(alone).there("http://x/query")
+            == Failover(alone).everywhere("http://x/query")
             == "http://x/query"
         )

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import BrokerMisbehaved
-from triplewire.clients.streams.following import Inflating
+from triplewire.clients.streams.following import Decompressor
 
 TEXT = b"a stream that never ends, " * 40
 
@@ -16,7 +16,7 @@ def deflated(*blocks, wbits=zlib.MAX_WBITS):
 
 
 def inflated(coding, *data):
-    inflating = Inflating(coding)
+    inflating = Decompressor(coding)
     return b"".join(piece for each in data for piece in inflating.pieces(each))
 
 
@@ -26,7 +26,7 @@ def inflated(coding, *data):
 def test_each_flush_is_read_at_once(coding, wbits):
     """With a zlib header, a gzip header, and without the one that there should be."""
     one, two = deflated(TEXT, b"more", wbits=wbits)
-    inflating = Inflating(coding)
+    inflating = Decompressor(coding)
 
     assert b"".join(inflating.pieces(one)) == TEXT
     assert b"".join(inflating.pieces(two)) == b"more"
@@ -59,7 +59,7 @@ def test_the_header_may_come_alone():
 
 def test_a_little_does_not_become_too_much_at_once():
     """16 MB of zeros come in pieces."""
-    pieces = list(Inflating("deflate").pieces(deflated(bytes(16_000_000))[0]))
+    pieces = list(Decompressor("deflate").pieces(deflated(bytes(16_000_000))[0]))
 
     assert sum(map(len, pieces)) == 16_000_000
     assert max(map(len, pieces)) <= 256 * 1024
@@ -79,7 +79,7 @@ def test_without_a_coding_bytes_are_as_they_are(coding):
 def test_what_was_not_asked_for_is_refused():
     """As br."""
     with pytest.raises(BrokerMisbehaved, match="'br'"):
-        Inflating("br")
+        Decompressor("br")
 
 
 @pytest.mark.parametrize("data", [(b"plain text, no deflate",), (deflated(TEXT)[0], b"\xff" * 20)])

@@ -1,12 +1,12 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.clients.streams.continuous import Outgoing
+from triplewire.clients.streams.continuous import SendBuffer
 from triplewire.clients.streams.settings import StreamSettings
 
 
 def outgoing(**settings):
-    return Outgoing(StreamSettings(**settings))
+    return SendBuffer(StreamSettings(**settings))
 
 
 def test_what_waits_is_taken_in_order_and_once():

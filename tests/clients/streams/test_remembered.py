@@ -5,7 +5,7 @@ import math
 import pytest
 
 from triplewire.broker.config.overlay import RelayConfig
-from triplewire.clients.streams.remembered import MARGIN_S, SETTLED_S, Beginning, Remembered, elapsed_s
+from triplewire.clients.streams.remembered import MARGIN_S, SETTLED_S, Beginning, SeenItems, elapsed_s
 from triplewire.clients.streams.settings import StreamSettings
 
 
@@ -20,7 +20,7 @@ class Clock:
 def remembered(times, most=1000, before=(), opened=0.0):
     """With the items e0, e1, ... at these seconds after the first connection."""
     clock = Clock()
-    made = Remembered(most, clock, before)
+    made = SeenItems(most, clock, before)
     clock.now = 1000.0 + opened
     made.opened()
     for number, at in enumerate(times):
@@ -50,7 +50,7 @@ def test_only_so_many_are_remembered():
 def test_long_ids_cost_no_more_than_so_many_do():
     """Their publisher chooses them; fewer of them are remembered then, and known to be."""
     clock = Clock()
-    had = Remembered(4, clock)
+    had = SeenItems(4, clock)
     had.opened()
     for number in range(4):
         heard(had, clock, 10.0 + number, f"{number}" * 500, "p")
@@ -138,7 +138,7 @@ def heard(had, clock, at, event_id, origin, *, late_s=math.inf):  # noqa: PLR091
 def test_one_origin_that_was_silent_makes_it_begin_earlier():
     """By ten seconds at a time, and not for one that has been silent for a minute, which has nothing to say."""
     clock = Clock()
-    had = Remembered(1000, clock)
+    had = SeenItems(1000, clock)
     had.opened()
     heard(had, clock, 5.0, "gone", "x")
     heard(had, clock, 60.0, "slow", "p")
@@ -154,7 +154,7 @@ def test_one_origin_that_was_silent_makes_it_begin_earlier():
 def test_it_never_begins_more_than_a_minute_earlier_for_that():
     """No server would."""
     clock = Clock()
-    had = Remembered(1000, clock)
+    had = SeenItems(1000, clock)
     had.opened()
     heard(had, clock, 100.0, "slow", "p")
     for number in range(60):
@@ -166,7 +166,7 @@ def test_it_never_begins_more_than_a_minute_earlier_for_that():
 def test_the_origins_that_are_known_are_bounded():
     """Items can name any; the one that was heard of last stays."""
     clock = Clock()
-    had = Remembered(10, clock)
+    had = SeenItems(10, clock)
     had.opened()
     heard(had, clock, 1.0, "slow", "p")
     for number in range(5000):
@@ -178,7 +178,7 @@ def test_the_origins_that_are_known_are_bounded():
 def test_how_long_ago_it_was_had():
     """From when it was published, as long before it came as it says; not from when it had been dealt with."""
     clock = Clock()
-    had = Remembered(1000, clock)
+    had = SeenItems(1000, clock)
     had.opened()
     clock.now += 5.0
     had.came()
@@ -193,7 +193,7 @@ def test_how_long_ago_it_was_had():
 def test_what_comes_may_be_as_old_as_what_the_connection_goes_on_behind():
     """However long after that it comes, unless it says that it is younger; and no older than the first connection."""
     clock = Clock()
-    had = Remembered(1000, clock)
+    had = SeenItems(1000, clock)
     had.opened()
     heard(had, clock, 10.0, "a", "p")
     assert had.age_s() == 10.0
@@ -215,7 +215,7 @@ def test_what_comes_may_be_as_old_as_what_the_connection_goes_on_behind():
 def test_how_old_it_may_be_is_bounded_by_what_is_known_here():
     """What was forgotten would come again, but where it says that it is older."""
     clock = Clock()
-    had = Remembered(2, clock)
+    had = SeenItems(2, clock)
     had.opened()
     heard(had, clock, 10.0, "a", "p")
     clock.now = 1300.0
@@ -231,7 +231,7 @@ def test_how_old_it_may_be_is_bounded_by_what_is_known_here():
 def test_how_old_it_is_what_a_process_before_this_one_had(age_s, expected):
     """Where nobody knows that, it isn't known of what comes soon after either."""
     clock = Clock()
-    had = Remembered(1000, clock, ["a", "b"], age_s)
+    had = SeenItems(1000, clock, ["a", "b"], age_s)
     clock.now += 5.0
     assert had.age_s() == expected
     had.opened(had.age_s())
@@ -242,7 +242,7 @@ def test_how_old_it_is_what_a_process_before_this_one_had(age_s, expected):
 def test_what_came_late_is_no_reason_to_begin_before_what_is_known():
     """It came when a connection was opened again, and others had it long before: from then on is counted."""
     clock = Clock()
-    had = Remembered(1000, clock)
+    had = SeenItems(1000, clock)
     had.opened()
     for number in range(1, 9):
         heard(had, clock, number, f"e{number}", "p")
@@ -261,7 +261,7 @@ def test_what_came_late_is_no_reason_to_begin_before_what_is_known():
 def test_a_process_that_goes_on_knows_what_came_since():
     """From when the one before had its last item on, where it is known when that was."""
     clock = Clock()
-    had = Remembered(1000, clock, ["a", "b"], 50.0)
+    had = SeenItems(1000, clock, ["a", "b"], 50.0)
     had.opened(had.age_s())
     heard(had, clock, 1.0, "c", "p")
     heard(had, clock, 8.0, "d", "p")
