@@ -26,6 +26,7 @@ from triplewire.clients.protocol.connection import (
     deliver,
     logger,
 )
+from triplewire.clients.protocol.loop_thread import LOOP
 from triplewire.clients.protocol.session import Session
 from triplewire.clients.protocol.sockets import BlockingSocket, TlsSocket
 
@@ -151,6 +152,10 @@ class Subscriber(Closing):
     def close(self) -> None:
         """Close the connection, and with it all subscriptions.  A running callback may end first."""
         self._closing.set()
+        if LOOP.is_current:
+            # A finalizer runs on whichever thread collects the garbage, and a TLS socket needs this one to close
+            threading.Thread(target=self.close, daemon=True).start()
+            return
         with self._opening:
             thread, socket = self._thread, self._socket
         if socket is not None:

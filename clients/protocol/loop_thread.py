@@ -25,6 +25,14 @@ class LoopThread:
         self._lock = threading.Lock()
         self._loop: asyncio.AbstractEventLoop | None = None
 
+    @property
+    def is_current(self) -> bool:
+        """Whether this is the loop's own thread, where nobody may wait for it."""
+        try:
+            return asyncio.get_running_loop() is self._loop
+        except RuntimeError:
+            return False
+
     def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Wait for `work`, on any thread but this one; raises what it raises."""
         future = asyncio.run_coroutine_threadsafe(work, self._running())

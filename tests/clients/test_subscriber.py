@@ -9,6 +9,8 @@ from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.broker.model import Failure, Query
 from triplewire.clients import ClientSettings, Subscriber
 from triplewire.clients.live_query import State
+from triplewire.clients.protocol.loop_thread import LoopThread
+from triplewire.clients.protocol.sockets import AsyncSocket, BlockingSocket, TlsSocket
 
 SELECT = "SELECT ?n { <a:b> <a:c> ?n }"
 QUICK = ClientSettings(timeout_s=5, backoff_first_s=0.01, backoff_longest_s=0.05)
@@ -341,3 +343,24 @@ def test_the_token_goes_into_each_message(fake):
         subscriber.unsubscribe(subscriber.subscribe(SELECT))
 
     assert [message.authorization for message in fake.said] == ["secret", "secret"]
+
+
+def test_the_shared_loop_may_close_it(fake, monkeypatch):
+    """As the garbage collector does for a forgotten live graph, on any thread; over TLS, closing needs that loop."""
+    loop = LoopThread()
+    monkeypatch.setattr("triplewire.clients.protocol.sockets.LOOP", loop)
+    monkeypatch.setattr("triplewire.clients.subscriber.LOOP", loop)
+    monkeypatch.setattr(BlockingSocket, "open", lambda *given: TlsSocket(loop.run(AsyncSocket.open(*given))))
+    subscriber = Subscriber(fake.ws, settings=QUICK)
+    subscriber.subscribe(SELECT)
+    returned = threading.Event()
+
+    async def collect():
+        subscriber.close()
+        returned.set()
+
+    loop.begin(collect())
+
+    assert returned.wait(5)
+    subscriber._thread.join(5)
+    assert not subscriber._thread.is_alive()
