@@ -11,7 +11,10 @@ Whoever implements a Feed adds an entry to its `history` when it is taken, not w
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+import logging
+from typing import TYPE_CHECKING, Generic, NamedTuple, Protocol, TypeVar
+
+from triplewire.broker.errors import Forbidden
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -21,6 +24,10 @@ if TYPE_CHECKING:
     from triplewire.gates.stream.history.history import History
 
     from .entry import Batch
+
+
+_log = logging.getLogger("triplewire.gates.stream")
+T = TypeVar("T")
 
 
 class Receipt(NamedTuple):
@@ -99,3 +106,118 @@ def join(feed: Feed, last_seen: str | None, limit: int | None) -> tuple[Batch, i
 def join_now(feed: Feed, last_seen: str | None, limit: int | None) -> tuple[Batch, int]:
     """The same for a reader that `listen_now` serves: what waits in the window is part of what it is sent first."""
     return feed.history.replay(last_seen, limit), feed.history.last
+
+
+class FeedWrapper:
+    """A `Feed` that passes everything on to `feed`; its subclasses change a part of that."""
+
+    def __init__(self, feed: Feed) -> None:
+        self._feed = feed
+
+    @property
+    def name(self) -> str:
+        """See `Feed`."""
+        return self._feed.name
+
+    @property
+    def config(self) -> StreamConfig:
+        """See `Feed`."""
+        return self._feed.config
+
+    @property
+    def source_id(self) -> str:
+        """See `Feed`."""
+        return self._feed.source_id
+
+    @property
+    def history(self) -> History:
+        """See `Feed`."""
+        return self._feed.history
+
+    @property
+    def sent(self) -> int:
+        """See `Feed`."""
+        return self._feed.sent
+
+    @property
+    def sign_of_life_s(self) -> float:
+        """See `Feed`."""
+        return self._feed.sign_of_life_s
+
+    @property
+    def absent(self) -> bool:
+        """See `Feed`."""
+        return self._feed.absent
+
+    @property
+    def closed(self) -> bool:
+        """See `Feed`."""
+        return self._feed.closed
+
+    def listen(self, on_batch: Callable[[Batch], None]) -> Callable[[], None]:
+        """See `Feed`."""
+        return self._feed.listen(on_batch)
+
+    def listen_now(self, on_entries: Callable[[Batch], None]) -> Callable[[], None]:
+        """See `Feed`."""
+        return self._feed.listen_now(on_entries)
+
+    def when_closed(self, on_close: Callable[[], None]) -> Callable[[], None]:
+        """See `Feed`."""
+        return self._feed.when_closed(on_close)
+
+    def followed(self, change: int) -> None:
+        """See `Feed`."""
+        self._feed.followed(change)
+
+    def took(self, seconds: float) -> None:
+        """See `Feed`."""
+        self._feed.took(seconds)
+
+    async def publish(self, items: Sequence[Item], publisher: str) -> Receipt:
+        """See `Feed`."""
+        return await self._feed.publish(items, publisher)
+
+
+class DerivedFeed(FeedWrapper):
+    """A stream that has its items from elsewhere: nobody may publish into it."""
+
+    async def publish(self, items: Sequence[Item], publisher: str) -> Receipt:  # noqa: ARG002
+        """Refuse.
+
+        Raises:
+            Forbidden: always.
+        """
+        raise Forbidden(f"nobody publishes into {self.name}: it is a {self.config.kind}")
+
+
+class Listeners(Generic[T]):
+    """Those that are called when something happens, in the order in which they came; one that fails harms no other.
+
+    They may come and go at any time, while they are being told, too: who has gone is not told any more.
+    """
+
+    def __init__(self) -> None:
+        self._listeners: dict[object, Callable[[T], None]] = {}
+
+    def __len__(self) -> int:
+        return len(self._listeners)
+
+    def add(self, listener: Callable[[T], None]) -> Callable[[], None]:
+        """Call `listener` from now on; returns what ends that, which may be called again."""
+        key = object()
+        self._listeners[key] = listener
+
+        def end() -> None:
+            self._listeners.pop(key, None)
+
+        return end
+
+    def tell(self, what: T) -> None:
+        """Call each; an error is logged."""
+        for key, listener in tuple(self._listeners.items()):
+            if key in self._listeners:
+                try:
+                    listener(what)
+                except Exception:  # noqa: BLE001 - whatever it is, the others must hear of it all the same
+                    _log.exception("a listener of a stream has failed")

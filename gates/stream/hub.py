@@ -16,14 +16,12 @@ from triplewire.broker.config.stream_checks import check_among, check_stream
 from triplewire.broker.errors import ConfigError, MalformedRequest, NotFound, RequestError, ShuttingDown
 from triplewire.gates.relay.chains.checkpoints import Checkpoints
 from triplewire.gates.relay.replication import OverlayFeed
-from triplewire.gates.stream.history.stored_mark import StoredMark
 from triplewire.gates.stream.sources.joined import JoinedSource, passing_of
 from triplewire.gates.stream.sources.sparql import SparqlSource
-from triplewire.gates.stream.sources.store_sink import StoreSink
+from triplewire.gates.stream.sources.store_sink import StoredMark, StoreSink
 from triplewire.gates.subscribers.held_query import query_of
 
-from .feed_of import DerivedFeed
-from .listeners import Listeners
+from .feed import DerivedFeed, Listeners
 from .stream import FOLDER, open_stream, silence_of
 
 if TYPE_CHECKING:

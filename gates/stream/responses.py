@@ -1,6 +1,6 @@
 """What is written on the stream port: heads that leave at once, chunks, whole answers, errors in SEPA's form.
 
-Nothing here waits or writes; it is bytes.  What `Connection` and `Consumer` write is made once and shared.
+Nothing here waits, and all but `hang_up` only makes bytes.  What `Connection` and `Consumer` write is made once and shared.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from triplewire.broker.wire.subscribe import encode_failure, utf8
 from triplewire.gates.http.response import JSON_TYPE, error_headers
 
 if TYPE_CHECKING:
+    import asyncio
     from collections.abc import Iterable
 
     from triplewire.broker.errors import BrokerError
@@ -120,3 +121,18 @@ def _date() -> bytes:
 @lru_cache(maxsize=1)
 def _date_at(second: int) -> bytes:
     return f"Date: {formatdate(second, usegmt=True)}\r\n".encode()
+
+
+def hang_up(transport: asyncio.Transport) -> None:
+    """Write no more on a connection, so that the other end can still read what was written.
+
+    It is half-closed: a close at once could take the last words away with a reset, where something comes unread.  Over
+    TLS there is no such thing, and it is closed; a connection that the other end has reset is gone.
+    """
+    if not transport.can_write_eof():
+        transport.close()
+        return
+    try:
+        transport.write_eof()
+    except OSError:  # the reset has come, and the loop has not told it yet
+        transport.abort()

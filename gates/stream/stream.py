@@ -23,8 +23,7 @@ from triplewire.gates.stream.history.history import History
 from triplewire.gates.stream.history.kept import KeptHistory
 
 from .entry import Batch, Entry
-from .feed import Receipt
-from .listeners import Listeners
+from .feed import Listeners, Receipt
 from .window import FULL_BYTES, FULL_ITEMS, Window
 
 if TYPE_CHECKING:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from triplewire.broker.config import LimitsConfig
     from triplewire.broker.sparql.lexer import Token
 
-    from .parsed_item import ParsedItem
+    from .filters import ParsedItem
 
 MOST_STEPS = 1_000_000
 _WORDS = """

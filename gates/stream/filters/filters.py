@@ -4,7 +4,7 @@
 
     source=ID          Source-Id               application=ID     Application-Id         event-type=T    Event-Type
     vocabulary=IRI     an IRI in the body begins with it
-    triple=PATTERN     see triple_filter.py     ask=SPARQL         see ask_filter.py
+    triple=PATTERN     see `TriplePattern`     ask=SPARQL         see ask_filter.py
 
 A parameter that is repeated means any of its values; different ones must all be met.  An item whose body is not RDF, or
 not well-formed, passes none of the last three.
@@ -12,25 +12,99 @@ not well-formed, passes none of the last three.
 
 from __future__ import annotations
 
+import re
+import types
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, TypeAlias
 from urllib.parse import urlencode
 
+import pyoxigraph
+from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, Store
+
 from triplewire.broker.errors import MalformedRequest
+from triplewire.broker.wire.item_rdf import iris_of, quads_in
 
 from .ask_filter import ask_of
-from .triple_filter import triple_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
+
+    from pyoxigraph import BlankNode, Triple
 
     from triplewire.broker.config import LimitsConfig
+    from triplewire.broker.wire.items import Item
 
-    from .parsed_item import ParsedItem
-
+RDF_SYNTAXES: Mapping[str, RdfFormat] = types.MappingProxyType(
+    {
+        "text/turtle": RdfFormat.TURTLE,
+        "application/x-turtle": RdfFormat.TURTLE,
+        "application/n-triples": RdfFormat.N_TRIPLES,
+        "text/n3": RdfFormat.N3,
+        "text/rdf+n3": RdfFormat.N3,
+        "application/ld+json": RdfFormat.JSON_LD,
+        "application/rdf+xml": RdfFormat.RDF_XML,
+        "application/trig": RdfFormat.TRIG,
+        "application/n-quads": RdfFormat.N_QUADS,
+    }
+)
+# A filter is asked on the event loop: reading more than this would be felt by all others.
+MOST_BYTES = 256 * 1024
 NAMES = ("source", "application", "event-type", "vocabulary", "triple", "ask")
 _MOST_VALUES = 32
 _MOST_CHARS = 4096
+Place: TypeAlias = "NamedNode | Literal | str"  # a text is a variable; "" is any
+
+_PLACES = 3
+_PLACE = re.compile(
+    r"""\s*(\*|\?\w+|a(?=\s)|<[^<>"{}|^`\x00-\x20]*>|"(?:[^"\\\r\n]|\\.)*"(?:@[A-Za-z]+(?:-[A-Za-z0-9]+)*|\^\^<[^<>\s]*>)?)\s*"""
+)
+_TYPE = NamedNode("http://www.w3.org/1999/02/22-rdf-syntax-ns#type")
+
+
+def rdf_format(syntax: str) -> RdfFormat | None:
+    """What reads a body of that Syntax, which may have parameters; None where it is not RDF."""
+    return RDF_SYNTAXES.get(syntax.partition(";")[0].strip().lower())
+
+
+class ParsedItem:
+    """An item as filters look at it: what its body says in RDF is read once, whoever asks, and only if somebody does."""
+
+    __slots__ = ("_iris", "_quads", "_store", "item")
+
+    def __init__(self, item: Item) -> None:
+        self.item = item
+        self._quads: tuple[Quad, ...] | None = None
+        self._iris: frozenset[str] | None = None
+        self._store: Store | None = None
+
+    @property
+    def quads(self) -> tuple[Quad, ...]:
+        """What its body says; nothing where that is not RDF, is not well-formed, or is over MOST_BYTES."""
+        if self._quads is None:
+            self._quads = tuple(_parsed(self.item))
+        return self._quads
+
+    @property
+    def iris(self) -> frozenset[str]:
+        """The IRIs in it, those of datatypes as well."""
+        if self._iris is None:
+            self._iris = frozenset(iri for quad in self.quads for iri in iris_of(quad))
+        return self._iris
+
+    @property
+    def store(self) -> Store:
+        """It as a default graph, for queries."""
+        if self._store is None:
+            self._store = Store()
+            self._store.extend(Quad(*quad.triple) for quad in self.quads)
+        return self._store
+
+
+def _parsed(item: Item) -> tuple[Quad, ...]:
+    format_ = rdf_format(item.syntax)
+    if format_ is None or len(item.body) > MOST_BYTES:
+        return ()
+    return quads_in(item.body, format_)
 
 
 class Condition(Protocol):
@@ -126,3 +200,65 @@ def _condition(kind: str, values: list[str], limits: LimitsConfig) -> Condition:
             return _Any(tuple(triple_of(value) for value in values))
         case _:
             return _Any(tuple(ask_of(value, limits) for value in values))
+
+
+@dataclass(frozen=True, slots=True)
+class TriplePattern:
+    """`triple=`: a pattern that one triple of the item must match, as `* <http://www.w3.org/ns/sosa/hasSimpleResult> ?v`.
+
+    Three terms as in N-Triples (or `a` in the middle), `*` for any, `?x` for any as well, the same wherever it stands
+    twice.
+    """
+
+    places: tuple[Place, Place, Place]
+
+    def passes(self, looked: ParsedItem) -> bool:
+        """Whether a triple of the item matches."""
+        return any(self._matches(quad.triple) for quad in looked.quads)
+
+    def _matches(self, triple: Triple) -> bool:
+        bound: dict[str, NamedNode | BlankNode | Literal | Triple] = {}
+        for place, term in zip(self.places, triple, strict=True):
+            if not isinstance(place, str):
+                if place != term:
+                    return False
+            elif place and bound.setdefault(place, term) != term:
+                return False
+        return True
+
+
+def triple_of(text: str) -> TriplePattern:
+    """A pattern.
+
+    Raises:
+        MalformedRequest: it is none.
+    """
+    found: list[Place] = []
+    position = 0
+    while position < len(text):
+        match = _PLACE.match(text, position)
+        if match is None:
+            break
+        found.append(_place(match[1], text))
+        position = match.end()
+    if position < len(text) or len(found) != _PLACES:
+        raise MalformedRequest(
+            f'triple must be three of <IRI>, "literal", ?variable, * with spaces between them: {text:.200}'
+        )
+    return TriplePattern((found[0], found[1], found[2]))
+
+
+def _place(text: str, whole: str) -> Place:
+    if text == "*":
+        return ""
+    if text.startswith("?"):
+        return text
+    if text == "a":
+        return _TYPE
+    try:
+        (quad,) = pyoxigraph.parse(f"<x:s> <x:p> {text} .", format=RdfFormat.N_TRIPLES)
+    except (ValueError, SyntaxError) as error:
+        raise MalformedRequest(f"triple: {text:.100} is no term, in {whole:.200}") from error
+    term = quad.object
+    assert isinstance(term, NamedNode | Literal)
+    return term

@@ -24,13 +24,11 @@ from triplewire.broker.errors import Overloaded
 from triplewire.broker.wire.gap_items import GAP
 from triplewire.broker.wire.items import TEST_CONNECTION
 from triplewire.gates.stream.entry import Batch
-from triplewire.gates.stream.feed_of import FeedWrapper
+from triplewire.gates.stream.feed import FeedWrapper, Listeners
 from triplewire.gates.stream.history.history import History
-from triplewire.gates.stream.listeners import Listeners
 from triplewire.gates.stream.stream import sign_of_life
 
-from .filters import filter_of
-from .parsed_item import ParsedItem
+from .filters import ParsedItem, filter_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence

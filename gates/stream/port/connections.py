@@ -1,9 +1,9 @@
-"""The connections of the stream port that speak HTTP: bounded in all and by address, cut when they say nothing in time."""
+"""The stream port's sockets: those that listen, which several processes can share, and the connections that come."""
 
 from __future__ import annotations
 
 import socket
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.errors import Overloaded
 from triplewire.gates.stream.accounts import Hold
@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 
 
 class Connections:
-    """Those that do not follow: a consumer's is none of these any more, but keeps its place on its address's account."""
+    """The connections of the stream port that speak HTTP: bounded in all and by address, cut when they say nothing in time.
+
+    Those that do not follow: a consumer's is none of these any more, but keeps its place on its address's account.
+    """
 
     def __init__(self, limits: LimitsConfig, accounts: Accounts) -> None:
         self.shed = 0  # how often there were too many
@@ -85,3 +88,42 @@ class Connections:
         option = getattr(socket, "TCP_USER_TIMEOUT", None)  # Linux has it
         if option is not None and self._limits.send_s:
             opened.setsockopt(socket.IPPROTO_TCP, option, max(1, int(self._limits.send_s * 1000)))
+
+
+def listening(host: str, port: int, *, shared: bool = False) -> list[socket.socket]:
+    """Sockets on all addresses of the host, the same port on each; see `bound`.
+
+    Raises:
+        OSError: that can't be listened on.
+    """
+    found = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    sockets: list[socket.socket] = []
+    try:
+        for family, _, _, _, address in dict.fromkeys(found):
+            number = sockets[0].getsockname()[1] if sockets else port
+            sockets.append(bound(family, (address[0], number, *address[2:]), shared=shared))
+    except OSError:
+        for opened in sockets:
+            opened.close()
+        raise
+    return sockets
+
+
+def bound(family: int, address: tuple[Any, ...], *, shared: bool = False) -> socket.socket:
+    """A socket that is bound and does not listen yet; `shared`: other processes may have the same address.
+
+    Raises:
+        OSError: the address can't be had.
+    """
+    opened = socket.socket(family, socket.SOCK_STREAM)
+    try:
+        opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if shared:
+            opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+        if family == socket.AF_INET6:
+            opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        opened.bind(address)
+    except OSError:
+        opened.close()
+        raise
+    return opened

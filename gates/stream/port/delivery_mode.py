@@ -12,11 +12,9 @@ from websockets.http11 import Request
 from websockets.server import ServerProtocol
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.gates.stream.fanout.forms import EVENTS
-from triplewire.gates.stream.fanout.outputs import OutputKey
+from triplewire.gates.stream.fanout.fanout import OutputKey
+from triplewire.gates.stream.fanout.forms import BINARY, EVENTS, TEXT
 from triplewire.gates.stream.responses import chunk, stream_head, with_field
-
-from .frames import BINARY, TEXT
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -14,11 +14,9 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 import httptools
 
 from triplewire.broker.errors import BrokerError, MalformedRequest, RequestTooLarge
-from triplewire.gates.stream.hanging_up import hang_up
-from triplewire.gates.stream.responses import CONTINUE, failure
+from triplewire.gates.stream.responses import CONTINUE, failure, hang_up
 
-from .bodies import Body
-from .requests import StreamRequest
+from .requests import Body, StreamRequest
 
 if TYPE_CHECKING:
     from triplewire.broker.config import StreamGateConfig

@@ -5,7 +5,13 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
-from triplewire.broker.errors import MalformedRequest, Overloaded, RequestTooLarge, UnsupportedMediaType
+from triplewire.broker.errors import (
+    MalformedRequest,
+    Overloaded,
+    RequestTooLarge,
+    TooManyRequests,
+    UnsupportedMediaType,
+)
 from triplewire.broker.wire.item_bodies import check_body
 from triplewire.broker.wire.item_json import LineReader, decode_json
 from triplewire.broker.wire.item_reader import ItemReader
@@ -16,11 +22,11 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
 
     from triplewire.broker.config import StreamGateConfig
-    from triplewire.broker.wire.items import Item
+    from triplewire.gates.stream.accounts import Accounts
     from triplewire.gates.stream.feed import Feed
 
-    from .bodies import Body
-    from .requests import StreamRequest
+    from .protocol import Connection
+    from .requests import Body, StreamRequest
 
     Came: TypeAlias = Callable[[int], Awaitable[None]]
 
@@ -192,3 +198,39 @@ class Publishing:
                     await asyncio.sleep(0)
         if inflating is not None:
             inflating.finish()
+
+
+class ByteAccount:
+    """Puts the bytes of one request on its publisher's account: when it ends, or on and on where it does not."""
+
+    def __init__(self, accounts: Accounts, client: str, connection: Connection, body: Body) -> None:
+        self._accounts = accounts
+        self._client = client
+        self._connection = connection
+        self._body = body
+        self._paid = 0
+
+    async def came(self, size: int) -> None:
+        """So many more have come; they count as a request.
+
+        Who sends more than it may is not read for a while: to refuse it in the middle would lose what is on its way.
+        """
+        client, address = self._client, self._connection.address
+        if not self._accounts.counts(client, address):
+            return
+        self._paid += size
+        self._accounts.received(client, address, size)
+        while not self._connection.lost:
+            try:
+                asked = self._accounts.request(client, address)
+                if asked is not None:
+                    await asked
+            except TooManyRequests as error:
+                await asyncio.sleep(error.retry_after_s)
+            else:
+                return
+
+    def settle(self) -> None:
+        """The request has ended, whatever way."""
+        if self._body.size > self._paid:
+            self._accounts.received(self._client, self._connection.address, self._body.size - self._paid)

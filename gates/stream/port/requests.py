@@ -1,4 +1,4 @@
-"""A request on the stream port, read: what is asked for, in which form, from where on.
+"""A request on the stream port, read: what is asked for, in which form, from where on, and its body.
 
 The rules are Ztreamy's where a client could depend on them (facts 1.3 to 1.5), and more tolerant: a header that says
 nothing useful is as if it were not there.
@@ -6,15 +6,21 @@ nothing useful is as if it were not there.
 
 from __future__ import annotations
 
+import asyncio
 import re
+from collections import deque
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import parse_qsl, unquote
 
 from triplewire.broker.errors import MalformedRequest, NotFound, Unauthorized
 from triplewire.broker.wire.media import essence
 from triplewire.gates.bearer import bearer_of
+from triplewire.gates.http.request import ClientGone
 from triplewire.gates.stream.fanout.forms import EVENTS, LDJSON, ZTREAMY, Form
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
 
 READ = ("GET", "HEAD", "OPTIONS")
 WRITE = ("POST", "OPTIONS")
@@ -34,6 +40,8 @@ _LIMIT = re.compile(r"[0-9]{1,9}", re.ASCII)
 _SECONDS = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,9})?", re.ASCII)
 # Two relays of a stream have an item within seconds of each other; who asks for more gets this.
 MOST_OVERLAP_S = 60.0
+# What may have come and not been read; beyond, the socket is not read.
+AHEAD_BYTES = 256 * 1024
 
 
 class Target(NamedTuple):
@@ -197,3 +205,60 @@ def qualities(header: str) -> dict[str, float]:
         if coding and 0 <= quality <= 1:
             found[coding] = quality
     return found
+
+
+class Body:
+    """The body of a request while it comes: a few pieces at a time, as fast as whoever reads it.
+
+    `transport` is held up while too much of it waits.
+    """
+
+    __slots__ = ("_ahead", "_gone", "_parts", "_transport", "_waiter", "complete", "size")
+
+    def __init__(self, transport: asyncio.Transport) -> None:
+        self._transport = transport
+        self._parts: deque[bytes] = deque()
+        self._ahead = 0
+        self._gone = False
+        self._waiter: asyncio.Future[None] | None = None
+        self.complete = False
+        self.size = 0  # of what has come
+
+    def came(self, data: bytes) -> None:
+        """Some of it."""
+        self._parts.append(data)
+        self.size += len(data)
+        self._ahead += len(data)
+        if self._ahead > AHEAD_BYTES:
+            self._transport.pause_reading()
+        self._wake()
+
+    def end(self, *, gone: bool = False) -> None:
+        """All of it has come; or no more will, as the client has `gone`."""
+        self._gone = gone and not self.complete
+        self.complete = self.complete or not gone
+        self._wake()
+
+    async def pieces(self) -> AsyncIterator[bytes]:
+        """As they come.
+
+        Raises:
+            ClientGone: before it was whole.
+        """
+        while True:
+            while self._parts:
+                part = self._parts.popleft()
+                self._ahead -= len(part)
+                if self._ahead <= AHEAD_BYTES and not self._gone:
+                    self._transport.resume_reading()
+                yield part
+            if self._gone:
+                raise ClientGone
+            if self.complete:
+                return
+            self._waiter = asyncio.get_running_loop().create_future()
+            await self._waiter
+
+    def _wake(self) -> None:
+        if self._waiter is not None and not self._waiter.done():
+            self._waiter.set_result(None)

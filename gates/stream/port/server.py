@@ -24,11 +24,9 @@ from triplewire.broker.telemetry import metrics
 from triplewire.gates.http.request import ClientGone
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import Hold, OwnAccounts
-from triplewire.gates.stream.fanout.token_expiry import TokenExpiry
 from triplewire.gates.stream.responses import failure, preflight, whole
 
-from .byte_account import ByteAccount
-from .connections import Connections
+from .connections import Connections, listening
 from .delivery_mode import (
     head_of,
     opening,
@@ -36,10 +34,9 @@ from .delivery_mode import (
 )
 from .polls import polled
 from .protocol import Connection
-from .publishing import Publishing
-from .readers import Readers
+from .publishing import ByteAccount, Publishing
+from .readers import Readers, TokenExpiry
 from .requests import ACCESSES
-from .sockets import listening
 
 if TYPE_CHECKING:
     import socket
@@ -52,9 +49,8 @@ if TYPE_CHECKING:
     from triplewire.gates.stream.accounts import Accounts
     from triplewire.gates.stream.feed import Feed
 
-    from .bodies import Body
     from .delivery_mode import DeliveryMode
-    from .requests import StreamRequest, Target
+    from .requests import Body, StreamRequest, Target
 
     # Feeds by what a URL's parameters choose of them.
     Select: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Feed]

@@ -14,8 +14,7 @@ from typing import TYPE_CHECKING, cast
 
 from triplewire.broker.errors import BrokerError, ConfigError, Overloaded, StoreError
 from triplewire.broker.wire.gap_items import ANY_CHAIN, GAP, Missing, gap_item
-from triplewire.gates.stream.filters.filters import filter_of
-from triplewire.gates.stream.filters.parsed_item import ParsedItem
+from triplewire.gates.stream.filters.filters import ParsedItem, filter_of
 
 from .reader import StreamReader
 

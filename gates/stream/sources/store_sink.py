@@ -2,41 +2,45 @@
 
 A publisher is answered when its items are in the stream.  They are stored after that, in their order, many in one
 update, and the stream holds them until then, over its bounds if need be.  A publisher that is faster than the store is
-refused with 503 once MOST_BEHIND items wait, or the stream is over its bounds; so it holds one body more at most.  Bodies
-that are not well-formed are counted, and are in the stream all the same.
+refused with 503 once MOST_BEHIND items wait, or the stream is over its bounds; so it holds one body more at most.
+Bodies that are not well-formed are counted, and are in the stream all the same.
 
-**When the process dies**, what waits is in the stream and not yet in the store.  A stream that is kept marks how far the
-store has answered (`gates/stream/history/stored_mark.py`), and goes on from there at the next start.  A death between the store's writing and
-the mark lets a batch be stored twice, which changes nothing: its triples are there already, as blank nodes of kept streams
-get IRIs (`skolem.py`).  Only what somebody else took away in between would come back.  A stream that is not kept loses
-what waits, with all that it had.
+**When the process dies**, what waits is in the stream and not yet in the store.  A stream that is kept marks how far
+the store has answered (`StoredMark`), and goes on from there at the next start.  A death between the store's writing
+and the mark lets a batch be stored twice, which changes nothing: its triples are there already, as blank nodes of kept
+streams get IRIs (`skolemized`).  Only what somebody else took away in between would come back.  A stream that is not
+kept loses what waits, with all that it had.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import os
+import struct
+import zlib
 from typing import TYPE_CHECKING, Protocol
+from uuid import UUID, uuid5
 
-from triplewire.broker.errors import BrokerError, Overloaded
+import pyoxigraph
+from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
+
+from triplewire.broker.errors import BrokerError, Overloaded, StoreError
 from triplewire.broker.model import GraphEdit, GraphWrite
 from triplewire.broker.wire.documents import Document, to_ntriples
-from triplewire.gates.stream.feed_of import FeedWrapper
-from triplewire.gates.stream.filters.parsed_item import rdf_format
+from triplewire.gates.stream.feed import FeedWrapper
+from triplewire.gates.stream.filters.filters import rdf_format
 
 from .reader import StreamReader
-from .skolem import skolemized
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+    from pathlib import Path
 
-    from pyoxigraph import RdfFormat
-
-    from triplewire.broker.model import Updated
+    from triplewire.broker.model import Term, Updated
     from triplewire.broker.wire.items import Item
     from triplewire.gates.stream.entry import Entry
     from triplewire.gates.stream.feed import Feed, Receipt
-    from triplewire.gates.stream.history.stored_mark import StoredMark
 
 log = logging.getLogger("triplewire.gates.stream")
 
@@ -44,6 +48,11 @@ MOST_BEHIND = 1000
 _AT_ONCE = 100
 _AGAIN_S = 0.1
 _INLINE_BYTES = 16 * 1024
+
+_MAGIC = b"TWSs"
+_FIELDS = struct.Struct("<4sQI")
+# Made for this: the names in it are this module's alone (RFC 9562, 5.5).
+_NAMESPACE = UUID("0b2e1f5c-51ce-4c0e-9d9e-6f4f3f8a7a55")
 
 
 class Writes(Protocol):
@@ -156,3 +165,108 @@ class StoreSink(FeedWrapper):
     def _fail(self, event_id: str, error: BrokerError) -> None:
         self.failed += 1
         log.warning("! %s: an item was not stored: %.40s %.200s", self.name, event_id, error.description)
+
+
+class StoredMark:
+    """How far a kept stream has been stored: one number in a file, which a crash leaves as it was or as it is to be.
+
+    ::
+
+        "TWSs"  number u64  crc32(number, whose) u32     little endian, written in place
+
+    `whose` is the stream's Source-Id and the graph: the mark of another stream or graph is none.  The number is that of
+    the last item that was dealt with, so it is written after the store has answered.  The death of the process in
+    between leaves an item that is stored and not marked, and it is stored again.  Nothing is synced: after a loss of
+    power a mark that is too low does the same, and one that is ahead of the store is ahead by no more than
+    `journal.fsync` leaves open.
+
+    The mark in the file at `path`, which is made where it is not there; `number` is 0 where there is none.
+
+    A number beyond `last`, the last that the stream has given, is of a history that is gone, and counts for nothing.
+
+    Raises:
+        StoreError: the file can't be read or written.
+    """
+
+    def __init__(self, path: Path, whose: str, last: int) -> None:
+        self._path = path
+        self._whose = whose.encode("utf-8", "surrogatepass")
+        self._failing = False
+        try:
+            self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o666)
+            self.number = self._read(last)
+        except OSError as error:
+            raise StoreError(f"it can't be kept what was stored: {error.strerror} ({path})") from error
+        self.put(self.number)
+
+    def put(self, number: int) -> None:
+        """Everything up to this number has been dealt with.
+
+        Where that can't be written, it is logged and tried again with the next: it is stored again at worst.
+        """
+        self.number = number
+        try:
+            os.pwrite(self._fd, _FIELDS.pack(_MAGIC, number, self._check(number)), 0)
+        except OSError as error:
+            if not self._failing:
+                log.warning("! it can't be kept what was stored: %s (%s)", error.strerror, self._path)
+            self._failing = True
+        else:
+            self._failing = False
+
+    def close(self) -> None:
+        """Let go of the file; may be called again."""
+        if self._fd >= 0:
+            os.close(self._fd)
+            self._fd = -1
+
+    def _read(self, last: int) -> int:
+        data = os.pread(self._fd, _FIELDS.size, 0)
+        if len(data) < _FIELDS.size:
+            return 0
+        magic, number, check = _FIELDS.unpack(data)
+        right = magic == _MAGIC and check == self._check(number)
+        return number if right and number <= last else 0
+
+    def _check(self, number: int) -> int:
+        return zlib.crc32(self._whose, zlib.crc32(number.to_bytes(8, "little")))
+
+
+def skolemized(triples: str, item: str) -> str:
+    """The N-Triples with an IRI, `urn:uuid:..`, for each blank node; `item` tells the item from all that ever were.
+
+    So to store an item twice is to store it once (RDF 1.1 Concepts, 3.5).  A blank node of an update is a new one each
+    time: what is stored again, because nobody knows whether it was, would be there twice.  An IRI that follows from the
+    item, and from the node's place in it, is the same each time.
+    """
+    if "_:" not in triples:
+        return triples
+    names = _Names(item)
+    named = [names.triple(quad.triple) for quad in pyoxigraph.parse(triples, format=RdfFormat.N_TRIPLES)]
+    return (pyoxigraph.serialize(named, format=RdfFormat.N_TRIPLES) or b"").decode()
+
+
+class _Names:
+    """Those of one item, given in the order in which its nodes appear: their labels differ each time it is read."""
+
+    def __init__(self, item: str) -> None:
+        self._item = item
+        self._named: dict[BlankNode, NamedNode] = {}
+
+    def triple(self, triple: Triple) -> Triple:
+        subject, object_ = triple.subject, triple.object
+        return Triple(
+            self._name(subject) if isinstance(subject, BlankNode) else subject,
+            triple.predicate,
+            self._term(object_),
+        )
+
+    def _term(self, term: Term) -> Term:
+        if isinstance(term, Triple):
+            return self.triple(term)
+        return self._name(term) if isinstance(term, BlankNode) else term
+
+    def _name(self, node: BlankNode) -> NamedNode:
+        if node not in self._named:
+            self._named[node] = NamedNode(f"urn:uuid:{uuid5(_NAMESPACE, f'{len(self._named)} {self._item}')}")
+        return self._named[node]

@@ -32,7 +32,7 @@ from triplewire.gates.stream.channel import (
     Took,
     packed,
 )
-from triplewire.gates.stream.port.sockets import listening
+from triplewire.gates.stream.port.connections import listening
 
 from .process import WorkerProcess, reap
 

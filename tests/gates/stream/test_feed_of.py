@@ -8,7 +8,7 @@ import pytest
 from support.stepped import Reader, SteppedLoop, item, stream_of
 
 from triplewire.broker.errors import Forbidden
-from triplewire.gates.stream.feed_of import DerivedFeed, FeedWrapper
+from triplewire.gates.stream.feed import DerivedFeed, FeedWrapper
 
 
 def test_all_is_what_the_other_says():

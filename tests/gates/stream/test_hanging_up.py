@@ -7,7 +7,7 @@ import contextlib
 import socket
 import struct
 
-from triplewire.gates.stream.hanging_up import hang_up
+from triplewire.gates.stream.responses import hang_up
 
 from .serving import on_uvloop, until
 

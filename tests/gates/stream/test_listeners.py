@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 
-from triplewire.gates.stream.listeners import Listeners
+from triplewire.gates.stream.feed import Listeners
 
 
 def test_in_the_order_in_which_they_came():

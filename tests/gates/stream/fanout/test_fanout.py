@@ -11,9 +11,8 @@ from support.stepped import SteppedLoop, stream_of
 
 from triplewire.broker.config import StreamConfig, StreamGateConfig
 from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.gates.stream.fanout.fanout import Fanout
+from triplewire.gates.stream.fanout.fanout import Fanout, OutputKey
 from triplewire.gates.stream.fanout.forms import ZTREAMY
-from triplewire.gates.stream.fanout.outputs import OutputKey
 from triplewire.gates.stream.port.requests import Past
 from triplewire.gates.stream.stream import open_stream
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from triplewire.gates.stream.fanout import outputs
+from triplewire.gates.stream.fanout import fanout as outputs
 from triplewire.gates.stream.fanout.deflate import alone
 
 from ..serving import on_uvloop, serving, until

@@ -21,8 +21,8 @@ from websockets.frames import Frame, Opcode
 from triplewire.broker.rights import Access
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import encode_item
-from triplewire.gates.stream.fanout import socket_consumer
-from triplewire.gates.stream.port.sockets import listening
+from triplewire.gates.stream.fanout import consumers
+from triplewire.gates.stream.port.connections import listening
 
 from ..serving import Client, item, on_uvloop, serving, until
 from .test_token_expiry import Judge
@@ -321,7 +321,7 @@ async def test_too_many_are_told_to_come_back():
 @on_uvloop
 async def test_the_slow_are_dismissed_by_1013(monkeypatch):
     """Where that is the policy: behind what they have not read; those who do not read that either are cut."""
-    monkeypatch.setattr(socket_consumer, "_CLOSE_S", 1.0)
+    monkeypatch.setattr(consumers, "_CLOSE_S", 1.0)
     async with serving(gate={"unread": "close", "unread_bytes": 1000}) as port:
         reads, never = await raw(port), await raw(port)
         for client in (reads, never):

@@ -7,7 +7,7 @@ import time
 
 from triplewire.broker.errors import Overloaded, Unauthorized
 from triplewire.broker.rights import OPEN, Access, Rights, Scope
-from triplewire.gates.stream.fanout.token_expiry import TokenExpiry
+from triplewire.gates.stream.port.readers import TokenExpiry
 
 from ..serving import serving, until
 

@@ -12,7 +12,7 @@ from support.stepped import item
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
 from triplewire.gates.stream.filters.ask_filter import MOST_STEPS, ask_of
-from triplewire.gates.stream.filters.parsed_item import ParsedItem
+from triplewire.gates.stream.filters.filters import ParsedItem
 
 LIMITS = LimitsConfig()
 READING = b"""

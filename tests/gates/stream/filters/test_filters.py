@@ -9,8 +9,7 @@ from support.stepped import item
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
-from triplewire.gates.stream.filters.filters import NAMES, filter_of
-from triplewire.gates.stream.filters.parsed_item import ParsedItem
+from triplewire.gates.stream.filters.filters import NAMES, ParsedItem, filter_of
 
 LIMITS = LimitsConfig()
 BODY = b"<urn:a> <http://www.w3.org/ns/sosa/hasSimpleResult> 21 ."

@@ -8,8 +8,7 @@ from hypothesis import strategies as st
 from support.stepped import item
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.gates.stream.filters.parsed_item import ParsedItem
-from triplewire.gates.stream.filters.triple_filter import triple_of
+from triplewire.gates.stream.filters.filters import ParsedItem, triple_of
 
 BODY = b"""
 <urn:a> <urn:p> <urn:b> . <urn:b> <urn:same> <urn:b> . <urn:a> a <urn:T> .

@@ -7,7 +7,7 @@ import os
 import pytest
 
 from triplewire.broker.errors import StoreError
-from triplewire.gates.stream.history.stored_mark import StoredMark
+from triplewire.gates.stream.sources.store_sink import StoredMark
 
 
 def marked(path, number, whose="s urn:g"):

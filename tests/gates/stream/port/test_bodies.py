@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from triplewire.gates.http.request import ClientGone
-from triplewire.gates.stream.port.bodies import AHEAD_BYTES, Body
+from triplewire.gates.stream.port.requests import AHEAD_BYTES, Body
 
 
 class Transport:

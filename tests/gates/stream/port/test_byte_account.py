@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from triplewire.broker.errors import TooManyRequests
-from triplewire.gates.stream.port import byte_account as module
-from triplewire.gates.stream.port.byte_account import ByteAccount
+from triplewire.gates.stream.port import publishing as module
+from triplewire.gates.stream.port.publishing import ByteAccount
 
 
 class Accounts:

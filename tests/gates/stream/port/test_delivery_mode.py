@@ -7,10 +7,9 @@ from functools import partial
 import pytest
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.gates.stream.fanout.forms import EVENTS, LDJSON, ZTREAMY
-from triplewire.gates.stream.fanout.outputs import OutputKey
+from triplewire.gates.stream.fanout.fanout import OutputKey
+from triplewire.gates.stream.fanout.forms import EVENTS, LDJSON, TEXT, ZTREAMY
 from triplewire.gates.stream.port.delivery_mode import way_of
-from triplewire.gates.stream.port.frames import TEXT
 from triplewire.gates.stream.port.requests import StreamRequest
 
 from .test_handshake import request

@@ -16,7 +16,7 @@ from triplewire.broker.wire.item_json import LineReader
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import TEST_CONNECTION, command_item
 from triplewire.gates.stream.entry import Batch, Entry
-from triplewire.gates.stream.port.frames import BINARY, MESSAGE_BYTES, TEXT
+from triplewire.gates.stream.fanout.forms import BINARY, MESSAGE_BYTES, TEXT
 
 from ..serving import item
 

@@ -8,8 +8,8 @@ from websockets.protocol import State
 from websockets.uri import parse_uri
 
 from triplewire.broker.errors import MalformedRequest
+from triplewire.gates.stream.fanout.forms import BINARY, TEXT
 from triplewire.gates.stream.port.delivery_mode import shake_hands
-from triplewire.gates.stream.port.frames import BINARY, TEXT
 from triplewire.gates.stream.port.requests import StreamRequest
 
 # The handshake in RFC 6455, 1.3, and what its server answers.

@@ -6,9 +6,8 @@ import pytest
 
 from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import Overloaded
-from triplewire.gates.stream.fanout.token_expiry import TokenExpiry
 from triplewire.gates.stream.filters.selection import Selections
-from triplewire.gates.stream.port.readers import Readers
+from triplewire.gates.stream.port.readers import Readers, TokenExpiry
 
 from ..fanout.test_token_expiry import Judge
 from ..serving import serving, until

@@ -15,7 +15,7 @@ from triplewire.broker.rights import Access, Rights, Scope
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import encode_item
 from triplewire.gates.stream.port import server
-from triplewire.gates.stream.port.sockets import listening
+from triplewire.gates.stream.port.connections import listening
 
 from ..serving import Client, item, on_uvloop, serving, until
 

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from triplewire.gates.stream.port.sockets import bound, listening
+from triplewire.gates.stream.port.connections import bound, listening
 
 
 def closed(sockets):

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.wire.documents import Document, to_ntriples
-from triplewire.gates.stream.sources.skolem import skolemized
+from triplewire.gates.stream.sources.store_sink import skolemized
 
 BODY = b'<urn:a> <urn:p> [ <urn:q> _:x ] . _:x <urn:q> "_:x" . [] <urn:p> (1 2) .'
 

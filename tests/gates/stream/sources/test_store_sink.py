@@ -20,9 +20,9 @@ from triplewire.broker.errors import EngineError, Overloaded
 from triplewire.broker.model import Updated
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import encode_item
-from triplewire.gates.stream.history.stored_mark import StoredMark
 from triplewire.gates.stream.sources.store_sink import (
     MOST_BEHIND,
+    StoredMark,
     StoreSink,
 )
 from triplewire.gates.stream.stream import open_stream

@@ -12,7 +12,7 @@ from triplewire.broker.config import StreamConfig
 from triplewire.gates.stream.channel import Publish, Took
 from triplewire.gates.stream.feed import Receipt
 from triplewire.gates.stream.stream import open_stream
-from triplewire.gates.stream.workers.replica import Replica
+from triplewire.gates.stream.workers.worker import Replica
 from triplewire.gates.stream.workers.workers import opened
 
 from ..serving import item
