@@ -21,7 +21,7 @@ from triplewire.broker.errors import BrokerError, EngineError, Overloaded, Shutt
 from triplewire.broker.wire.gap_items import Missing, gap_item
 from triplewire.broker.wire.item_bodies import check_body
 from triplewire.broker.wire.items import TEST_CONNECTION, ItemError
-from triplewire.gates.stream.feed_of import FeedWrapper
+from triplewire.gates.stream.feed import FeedWrapper
 from triplewire.gates.stream.sources.joined import publish_with_retry
 
 if TYPE_CHECKING:

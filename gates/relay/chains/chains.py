@@ -20,8 +20,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from .counts import NodeCounts
-from .gaps import Gap, Schedule, Want
-from .ordered import Chain, Delivery, GapMarker, Piece
+from .gaps import Chain, Delivery, Gap, GapMarker, Piece, Schedule, Want
 
 if TYPE_CHECKING:
     from random import Random

@@ -16,7 +16,7 @@ from triplewire.broker.errors import BrokerError, ProtocolError
 from triplewire.broker.wire.gap_items import ANY_CHAIN
 from triplewire.gates.relay.protocol.parcels import unpack
 
-from .ordered import GapMarker, Piece
+from .gaps import GapMarker, Piece
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from triplewire.gates.relay.replication import Sink
 
     from .counts import NodeCounts
-    from .ordered import Delivery
+    from .gaps import Delivery
 
 log = logging.getLogger("triplewire.gates.relay")
 

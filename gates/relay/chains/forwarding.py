@@ -19,21 +19,17 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from triplewire.broker.errors import ProtocolError
-from triplewire.gates.relay.protocol.messages import MOST_NEEDED, Heads, Wanted, encode
+from triplewire.gates.relay.protocol.messages import MOST_NEEDED, Head, Heads, Wanted, encode
 from triplewire.gates.relay.protocol.parcels import verify
 from triplewire.gates.relay.protocol.tickets import LEEWAY_S
 
-from .announcements import Announcements
-from .answers import Answers
-from .certificate_requests import Head
-from .certified import CertifiedChain
 from .chains import Sequencer, SequencerLimits
+from .checkpoints import Returning
 from .delivery import DeliveryQueue
 from .duplicates import Duplicates
 from .gaps import Want
-from .kept import Kept
-from .returning import Returning
-from .unreplicated import Unreplicated
+from .kept import Kept, Unreplicated
+from .neighbours import Announcements, Answers, CertifiedChain
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Iterable, Mapping

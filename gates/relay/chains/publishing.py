@@ -14,8 +14,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from triplewire.broker.errors import EngineError
 from triplewire.broker.wire.items import encode_item
-from triplewire.gates.relay.protocol.keys import encoded
 from triplewire.gates.relay.protocol.parcels import LIMITS, chain_name, prove, seal
+from triplewire.gates.relay.protocol.tickets import encoded
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -14,7 +14,7 @@ import logging
 import time
 from collections import deque
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from websockets.asyncio.client import ClientConnection
 from websockets.asyncio.connection import Connection
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from triplewire.broker.config.overlay import RelayConfig
     from triplewire.gates.relay.chains.counts import NodeCounts
 
-    from .fault_injection import FaultInjection
 
 log = logging.getLogger("triplewire.gates.relay")
 
@@ -42,6 +41,16 @@ GOODBYE_S: Final = 5.0  # for what waits when a link is ended
 _EARLY_BYTES: Final = 4 * LINK_LIMITS.joined_bytes  # that come before the link is there, the handshake too
 _UNREAD_BYTES: Final = 2 * LINK_LIMITS.frame_bytes
 _ROUND_TRIPS: Final = 5  # the shortest of the last so many is told: a queue on the way is not distance
+
+
+class FaultInjection(Protocol):
+    """A bad network, for tests: each link of a node asks it what becomes of what is sent."""
+
+    def hold_s(self, peer: str) -> float:
+        """How long a message to that peer is held before it is written; their order is kept."""
+
+    def loses(self, peer: str) -> bool:
+        """Whether this parcel to that peer is lost."""
 
 
 class Direct(Connection):

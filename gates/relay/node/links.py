@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from triplewire.gates.relay.chains.counts import NodeCounts
     from triplewire.gates.relay.protocol.statuses import Neighbour
 
-    from .fault_injection import FaultInjection
+    from .link import FaultInjection
 
 log = logging.getLogger("triplewire.gates.relay")
 

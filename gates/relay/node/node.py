@@ -60,8 +60,7 @@ if TYPE_CHECKING:
     from triplewire.gates.relay.protocol.statuses import Neighbour, StreamInstructions, StreamStatus
     from triplewire.gates.relay.replication import Sink
 
-    from .fault_injection import FaultInjection
-    from .link import Link
+    from .link import FaultInjection, Link
     from .links import Pages
 
 log = logging.getLogger("triplewire.gates.relay")

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from triplewire.gates.relay.protocol.tickets import TrackerKey
-    from triplewire.gates.relay.tracker.counts import Counts
+    from triplewire.gates.relay.tracker.metrics import Counts
 
 _MOST_CHAINS = 64  # of one node, whose certificates have not expired: one that restarts all the time has many
 _MOST_CHAINS_OF_ALL = 100_000  # who is there has its own anew with each status

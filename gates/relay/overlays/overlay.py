@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from triplewire.broker.config.overlay import TrackerConfig
     from triplewire.gates.relay.protocol.statuses import StreamStatus
-    from triplewire.gates.relay.tracker.counts import Counts
+    from triplewire.gates.relay.tracker.metrics import Counts
 
     from .delays import Delays
     from .exchanges import Improved, Most

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from triplewire.broker.errors import NotFound
 
 from .delays import Delays
-from .improving import Improving
+from .exchanges import Improving
 from .issuing import Issuing
 from .overlay import GracePeriod, Overlay, Pairs, comes_over
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from triplewire.broker.config.overlay import TrackerConfig
     from triplewire.gates.relay.protocol.statuses import StreamStatus
     from triplewire.gates.relay.protocol.tickets import TrackerKey
-    from triplewire.gates.relay.tracker.counts import Counts
+    from triplewire.gates.relay.tracker.metrics import Counts
 
 _SEED_BITS = 64
 

@@ -24,14 +24,13 @@ import json
 import re
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from triplewire.broker.config.stream_checks import is_stream_name
 from triplewire.broker.errors import ProtocolError
 
 from .members import Members
-from .parcels import CHAIN_BYTES, LIMITS, MARK, Parcel, ParcelLimits, read_at
-from .varints import MOST, read_varint, varint
+from .parcels import CHAIN_BYTES, LIMITS, MARK, MOST, Parcel, ParcelLimits, read_at, read_varint, varint
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -106,6 +105,14 @@ class Heads:
 
     heads: Mapping[bytes, tuple[int, int]]
     recent: Mapping[bytes, int] = field(default_factory=dict)
+
+
+class Head(NamedTuple):
+    """What `Heads` say of one chain."""
+
+    oldest: int
+    newest: int
+    recent: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,8 +32,6 @@ from triplewire.broker.errors import ProtocolError
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import FOLLOWED, PUBLISHED, encode_item
 
-from .varints import MOST, read_varint, varint
-
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -49,6 +47,8 @@ _SIGNED: Final = b"triplewire-parcel.1\x00"
 _NAMED: Final = b"triplewire-chain.1"
 _PROVEN: Final = b"triplewire-chain-proof.1"
 _AFTER_CHAIN: Final = len(MARK) + CHAIN_BYTES
+MOST: Final = 2**63 - 1  # what other languages have without trouble, too
+_MOST_BYTES: Final = 9
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,3 +211,44 @@ def _check(first: int, count: int, length: int, limits: ParcelLimits) -> None:
         raise ProtocolError(f"count: the last item's number, {first + count - 1}, must be less than {MOST}")
     if length > limits.items_bytes:
         raise ProtocolError(f"length: the items have {length} bytes; {limits.items_bytes} are read")
+
+
+def varint(number: int) -> bytes:
+    """The number from 0 to MOST in as few bytes as it needs (LEB128).
+
+    Seven bits a byte, the lowest first, and a mark on each but the last.  A number has one form only: `read_varint`
+    refuses what is longer than need be.
+
+    Raises:
+        ValueError: it is not one of these.
+    """
+    if not 0 <= number <= MOST:
+        raise ValueError(f"{number} is not a number from 0 to {MOST}")
+    found = bytearray()
+    while number > 0x7F:
+        found.append(number & 0x7F | 0x80)
+        number >>= 7
+    found.append(number)
+    return bytes(found)
+
+
+def read_varint(data: bytes, at: int, what: str) -> tuple[int, int]:
+    """The number that begins at byte `at`, and where it ends; `what` it is, for the error.
+
+    Raises:
+        ProtocolError: it does not end, is too large, or longer than need be.
+    """
+    if at < len(data) and data[at] <= 0x7F:  # most are
+        return data[at], at + 1
+    number = shift = 0
+    for place in range(at, min(at + _MOST_BYTES, len(data))):
+        byte = data[place]
+        number |= (byte & 0x7F) << shift
+        if byte <= 0x7F:
+            if not byte and place > at:
+                raise ProtocolError(f"{what} at byte {at}: a number that is longer than need be")
+            return number, place + 1
+        shift += 7
+    if at + _MOST_BYTES <= len(data):
+        raise ProtocolError(f"{what} at byte {at}: a number that is greater than {MOST}")
+    raise ProtocolError(f"{what} at byte {at}: the bytes end before the number does")

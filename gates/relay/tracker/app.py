@@ -36,9 +36,7 @@ from .callers import Callers, answer
 from .estimates import Estimates
 from .listeners import Listeners
 from .metrics import TrackerMetrics
-from .node_routes import node_routes
-from .overlay_routes import NODE, OverlayRoutes
-from .registry_routes import registry_routes
+from .routes import NODE, OverlayRoutes, node_routes, registry_routes
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterable

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from prometheus_client.core import CounterMetricFamily
@@ -12,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from prometheus_client import Metric
+
 
 # Where it is in the state, its name, whether it only grows, and what it is.
 _FIGURES = (
@@ -42,6 +44,27 @@ _FIGURES = (
     ("sent", "redirects_total", True, "Consumers that were sent to a node"),
     ("not_sent", "redirects_failed_total", True, "Consumers for whom there was no node"),
 )
+
+
+@dataclass(slots=True)
+class Counts:
+    """What has happened at a tracker since its start; each only grows, and `_FIGURES` says what it is."""
+
+    statuses: int = 0
+    late: int = 0
+    joins: int = 0
+    leaves: int = 0
+    put_off: int = 0
+    gone: int = 0
+    changes: int = 0
+    instructed: int = 0
+    signed: int = 0
+    proofs: int = 0
+    unproven: int = 0
+    refused_pairs: int = 0
+    improvements: int = 0
+    sent: int = 0
+    not_sent: int = 0
 
 
 class TrackerMetrics:

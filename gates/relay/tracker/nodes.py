@@ -12,18 +12,17 @@ from typing import TYPE_CHECKING
 from triplewire.broker.errors import Conflict, NotFound, TooManyRequests
 from triplewire.gates.relay.protocol.rate_limits import RateLimits
 
-from .holders import Holders
-from .judge import Everybody
+from .access import Everybody
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Hashable, Iterable, Iterator
 
     from triplewire.broker.config.overlay import TrackerConfig
     from triplewire.broker.rights import Access
     from triplewire.gates.relay.overlays.delays import Delays
     from triplewire.gates.relay.protocol.statuses import Status
 
-    from .judge import Judge
+    from .access import Judge
 
     Owner = tuple[str, str]
 
@@ -301,3 +300,43 @@ def owner_of(who: Access) -> Owner | None:
 
 def _in_use(node: str) -> Conflict:
     return Conflict(f"the node {node!r:.80} is alive as another process", code="node_in_use")
+
+
+class Holders:
+    """Whose the names in a table are: each counts for one of those that hold it, and of these for the one that came first.
+
+    So what somebody has made up counts for it, whoever else comes to hold it, and nobody is charged with what others
+    hold alone.  Each may hold a name several times, and lets go of it as often.
+    """
+
+    def __init__(self) -> None:
+        self._holders: dict[str, dict[Hashable, int]] = {}
+        self._counts: Counter[Hashable] = Counter()
+
+    def count(self, who: Hashable) -> int:
+        """How many names count for it."""
+        return self._counts[who]
+
+    def hold(self, name: str, who: Hashable) -> None:
+        """Once more."""
+        holders = self._holders.setdefault(name, {})
+        if not holders:
+            self._counts[who] += 1
+        holders[who] = holders.get(who, 0) + 1
+
+    def let_go(self, name: str, who: Hashable) -> None:
+        """Once less."""
+        holders = self._holders[name]
+        holders[who] -= 1
+        if holders[who]:
+            return
+        first = next(iter(holders))
+        del holders[who]
+        if first == who:
+            self._counts[who] -= 1
+            if not self._counts[who]:
+                del self._counts[who]
+            if holders:
+                self._counts[next(iter(holders))] += 1
+            else:
+                del self._holders[name]

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 
     from triplewire.gates.relay.overlays.overlays import Overlays
 
-    from .counts import Counts
-    from .judge import Judge
+    from .access import Judge
+    from .metrics import Counts
     from .nodes import Node, Nodes
 
 _LOOKED_AT = 256  # nodes, of more: the best of so many is about as good as the best of all

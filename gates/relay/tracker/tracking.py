@@ -20,10 +20,9 @@ from triplewire.gates.relay.overlays.overlays import Overlays
 from triplewire.gates.relay.protocol.rate_limits import RateLimits
 from triplewire.gates.relay.protocol.statuses import Instructions, Neighbour, StreamInstructions
 
-from .counts import Counts
-from .holders import Holders
-from .judge import Everybody
-from .nodes import Nodes, owner_of
+from .access import Everybody
+from .metrics import Counts
+from .nodes import Holders, Nodes, owner_of
 from .redirects import Redirects
 
 if TYPE_CHECKING:
@@ -35,7 +34,7 @@ if TYPE_CHECKING:
     from triplewire.gates.relay.protocol.statuses import Status, StreamStatus
     from triplewire.gates.relay.protocol.tickets import TrackerKey
 
-    from .judge import Judge
+    from .access import Judge
     from .nodes import Node
 
 _SEED_BITS = 64

@@ -24,9 +24,8 @@ from support.simulated_nodes import World
 
 from triplewire.gates.relay.overlays.delays import Delays
 from triplewire.gates.relay.protocol.messages import LINK_LIMITS, Certified, Heads, Resent, Wanted
-from triplewire.gates.relay.protocol.parcels import chain_name, read
+from triplewire.gates.relay.protocol.parcels import chain_name, read, varint
 from triplewire.gates.relay.protocol.tickets import TrackerKey, decoded, encoded
-from triplewire.gates.relay.protocol.varints import varint
 
 PUBLISHERS = ("n01", "n02")
 

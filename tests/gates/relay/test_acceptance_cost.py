@@ -180,14 +180,14 @@ def test_a_relay_passes_on_5000_items_with_a_second_of_a_processor():
 async def test_items_take_as_long_as_the_tracker_tells(monkeypatch):
     """Over links with the delays of Table 1, which the tracker exchanges until 16 nodes are hardly farther than by unicast."""
     monkeypatch.setattr("triplewire.gates.relay.overlays.overlay._MEASURED_S", 0.1)
-    monkeypatch.setattr("triplewire.gates.relay.overlays.improving._SHARE", 2)
+    monkeypatch.setattr("triplewire.gates.relay.overlays.exchanges._SHARE", 2)
     async with tracker(improve_s=0.2, figures_s=0.1) as url, Overlay(url, delayed=True) as overlay:
         await overlay.grow(16)
         place = {name: network.here for name, network in overlay.networks.items()}
         direct_ms = {(a, b): one_way_ms(place[a], place[b]) for a in place for b in place if a != b}
         rdp = partial(mean_ratio, over=direct_ms)
         await until(lambda: rdp(fastest_ms(overlay, place)) <= MOST_RDP, 60, "no better links are found")
-        monkeypatch.setattr("triplewire.gates.relay.overlays.improving._SHARE", 10**6)  # enough
+        monkeypatch.setattr("triplewire.gates.relay.overlays.exchanges._SHARE", 10**6)  # enough
         await overlay.linked()
         for node in overlay.nodes.values():
             await node.ready(STREAM)

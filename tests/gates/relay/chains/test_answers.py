@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from triplewire.gates.relay.chains.answers import Allowances
+from triplewire.gates.relay.chains.neighbours import Allowances
 
 
 def test_a_second_s_worth_at_a_time():

@@ -6,7 +6,7 @@ import pytest
 from support.chained import CHAIN, chain_of
 from support.fake_link import FakeLink
 
-from triplewire.gates.relay.chains.certificate_requests import (
+from triplewire.gates.relay.node.announced_chains import (
     CertificateRequests,
     Head,
 )

@@ -11,7 +11,7 @@ from triplewire.broker.errors import Overloaded
 from triplewire.gates.relay.chains import delivery
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.chains.delivery import DeliveryQueue
-from triplewire.gates.relay.chains.ordered import GapMarker, Piece
+from triplewire.gates.relay.chains.gaps import GapMarker, Piece
 from triplewire.gates.relay.protocol.parcels import seal
 
 KEY = Ed25519PrivateKey.generate()

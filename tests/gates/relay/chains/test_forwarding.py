@@ -13,13 +13,13 @@ from support.overlay import Recorder, items, until
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import ProtocolError
 from triplewire.gates.relay.chains import gaps
-from triplewire.gates.relay.chains.certificate_requests import Head
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.chains.forwarding import Forwarding
 from triplewire.gates.relay.protocol.messages import (
     MOST_NEEDED,
     Absent,
     Certified,
+    Head,
     Heads,
     Resent,
     Wanted,

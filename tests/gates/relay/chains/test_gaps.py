@@ -7,8 +7,7 @@ from random import Random
 import pytest
 from support.chained import CHAIN
 
-from triplewire.gates.relay.chains.gaps import Gap, Schedule
-from triplewire.gates.relay.chains.ordered import Chain
+from triplewire.gates.relay.chains.gaps import Chain, Gap, Schedule
 
 
 def gap(due, first=2, last=3):

@@ -6,8 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.chained import CHAIN, unsigned
 
-from triplewire.gates.relay.chains.gaps import Gap
-from triplewire.gates.relay.chains.ordered import Chain, GapMarker, Piece
+from triplewire.gates.relay.chains.gaps import Chain, Gap, GapMarker, Piece
 
 
 def chain(*gaps, newest=100):

@@ -16,8 +16,8 @@ from triplewire.broker.errors import EngineError
 from triplewire.gates.relay.chains import publishing
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.chains.publishing import PublishingChain, all_left
-from triplewire.gates.relay.protocol.keys import decoded
 from triplewire.gates.relay.protocol.parcels import ParcelLimits, chain_name, is_proven, unpack, verify
+from triplewire.gates.relay.protocol.tickets import decoded
 
 
 def chain_of(sent, **settings_):

@@ -14,12 +14,12 @@ from support.overlay import Recorder, items, until
 from support.streams import opened
 
 from triplewire.broker.config.overlay import RelayConfig
-from triplewire.gates.relay.chains import gaps, returning
+from triplewire.gates.relay.chains import checkpoints, gaps
 from triplewire.gates.relay.chains.checkpoints import Checkpoints
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.chains.delivery import DeliveryQueue
 from triplewire.gates.relay.chains.forwarding import Forwarding
-from triplewire.gates.relay.chains.ordered import GapMarker, Piece
+from triplewire.gates.relay.chains.gaps import GapMarker, Piece
 from triplewire.gates.relay.protocol.messages import Absent, Heads, Wanted, decode
 from triplewire.gates.relay.protocol.parcels import seal, unpack
 from triplewire.gates.relay.protocol.tickets import Certificate
@@ -118,7 +118,7 @@ class Back:
 
 @pytest.fixture(autouse=True)
 def _soon(monkeypatch):
-    monkeypatch.setattr(returning, "SETTLE_S", 0.1)
+    monkeypatch.setattr(checkpoints, "SETTLE_S", 0.1)
     monkeypatch.setattr(gaps, "_LAST_WAIT_S", 0.2)
 
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 from support.chained import CHAIN, chain_of, unsigned
 
-from triplewire.gates.relay.chains.kept import Kept
-from triplewire.gates.relay.chains.unreplicated import Unreplicated
+from triplewire.gates.relay.chains.kept import Kept, Unreplicated
 
 KEPT_S, SILENT_S = 60.0, 8.0
 

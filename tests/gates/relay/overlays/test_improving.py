@@ -6,8 +6,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 from triplewire.broker.config.overlay import TrackerConfig
-from triplewire.gates.relay.overlays.exchanges import Improved
-from triplewire.gates.relay.overlays.improving import Improving
+from triplewire.gates.relay.overlays.exchanges import Improved, Improving
 from triplewire.gates.relay.overlays.overlay import SearchBackoff
 
 CONFIG = TrackerConfig(improve_s=2.0, improve_nodes=100)

@@ -28,8 +28,7 @@ from triplewire.gates.relay.protocol.messages import (
     frames,
     heads_of,
 )
-from triplewire.gates.relay.protocol.parcels import ParcelLimits
-from triplewire.gates.relay.protocol.varints import MOST, varint
+from triplewire.gates.relay.protocol.parcels import MOST, ParcelLimits, varint
 
 WORDS = st.text("abcXYZ019_-", min_size=1, max_size=40)
 CHAINS = st.binary(min_size=8, max_size=8)

@@ -15,15 +15,16 @@ from triplewire.broker.errors import ProtocolError
 from triplewire.broker.wire.items import Item, encode_item
 from triplewire.gates.relay.protocol.parcels import (
     MARK,
+    MOST,
     Parcel,
     ParcelLimits,
     read,
     read_at,
     seal,
     unpack,
+    varint,
     verify,
 )
-from triplewire.gates.relay.protocol.varints import MOST, varint
 
 PUBLIC = KEY.public_key()
 

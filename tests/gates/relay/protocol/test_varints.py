@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.errors import ProtocolError
-from triplewire.gates.relay.protocol.varints import MOST, read_varint, varint
+from triplewire.gates.relay.protocol.parcels import MOST, read_varint, varint
 
 
 @given(st.integers(0, MOST), st.binary(max_size=3), st.binary(max_size=3))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from triplewire.gates.relay.tracker.holders import Holders
+from triplewire.gates.relay.tracker.nodes import Holders
 
 
 def counts(holders):

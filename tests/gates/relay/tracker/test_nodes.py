@@ -13,7 +13,7 @@ from triplewire.broker.errors import Conflict, NotFound, TooManyRequests
 from triplewire.broker.rights import OPEN, Access
 from triplewire.gates.relay.overlays.delays import Delays
 from triplewire.gates.relay.protocol.statuses import StreamStatus
-from triplewire.gates.relay.tracker.judge import Everybody
+from triplewire.gates.relay.tracker.access import Everybody
 from triplewire.gates.relay.tracker.nodes import Nodes
 
 CONFIG = TrackerConfig(silent_s=8.0, gone_s=2.0, nodes=3, statuses_per_s=10.0)

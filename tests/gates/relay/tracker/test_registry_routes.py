@@ -10,7 +10,7 @@ from triplewire.broker.errors import Unauthorized
 from triplewire.broker.rights import Access, Rights, Scope
 from triplewire.broker.security.authority import OpenAuthority
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.relay.protocol.keys import TrackerKey
+from triplewire.gates.relay.protocol.tickets import TrackerKey
 from triplewire.gates.relay.tracker.access import TrackerAccess
 from triplewire.gates.relay.tracker.app import Tracker
 from triplewire.gates.relay.tracker.registered import Registered

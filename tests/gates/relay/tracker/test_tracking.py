@@ -15,7 +15,7 @@ from triplewire.broker.rights import OPEN, Access
 from triplewire.gates.relay.protocol.parcels import chain_name
 from triplewire.gates.relay.protocol.statuses import StreamStatus
 from triplewire.gates.relay.protocol.tickets import TrackerKeys, decoded
-from triplewire.gates.relay.tracker.judge import Everybody
+from triplewire.gates.relay.tracker.access import Everybody
 
 DEGREE = 4
 

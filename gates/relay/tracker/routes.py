@@ -1,4 +1,4 @@
-"""What others ask of a tracker: where to follow a stream, which streams there are, how their overlays look, how fast they are."""
+"""A tracker's routes: what nodes ask of it, where consumers are sent, and what it shows of streams and their overlays."""
 
 from __future__ import annotations
 
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from .access import TrackerAccess
     from .callers import Callers
     from .estimates import Estimates
+    from .listeners import Listeners
+    from .registry import Registry
     from .tracking import Tracking
 
 NODE: Final = "Triplewire-Node"  # the node that a consumer is sent to, which it may want to avoid later
@@ -35,6 +37,56 @@ _SHOWN_S: Final = 1.0  # a picture of an overlay is as old as this at most
 # Who is sent on more often at one address is not thought to be so many consumers: it could fill all nodes but its own
 _CONSUMERS_S: Final = 5.0
 _CONSUMERS: Final = 100  # at once
+PATH = "/streams/{stream}"
+
+
+def node_routes(
+    tracking: Tracking,
+    callers: Callers,
+    listeners: Listeners,
+    changed: Callable[[], None],
+    clock: Callable[[], float],
+) -> APIRouter:
+    """The paths below /nodes; `changed` is called where others may have to be told something."""
+    router = APIRouter(prefix="/nodes", tags=["nodes"])
+
+    @router.put("/{node}")
+    async def status(node: str, request: Request) -> Response:
+        """A node's status; what it shall have is the answer."""
+        said, who = await callers.status(request, node)
+        before = tracking.counted.proofs
+        instructions = tracking.status(said, who, clock())
+        callers.proved(request, node, who, tracking.counted.proofs - before)
+        changed()
+        return answer(instructions.encode())
+
+    @router.delete("/{node}", status_code=204)
+    async def goodbye(node: str, request: Request) -> Response:
+        """A node is gone, as this process: what that is called, nobody else knows."""
+        await callers.asker(request, node)
+        try:
+            tracking.nodes.alive(node, parameter(request, "instance"))
+        except NotFound:
+            return Response(status_code=204)  # it was gone already
+        tracking.remove(node, clock())
+        listeners.wake([node])
+        changed()
+        return Response(status_code=204)
+
+    @router.get("/{node}/instructions")
+    async def instructions(node: str, request: Request) -> Response:
+        """What a node shall have, as server-sent events: now, and whenever that changes."""
+        await callers.asker(request, node)
+        return listeners.open(node, parameter(request, "instance"))
+
+    @router.get("/{node}/origin")
+    async def origin(node: str, request: Request) -> Response:
+        """The node that a chain is of, with a ticket for one link with it."""
+        await callers.asker(request, node)
+        found = tracking.origin(node, parameter(request, "stream"), parameter(request, "chain"))
+        return answer(found.document())
+
+    return router
 
 
 class OverlayRoutes:
@@ -166,3 +218,32 @@ class OverlayRoutes:
             picture = json.dumps(self._tracking.topology(stream), separators=(",", ":")).encode()
             self._shown[stream] = (now, picture)
         return self._shown[stream][1]
+
+
+def registry_routes(registry: Registry, callers: Callers) -> APIRouter:
+    """GET /streams/{stream}, for those who may follow it."""
+    router = APIRouter(tags=["streams"])
+
+    async def stream(request: Request) -> Response:
+        """Which trackers keep a stream, in the order to ask them; none where the registry leaves that open.
+
+        503 until the registry has been read for the first time.
+        """
+        name = str(request.path_params["stream"])
+        await callers.reader(request, name)
+        if not registry.known:  # who goes by another tracker than the stream's is in an overlay of its own
+            raise Overloaded("the registry has not been read yet")
+        found = registry.of(name)
+        return answer(
+            {
+                "stream": name,
+                "registered": found is not None,
+                "title": found.title if found is not None else "",
+                "trackers": [*registry.trackers(name)],
+                "degree": registry.degree(name),
+            }
+        )
+
+    router.add_api_route(PATH, stream, methods=["GET"], name="stream", description=stream.__doc__)
+    router.add_api_route(PATH, stream, methods=["HEAD"], include_in_schema=False)
+    return router
