@@ -10,16 +10,14 @@ import contextlib
 import logging
 import time
 from dataclasses import asdict, dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.runtime.gc import give_back, settle
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.relay.chains.checkpoints import Checkpoints
-from triplewire.gates.relay.replication import OverlayFeed
+from triplewire.gates.relay.replication import OverlayFeed, replicated
 from triplewire.gates.relay.tracker.access import judging
-from triplewire.gates.stream.stream import FOLDER, open_stream, silence_of
+from triplewire.gates.stream.stream import folder_of, open_stream, silence_of, totals
 from triplewire.gates.tls import Certificate
 
 from . import programs
@@ -83,15 +81,8 @@ class Relay:
 
     def health(self) -> dict[str, Any]:
         """What it holds, and what happens."""
-        counts = [stream.counts for stream in self._streams.values()]
         streams = {
-            "count": len(self._feeds),
-            "taken": sum(count.taken for count in counts),
-            "duplicates": sum(count.duplicates for count in counts),
-            "conflicts": sum(count.conflicts for count in counts),
-            "loops": sum(count.loops for count in counts),
-            "batches": sum(count.batches for count in counts),
-            "kept": sum(len(stream.history) for stream in self._streams.values()),
+            **totals(self._streams.values()),
             "not_kept": sum(bool(stream.history.trouble) for stream in self._streams.values()),
             "of": {
                 name: {"followers": feed.followers, "not_carried": feed.behind, **asdict(feed.counts)}
@@ -110,23 +101,12 @@ class Relay:
 
     def _open(self) -> None:
         loop = asyncio.get_running_loop()
-        folder = None
-        if any(self._config.streams[name].keep for name in self.names):  # checked: store.data is set
-            folder = Path(self._config.store.data) / FOLDER
-            folder.mkdir(parents=True, exist_ok=True)
         for name in self.names:
             config = self._config.streams[name]
-            silence_s = silence_of(self._config, config)
+            folder, silence_s = folder_of(self._config, config), silence_of(self._config, config)
             stream = open_stream(name, config, loop, folder=folder, silence_s=silence_s)
             self._streams[name] = stream
-            places = None
-            if config.keep and folder is not None:
-                file, most = folder / f"{name}.places", self._config.relay.chains
-                places = Checkpoints(file, stream.source_id, stream.history.last, most)
-            feed = self._feeds[name] = OverlayFeed(
-                stream, self._joining.node, places=places, taken_in_s=self._config.relay.dial_s
-            )
-            stream.is_there = feed.is_there
+            self._feeds[name] = replicated(stream, stream, self._joining.node, self._config.relay, folder)
 
     async def _end(self) -> None:
         await asyncio.gather(*(feed.close() for feed in self._feeds.values()))

@@ -7,7 +7,6 @@ import socket
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
-from triplewire.broker.rights import Scope
 from triplewire.gates.stream.accounts import OwnAccounts
 from triplewire.gates.stream.directory import Directory
 from triplewire.gates.stream.filters.selection import Selections
@@ -24,7 +23,6 @@ if TYPE_CHECKING:
     from triplewire.broker.security.authority import Authority
     from triplewire.gates.quotas import Quotas
     from triplewire.gates.stream.feed import Feed
-    from triplewire.gates.stream.port.requests import StreamRequest
     from triplewire.gates.tls import Certificate
 
 _ANY = frozenset({"0.0.0.0", "[::]", ""})  # noqa: S104 - nothing is bound here
@@ -116,11 +114,6 @@ class StreamPort:
             "replaced": workers.replaced if workers is not None else 0,
         }
 
-    def _listed(self, access: Access, request: StreamRequest, scheme: str) -> tuple[str, bytes]:
+    def _listed(self, host: str, scheme: str, accept: str, access: Access) -> tuple[bytes, str]:
         """The directory, as the stream port shows it."""
-        access.need(Scope.SUBSCRIBE)
-        hostname = urlsplit(f"//{request.headers.get('host', '')}").hostname
-        body, media_type = self.directory.page(
-            self.origin(hostname, scheme), request.headers.get("accept", ""), access
-        )
-        return media_type, body
+        return self.directory.page(self.origin(urlsplit(f"//{host}").hostname, scheme), accept, access)

@@ -21,16 +21,19 @@ from triplewire.broker.errors import BrokerError, EngineError, Overloaded, Shutt
 from triplewire.broker.wire.gap_items import Missing, gap_item
 from triplewire.broker.wire.item_bodies import check_body
 from triplewire.broker.wire.items import TEST_CONNECTION, ItemError
+from triplewire.gates.relay.chains.checkpoints import Checkpoints
 from triplewire.gates.stream.feed import FeedWrapper
 from triplewire.gates.stream.sources.joined import publish_with_retry
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+    from pathlib import Path
 
+    from triplewire.broker.config.overlay import RelayConfig
     from triplewire.broker.wire.items import Item
-    from triplewire.gates.relay.chains.checkpoints import Checkpoints
     from triplewire.gates.stream.entry import Batch, Entry
     from triplewire.gates.stream.feed import Feed, Receipt
+    from triplewire.gates.stream.stream import Stream
 
 log = logging.getLogger("triplewire.gates.relay")
 
@@ -321,3 +324,16 @@ class OverlayFeed(FeedWrapper):
             log.warning("! %s passes over an item of another node: %.200s", self.name, error)
             return False
         return True
+
+
+def replicated(
+    stream: Stream, feed: Feed, carrier: Replicator, config: RelayConfig, folder: Path | None
+) -> OverlayFeed:
+    """`feed`, which is `stream` or wraps it, as a part of its overlay; its checkpoints are in `folder`, if it has one."""
+    places = None
+    if folder is not None:
+        file = folder / f"{stream.name}.places"
+        places = Checkpoints(file, stream.source_id, stream.history.last, config.chains)
+    overlay = OverlayFeed(feed, carrier, places=places, taken_in_s=config.dial_s)
+    stream.is_there = overlay.is_there
+    return overlay

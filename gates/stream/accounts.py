@@ -9,9 +9,10 @@ Over a quota a consumer is answered by 503, as Ztreamy's never come back after a
 from __future__ import annotations
 
 import asyncio
+from abc import ABC, abstractmethod
 from collections import Counter
 from dataclasses import fields
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 from triplewire.broker.errors import ShuttingDown
 from triplewire.gates.quotas import Opened
@@ -30,35 +31,40 @@ if TYPE_CHECKING:
 Key: TypeAlias = tuple[Opened, str, str | None]
 
 
-class Accounts(Protocol):
-    """See `Quotas`; what is returned is to be waited for."""
+class Accounts(ABC):
+    """Counts what clients use against their quotas, see `Quotas`; what is returned is to be waited for."""
 
+    def __init__(self, limits: LimitsConfig) -> None:
+        self._limits_clients = _any(limits, "client_")
+        self._limits_addresses = _any(limits, "address_")
+
+    def counts(self, client: str, address: str | None) -> bool:
+        """Whether there are limits on either, which each worker can tell by itself."""
+        return bool((client and self._limits_clients) or (address and self._limits_addresses))
+
+    @abstractmethod
     def request(self, client: str, address: str | None) -> Awaitable[None] | None:
         """One more; raises TooManyRequests, at once or later."""
 
+    @abstractmethod
     def received(self, client: str, address: str | None, size: int) -> None:
         """So many bytes."""
 
+    @abstractmethod
     def take(self, key: Key) -> Awaitable[None] | None:
         """One more is open; raises TooManyRequests, at once or later."""
 
+    @abstractmethod
     def give(self, key: Key) -> None:
         """One less."""
 
-    def counts(self, client: str, address: str | None) -> bool:
-        """Whether there are limits on either."""
 
-
-class OwnAccounts:
-    """Those of this process."""
+class OwnAccounts(Accounts):
+    """The accounts in this process."""
 
     def __init__(self, quotas: Quotas, limits: LimitsConfig) -> None:
+        super().__init__(limits)
         self._quotas = quotas
-        self._limited = _Limited(limits)
-
-    def counts(self, client: str, address: str | None) -> bool:
-        """See `Accounts`."""
-        return self._limited.counts(client, address)
 
     def request(self, client: str, address: str | None) -> None:
         """See `Accounts`."""
@@ -77,17 +83,13 @@ class OwnAccounts:
         self._quotas.give(*key)
 
 
-class AskedAccounts:
-    """Those of the main process, as a worker has them; it is not asked about whom no limit is for."""
+class AskedAccounts(Accounts):
+    """The main process's accounts, as a worker has them; it is not asked about whom no limit is for."""
 
     def __init__(self, channel: Channel, asking: Asking, limits: LimitsConfig) -> None:
+        super().__init__(limits)
         self._channel = channel
         self._asking = asking
-        self._limited = _Limited(limits)
-
-    def counts(self, client: str, address: str | None) -> bool:
-        """See `Accounts`."""
-        return self._limited.counts(client, address)
 
     def request(self, client: str, address: str | None) -> Awaitable[None] | None:
         """See `Accounts`."""
@@ -179,17 +181,6 @@ class Hold:
 
 def _is_taken(asked: asyncio.Future[None]) -> bool:
     return not asked.cancelled() and asked.exception() is None
-
-
-class _Limited:
-    """For whom there are limits at all, which each worker can tell by itself."""
-
-    def __init__(self, limits: LimitsConfig) -> None:
-        self._clients = _any(limits, "client_")
-        self._addresses = _any(limits, "address_")
-
-    def counts(self, client: str, address: str | None) -> bool:
-        return bool((client and self._clients) or (address and self._addresses))
 
 
 def _any(limits: LimitsConfig, side: str) -> bool:

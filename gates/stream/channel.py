@@ -2,17 +2,17 @@
 
 ::
 
-    main -> worker                              worker -> main
-      Begin     who you are                       Ready     I listen
-      Opened    a stream, with what it keeps      Ask       publish, authorize, quotas: answered by Answer
-      Came      items, when they were taken       Took      writing a batch took so long
-      Left      they leave now, as one batch      Stats     I am alive; every second
-      Closed    a stream has ended                Received  a client has sent so many bytes
-      Absent    which nobody should follow here   Gave      what was taken by an Ask is not open any more
-      Changed   tokens are to be judged again
-      Answer    to an Ask
-      Refuse    take nobody in any more: 503
-      Stop      end your responses, and then yourself
+    main -> worker                                worker -> main
+      Begin       who you are                       Ready     I listen
+      Opened      a stream, with what it keeps      Ask       publish, authorize, quotas: answered by Answer
+      ItemsAdded  items, when they were taken       Took      writing a batch took so long
+      BatchSent   they leave now, as one batch      Stats     I am alive; every second
+      Closed      a stream has ended                Received  a client has sent so many bytes
+      Absent      nobody should follow these here   Gave      what was taken by an Ask is not open any more
+      Changed     tokens are to be judged again
+      Answer      to an Ask
+      Refuse      take nobody in any more: 503
+      Stop        end your responses, and then yourself
 
 A message is a pickle behind its length, as both ends are the same program and of one user.  An item goes to each worker
 once, and is pickled once for all of them.
@@ -23,7 +23,6 @@ from __future__ import annotations
 import asyncio
 import pickle
 import struct
-from collections import deque
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, cast
 
@@ -219,9 +218,7 @@ class Channel(asyncio.Protocol):
         self._on_message = on_message
         self._on_lost = on_lost
         self._transport: asyncio.Transport | None = None
-        self._unread: deque[bytes] = deque()
-        self._size = 0
-        self._wanted = 0  # of the message whose length is known
+        self._received = bytearray()  # what is no whole message yet
         self.unread_since: float | None = None  # by the loop's clock: when the other end stopped reading
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -243,15 +240,15 @@ class Channel(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Some bytes: whole messages are handed on."""
-        self._unread.append(data)
-        self._size += len(data)
-        while self._size >= (self._wanted or _LENGTH.size):
-            if not self._wanted:
-                (self._wanted,) = _LENGTH.unpack(self._take(_LENGTH.size))
-            else:
-                message = self._take(self._wanted)
-                self._wanted = 0
-                self._on_message(pickle.loads(message))  # noqa: S301 - our own process wrote it
+        received = self._received
+        received += data
+        while len(received) >= _LENGTH.size:
+            end = _LENGTH.size + _LENGTH.unpack_from(received)[0]
+            if len(received) < end:
+                return
+            message = received[_LENGTH.size : end]
+            del received[:end]
+            self._on_message(pickle.loads(message))  # noqa: S301 - our own process wrote it
 
     def send(self, message: object) -> None:
         """Send it when the other end reads."""
@@ -271,19 +268,6 @@ class Channel(asyncio.Protocol):
         """Hang up when all is sent."""
         if self._transport is not None:
             self._transport.close()
-
-    def _take(self, size: int) -> bytes:
-        parts: list[bytes] = []
-        missing = size
-        while missing:
-            part = self._unread.popleft()
-            if len(part) > missing:
-                self._unread.appendleft(part[missing:])
-                part = part[:missing]
-            parts.append(part)
-            missing -= len(part)
-        self._size -= size
-        return parts[0] if len(parts) == 1 else b"".join(parts)
 
 
 class Asking:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from triplewire.broker.rights import Access
 
@@ -122,17 +122,13 @@ def _observed(feed: Feed, now: float) -> dict[str, Any]:
         "source_id": feed.source_id,
         "of": feed.config.of,
         "rate": round(history.count_since(now - _RECENT_S) / _RECENT_S, 3),
-        "sources": [*_first(sources, _SOURCES)],
+        "sources": [*sources][:_SOURCES],
         "more_sources": max(0, len(sources) - _SOURCES),
         "kept": len(history),
         "since": oldest.taken_at if oldest is not None else None,
         "newest": entries[-1].taken_at if entries else None,
         "window_s": (feed.config.window_s, feed.config.window_most_s),
     }
-
-
-def _first(names: Iterable[str], most: int) -> Iterable[str]:
-    return (name for name, _ in zip(names, range(most), strict=False))
 
 
 def _dataset(base: str, told: dict[str, Any]) -> dict[str, Any]:

@@ -1,9 +1,9 @@
-"""One stream as those see it who serve its consumers, wherever it is: in this process, in another, or a part of one.
+"""A `Feed` is one stream as those see it who serve its consumers: in this process, in another, or a part of one.
 
-**A reader joins without a gap or a duplicate** in one step of the event loop: it takes `join(feed, last_seen, limit)`,
-sends the batch, and from then on sends of each batch that it hears of `batch.after(position)`.  A reader that joins
-with neither a last-seen id nor a limit gets whole batches from the first on; only one that has seen an item that still
-waits in the window (as it came from /priority) gets a part of one, once.  `join_now` is the same for /priority.
+**A reader joins without a gap or a duplicate** in one step of the event loop: it sends `history.replay` up to `sent`,
+and from then on what each batch has beyond that (`Fanout.follow`).  A reader that joins with neither a last-seen id nor
+a limit gets whole batches from the first on; only one that has seen an item that still waits in the window (as it came
+from /priority) gets a part of one, once.
 
 Whoever implements a Feed adds an entry to its `history` when it is taken, not when it leaves in a batch, and leaves
 `sent` where the last batch ended.
@@ -42,21 +42,10 @@ class Receipt(NamedTuple):
 class Feed(Protocol):
     """One stream.  All calls, and all that it calls, are on the event loop."""
 
-    @property
-    def name(self) -> str:
-        """The stream's, as in URLs."""
-
-    @property
-    def config(self) -> StreamConfig:
-        """Its settings."""
-
-    @property
-    def source_id(self) -> str:
-        """Its own Source-Id, which its items bear as the last of their Aggregator-Ids."""
-
-    @property
-    def history(self) -> History:
-        """What it keeps; with what waits in the window."""
+    name: str  # as in URLs
+    config: StreamConfig
+    source_id: str  # its own Source-Id, which its items bear as the last of their Aggregator-Ids
+    history: History  # what it keeps, with what waits in the window
 
     @property
     def sent(self) -> int:
@@ -97,42 +86,15 @@ class Feed(Protocol):
         """
 
 
-def join(feed: Feed, last_seen: str | None, limit: int | None) -> tuple[Batch, int]:
-    """What a new reader of batches is sent first, and the number after which it continues."""
-    position = max(feed.sent, (last_seen is not None and feed.history.place(last_seen)) or 0)
-    return feed.history.replay(last_seen, limit, upto=feed.sent), position
-
-
-def join_now(feed: Feed, last_seen: str | None, limit: int | None) -> tuple[Batch, int]:
-    """The same for a reader that `listen_now` serves: what waits in the window is part of what it is sent first."""
-    return feed.history.replay(last_seen, limit), feed.history.last
-
-
 class FeedWrapper:
     """A `Feed` that passes everything on to `feed`; its subclasses change a part of that."""
 
     def __init__(self, feed: Feed) -> None:
         self._feed = feed
-
-    @property
-    def name(self) -> str:
-        """See `Feed`."""
-        return self._feed.name
-
-    @property
-    def config(self) -> StreamConfig:
-        """See `Feed`."""
-        return self._feed.config
-
-    @property
-    def source_id(self) -> str:
-        """See `Feed`."""
-        return self._feed.source_id
-
-    @property
-    def history(self) -> History:
-        """See `Feed`."""
-        return self._feed.history
+        self.name = feed.name
+        self.config = feed.config
+        self.source_id = feed.source_id
+        self.history = feed.history
 
     @property
     def sent(self) -> int:
@@ -182,7 +144,7 @@ class FeedWrapper:
 class DerivedFeed(FeedWrapper):
     """A stream that has its items from elsewhere: nobody may publish into it."""
 
-    async def publish(self, items: Sequence[Item], publisher: str) -> Receipt:  # noqa: ARG002
+    async def publish(self, items: Sequence[Item], publisher: str) -> Receipt:  # noqa: ARG002 - as `Feed` has it
         """Refuse.
 
         Raises:
@@ -221,3 +183,24 @@ class Listeners(Generic[T]):
                     listener(what)
                 except Exception:  # noqa: BLE001 - whatever it is, the others must hear of it all the same
                     _log.exception("a listener of a stream has failed")
+
+
+class FeedListeners:
+    """The part of a `Feed` that takes listeners, for those that tell of batches themselves."""
+
+    def __init__(self) -> None:
+        self._batch_listeners: Listeners[Batch] = Listeners()
+        self._now_listeners: Listeners[Batch] = Listeners()
+        self._close_listeners: Listeners[None] = Listeners()
+
+    def listen(self, on_batch: Callable[[Batch], None]) -> Callable[[], None]:
+        """See `Feed`."""
+        return self._batch_listeners.add(on_batch)
+
+    def listen_now(self, on_entries: Callable[[Batch], None]) -> Callable[[], None]:
+        """See `Feed`."""
+        return self._now_listeners.add(on_entries)
+
+    def when_closed(self, on_close: Callable[[], None]) -> Callable[[], None]:
+        """See `Feed`."""
+        return self._close_listeners.add(lambda _: on_close())

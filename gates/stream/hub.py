@@ -9,20 +9,18 @@ from __future__ import annotations
 import asyncio
 import logging
 from dataclasses import asdict, dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config.stream_checks import check_among, check_stream
 from triplewire.broker.errors import ConfigError, MalformedRequest, NotFound, RequestError, ShuttingDown
-from triplewire.gates.relay.chains.checkpoints import Checkpoints
-from triplewire.gates.relay.replication import OverlayFeed
+from triplewire.gates.relay.replication import OverlayFeed, replicated
 from triplewire.gates.stream.sources.joined import JoinedSource, passing_of
 from triplewire.gates.stream.sources.sparql import SparqlSource
 from triplewire.gates.stream.sources.store_sink import StoredMark, StoreSink
 from triplewire.gates.subscribers.held_query import query_of
 
 from .feed import DerivedFeed, Listeners
-from .stream import FOLDER, open_stream, silence_of
+from .stream import folder_of, open_stream, silence_of, totals
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -151,15 +149,8 @@ class Hub:
     def health(self) -> dict[str, Any]:
         """What happens, in all and by stream."""
         told = {name: _told(held) for name, held in self._held.items()}
-        counts = [held.stream.counts for held in self._held.values()]
         return {
-            "count": len(told),
-            "taken": sum(count.taken for count in counts),
-            "duplicates": sum(count.duplicates for count in counts),
-            "conflicts": sum(count.conflicts for count in counts),
-            "loops": sum(count.loops for count in counts),
-            "batches": sum(count.batches for count in counts),
-            "kept": sum(len(held.stream.history) for held in self._held.values()),
+            **totals([held.stream for held in self._held.values()]),
             "stored": sum(held.stored.stored for held in self._held.values() if held.stored),
             "store_failed": sum(held.stored.failed for held in self._held.values() if held.stored),
             "store_missed": sum(held.stored.missed for held in self._held.values() if held.stored),
@@ -193,10 +184,7 @@ class Hub:
 
     def _make(self, name: str, config: StreamConfig) -> None:
         begin = self._source(name, config)
-        folder = None
-        if config.keep and self._config.store.data:
-            folder = Path(self._config.store.data) / FOLDER
-            folder.mkdir(parents=True, exist_ok=True)
+        folder = folder_of(self._config, config)
         loop = asyncio.get_running_loop()
         stream = open_stream(name, config, loop, folder=folder, silence_s=silence_of(self._config, config))
         held = _Held(stream, stream if config.kind == "publish" else DerivedFeed(stream))
@@ -215,13 +203,9 @@ class Hub:
                 held.feed = held.stored
         if config.overlay:
             assert self._carrier is not None  # checked: there are trackers
-            places = None
-            if folder is not None:
-                file, most = folder / f"{name}.places", self._config.relay.chains
-                places = Checkpoints(file, stream.source_id, stream.history.last, most)
-            dial_s = self._config.relay.dial_s
-            held.feed = held.overlay = OverlayFeed(held.feed, self._carrier, places=places, taken_in_s=dial_s)
-            stream.is_there = held.overlay.is_there
+            held.feed = held.overlay = replicated(
+                stream, held.feed, self._carrier, self._config.relay, folder
+            )
             if held.stored is not None:
                 held.overlay.followed(1)  # by the store, as long as it is there
         held.source = begin(into)

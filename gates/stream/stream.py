@@ -11,8 +11,9 @@ from __future__ import annotations
 import logging
 import math
 import time
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import TYPE_CHECKING
 from uuid import uuid4
 
@@ -23,13 +24,12 @@ from triplewire.gates.stream.history.history import History
 from triplewire.gates.stream.history.kept import KeptHistory
 
 from .entry import Batch, Entry
-from .feed import Listeners, Receipt
+from .feed import FeedListeners, Receipt
 from .window import FULL_BYTES, FULL_ITEMS, Window
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Callable, Sequence
-    from pathlib import Path
+    from collections.abc import Callable, Collection, Sequence
 
     from triplewire.broker.config import Config, StreamConfig
     from triplewire.broker.wire.items import Item
@@ -55,8 +55,8 @@ class StreamCounts:
     batches: int = 0
 
 
-class Stream:
-    """Implements Feed.  It begins where `history` ends and adds to it; nobody else may."""
+class Stream(FeedListeners):
+    """The `Feed` that takes items.  It begins where `history` ends and adds to it; nobody else may."""
 
     def __init__(
         self,
@@ -67,14 +67,13 @@ class Stream:
         source_id: str = "",
         silence_s: float = _SILENCE_S,
     ) -> None:
+        super().__init__()
         self.name = history.name
         self.config = config
         self.history = history
         self.source_id = source_id or config.source_id or str(uuid4())
         self.window = Window(config.window_s, config.window_most_s)
-        self.timer: Callable[[], float] = (
-            time.perf_counter
-        )  # an event loop's clock stands still during a step
+        self.timer = time.perf_counter  # an event loop's clock stands still during a step
         self.counts = StreamCounts()
         self.sent = history.last
         self.closed = False
@@ -86,9 +85,6 @@ class Stream:
         self._waiting_now: list[Entry] = []  # for the end of this step
         self._sending: asyncio.Handle | None = None
         self._full = False
-        self._batch_listeners: Listeners[Batch] = Listeners()
-        self._now_listeners: Listeners[Batch] = Listeners()
-        self._close_listeners: Listeners[None] = Listeners()
         self._silence_s = silence_s
         self._heard_at = loop.time()
         self._conflict_at = -math.inf
@@ -107,18 +103,6 @@ class Stream:
         since = self._absent_since
         is_long = since is not None and self._loop.time() - since >= _ABSENT_FOR * self._silence_s
         return is_long and not self.is_there()
-
-    def listen(self, on_batch: Callable[[Batch], None]) -> Callable[[], None]:
-        """Call `on_batch` once a window."""
-        return self._batch_listeners.add(on_batch)
-
-    def listen_now(self, on_entries: Callable[[Batch], None]) -> Callable[[], None]:
-        """Call `on_entries` without a window."""
-        return self._now_listeners.add(on_entries)
-
-    def when_closed(self, on_close: Callable[[], None]) -> Callable[[], None]:
-        """Call `on_close` once, when the stream ends."""
-        return self._close_listeners.add(lambda _: on_close())
 
     def followed(self, change: int) -> None:
         """Whoever follows: it goes on."""
@@ -319,3 +303,19 @@ def open_stream(
         kept = KeptHistory(name, config, folder / f"{name}.items")
         return Stream(config, kept, loop, source_id=kept.source_id, silence_s=silence_s)
     return Stream(config, History(name, config), loop, silence_s=silence_s)
+
+
+def folder_of(config: Config, stream: StreamConfig) -> Path | None:
+    """Where a stream of these settings has its files, made if need be; None where it keeps nothing over a restart."""
+    if not (stream.keep and config.store.data):
+        return None
+    folder = Path(config.store.data) / FOLDER
+    folder.mkdir(parents=True, exist_ok=True)
+    return folder
+
+
+def totals(streams: Collection[Stream]) -> dict[str, int]:
+    """How many there are, their counts together, and how many items they keep."""
+    names = [field.name for field in fields(StreamCounts)]
+    counts = {name: sum(getattr(stream.counts, name) for stream in streams) for name in names}
+    return {"count": len(streams), **counts, "kept": sum(len(stream.history) for stream in streams)}

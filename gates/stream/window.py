@@ -40,18 +40,13 @@ class Window:
         self._most_s = max(least_s, most_s)
         self._sent = -math.inf
         self._is_quiet = True  # the last batch was of one item
-        self._period_s = least_s
+        self.period_s = least_s  # how far apart two batches are at the moment
         self._took_s = 0.0  # as last looked at, when a batch was sent
         self._reported_s = 0.0  # the slowest since
 
-    @property
-    def period_s(self) -> float:
-        """How far apart two batches are at the moment."""
-        return self._period_s
-
     def due(self, now: float) -> float:
         """The moment at which a batch may leave whose first item came now; in the past where that need not wait."""
-        due = self._sent + self._period_s
+        due = self._sent + self.period_s
         return due if self._is_quiet else max(due, now + self._least_s)
 
     def took(self, seconds: float) -> None:
@@ -71,4 +66,4 @@ class Window:
 
     def _set_period(self) -> None:
         busy_s = REST * max(self._took_s, self._reported_s)
-        self._period_s = min(max(self._least_s, busy_s), self._most_s)
+        self.period_s = min(max(self._least_s, busy_s), self._most_s)

@@ -123,3 +123,14 @@ def stream_of(loop, *, history=None, source_id="stream-1", silence_s=0.0, **sett
     stream = Stream(config, history, loop, source_id=source_id, silence_s=silence_s)
     stream.timer = loop.time
     return stream
+
+
+def join(feed, last_seen, limit):
+    """What a new reader of batches is sent first, and the number after which it continues."""
+    position = max(feed.sent, (last_seen is not None and feed.history.place(last_seen)) or 0)
+    return feed.history.replay(last_seen, limit, upto=feed.sent), position
+
+
+def join_now(feed, last_seen, limit):
+    """The same for a reader that `listen_now` serves: what waits in the window is part of what it is sent first."""
+    return feed.history.replay(last_seen, limit), feed.history.last

@@ -40,14 +40,6 @@ class Form:
     websocket: bool = False
 
 
-def _plain(batch: Batch) -> bytes:
-    return batch.plain
-
-
-def _lines(batch: Batch) -> bytes:
-    return batch.ldjson
-
-
 def _events(batch: Batch) -> bytes:
     return b"".join([_event(entry.item) for entry in batch.entries])
 
@@ -59,8 +51,8 @@ def _event(item: Item) -> bytes:
     return b"id: %b\ndata: %b\n\n" % (item.event_id.encode(), encode_object(item))
 
 
-ZTREAMY: Final = Form("application/ztreamy-stream", _plain)
-LDJSON: Final = Form("application/x-ldjson", _lines)
+ZTREAMY: Final = Form("application/ztreamy-stream", lambda batch: batch.plain)
+LDJSON: Final = Form("application/x-ldjson", lambda batch: batch.ldjson)
 EVENTS: Final = Form("text/event-stream", _events, alone=True)  # browsers ask for deflate whenever they ask
 
 

@@ -47,13 +47,13 @@ class Ask:
     text: str
     patterns: int
 
-    def passes(self, looked: ParsedItem) -> bool:
+    def passes(self, parsed: ParsedItem) -> bool:
         """Whether the item's graph answers it by true; of an item without RDF, or with too much of it, false."""
-        size = len(looked.quads)
+        size = len(parsed.quads)
         if not size or size**self.patterns > MOST_STEPS:
             return False
         try:
-            return bool(looked.store.query(self.text))
+            return bool(parsed.store.query(self.text))
         except (ValueError, RuntimeError, OSError):  # as of a regular expression that is too large
             return False
 
@@ -91,19 +91,15 @@ class _Patterns:
     def take(self, token: Token) -> None:
         """The next token."""
         text = token.text
-        if token.kind == "word":
-            self._word(text.upper())
-        elif text in _TRIPLE_TERMS:
+        if token.kind == "word" and (word := text.upper()) not in _ALLOWED:
+            raise MalformedRequest(f"ask: {word:.40} is not allowed here: what it costs could not be bounded")
+        if text in _TRIPLE_TERMS:
             raise MalformedRequest(f"ask: {text} is not read here")
         if token.kind in _TERMS or (token.kind == "word" and text.upper() in {"TRUE", "FALSE"}):
             self._term()
         elif token.kind == "symbol":
             self._symbol(text)
         self._last, self._last_kind = text.upper(), token.kind
-
-    def _word(self, word: str) -> None:
-        if word not in _ALLOWED:
-            raise MalformedRequest(f"ask: {word:.40} is not allowed here: what it costs could not be bounded")
 
     def _term(self) -> None:
         # Triples after a FILTER or an OPTIONAL need no dot before them

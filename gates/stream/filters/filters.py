@@ -15,7 +15,9 @@ from __future__ import annotations
 import re
 import types
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from functools import cached_property
+from operator import attrgetter
+from typing import TYPE_CHECKING, TypeAlias
 from urllib.parse import urlencode
 
 import pyoxigraph
@@ -27,7 +29,7 @@ from triplewire.broker.wire.item_rdf import iris_of, quads_in
 from .ask_filter import ask_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping
 
     from pyoxigraph import BlankNode, Triple
 
@@ -50,8 +52,14 @@ RDF_SYNTAXES: Mapping[str, RdfFormat] = types.MappingProxyType(
 # A filter is asked on the event loop: reading more than this would be felt by all others.
 MOST_BYTES = 256 * 1024
 NAMES = ("source", "application", "event-type", "vocabulary", "triple", "ask")
+_HEADERS = {
+    "source": attrgetter("source_id"),
+    "application": attrgetter("application_id"),
+    "event-type": attrgetter("event_type"),
+}
 _MOST_VALUES = 32
 _MOST_CHARS = 4096
+Condition: TypeAlias = "Callable[[ParsedItem], bool]"
 Place: TypeAlias = "NamedNode | Literal | str"  # a text is a variable; "" is any
 
 _PLACES = 3
@@ -69,35 +77,25 @@ def rdf_format(syntax: str) -> RdfFormat | None:
 class ParsedItem:
     """An item as filters look at it: what its body says in RDF is read once, whoever asks, and only if somebody does."""
 
-    __slots__ = ("_iris", "_quads", "_store", "item")
-
     def __init__(self, item: Item) -> None:
         self.item = item
-        self._quads: tuple[Quad, ...] | None = None
-        self._iris: frozenset[str] | None = None
-        self._store: Store | None = None
 
-    @property
+    @cached_property
     def quads(self) -> tuple[Quad, ...]:
         """What its body says; nothing where that is not RDF, is not well-formed, or is over MOST_BYTES."""
-        if self._quads is None:
-            self._quads = tuple(_parsed(self.item))
-        return self._quads
+        return tuple(_parsed(self.item))
 
-    @property
+    @cached_property
     def iris(self) -> frozenset[str]:
         """The IRIs in it, those of datatypes as well."""
-        if self._iris is None:
-            self._iris = frozenset(iri for quad in self.quads for iri in iris_of(quad))
-        return self._iris
+        return frozenset(iri for quad in self.quads for iri in iris_of(quad))
 
-    @property
+    @cached_property
     def store(self) -> Store:
         """It as a default graph, for queries."""
-        if self._store is None:
-            self._store = Store()
-            self._store.extend(Quad(*quad.triple) for quad in self.quads)
-        return self._store
+        store = Store()
+        store.extend(Quad(*quad.triple) for quad in self.quads)
+        return store
 
 
 def _parsed(item: Item) -> tuple[Quad, ...]:
@@ -107,54 +105,6 @@ def _parsed(item: Item) -> tuple[Quad, ...]:
     return quads_in(item.body, format_)
 
 
-class Condition(Protocol):
-    """What an item must meet."""
-
-    def passes(self, looked: ParsedItem) -> bool:
-        """Whether it does."""
-        ...
-
-
-@dataclass(frozen=True, slots=True)
-class _Source:
-    values: frozenset[str]
-
-    def passes(self, looked: ParsedItem) -> bool:
-        return looked.item.source_id in self.values
-
-
-@dataclass(frozen=True, slots=True)
-class _Application:
-    values: frozenset[str]
-
-    def passes(self, looked: ParsedItem) -> bool:
-        return looked.item.application_id in self.values
-
-
-@dataclass(frozen=True, slots=True)
-class _EventType:
-    values: frozenset[str]
-
-    def passes(self, looked: ParsedItem) -> bool:
-        return looked.item.event_type in self.values
-
-
-@dataclass(frozen=True, slots=True)
-class _Vocabulary:
-    prefixes: tuple[str, ...]
-
-    def passes(self, looked: ParsedItem) -> bool:
-        return any(iri.startswith(self.prefixes) for iri in looked.iris)
-
-
-@dataclass(frozen=True, slots=True)
-class _Any:
-    conditions: tuple[Condition, ...]
-
-    def passes(self, looked: ParsedItem) -> bool:
-        return any(condition.passes(looked) for condition in self.conditions)
-
-
 @dataclass(frozen=True, slots=True)
 class Filter:
     """Conditions that must all be met; equal filters have the same `key`, "" is the one that lets all pass."""
@@ -162,9 +112,9 @@ class Filter:
     key: str
     conditions: tuple[Condition, ...]
 
-    def passes(self, looked: ParsedItem) -> bool:
+    def passes(self, parsed: ParsedItem) -> bool:
         """Whether the item meets all."""
-        return all(condition.passes(looked) for condition in self.conditions)
+        return all(condition(parsed) for condition in self.conditions)
 
     def __bool__(self) -> bool:
         return bool(self.conditions)
@@ -187,19 +137,15 @@ def filter_of(parameters: Iterable[tuple[str, str]], limits: LimitsConfig) -> Fi
 
 
 def _condition(kind: str, values: list[str], limits: LimitsConfig) -> Condition:
-    match kind:
-        case "source":
-            return _Source(frozenset(values))
-        case "application":
-            return _Application(frozenset(values))
-        case "event-type":
-            return _EventType(frozenset(values))
-        case "vocabulary":
-            return _Vocabulary(tuple(values))
-        case "triple":
-            return _Any(tuple(triple_of(value) for value in values))
-        case _:
-            return _Any(tuple(ask_of(value, limits) for value in values))
+    """What an item meets that has any of the values."""
+    if kind in _HEADERS:
+        header, wanted = _HEADERS[kind], frozenset(values)
+        return lambda parsed: header(parsed.item) in wanted
+    if kind == "vocabulary":
+        prefixes = tuple(values)
+        return lambda parsed: any(iri.startswith(prefixes) for iri in parsed.iris)
+    patterns = [triple_of(value) if kind == "triple" else ask_of(value, limits) for value in values]
+    return lambda parsed: any(pattern.passes(parsed) for pattern in patterns)
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,9 +158,9 @@ class TriplePattern:
 
     places: tuple[Place, Place, Place]
 
-    def passes(self, looked: ParsedItem) -> bool:
+    def passes(self, parsed: ParsedItem) -> bool:
         """Whether a triple of the item matches."""
-        return any(self._matches(quad.triple) for quad in looked.quads)
+        return any(self._matches(quad.triple) for quad in parsed.quads)
 
     def _matches(self, triple: Triple) -> bool:
         bound: dict[str, NamedNode | BlankNode | Literal | Triple] = {}

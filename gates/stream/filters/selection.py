@@ -107,7 +107,7 @@ class Selection(FeedWrapper):
         super().__init__(feed)
         self.filter = chosen
         self.idle_since = clock()
-        self._passed = _Passed(feed.name, feed.config, feed.history)
+        self.history = self._passed = _Passed(feed.name, feed.config, feed.history)
         self._clock = clock
         self._asking = _Allowance(clock)
         self._seen = feed.history.last  # the number of the last entry that was looked at
@@ -121,11 +121,6 @@ class Selection(FeedWrapper):
         self._found: deque[Entry] = deque()  # what of that, and of what came since, passed
         self._look_back_s = _LOOK_BACK_S
         self._is_whole = False
-
-    @property
-    def history(self) -> History:
-        """What passes of that which the stream keeps."""
-        return self._passed
 
     @property
     def sign_of_life_s(self) -> float:
@@ -227,12 +222,12 @@ class Selection(FeedWrapper):
         with self._asking:
             passed = [
                 entry
-                for entry, looked in entries
+                for entry, parsed in entries
                 if entry.number > self._seen
                 and (
                     entry.item.command == TEST_CONNECTION
                     or entry.item.event_type == GAP
-                    or self.filter.passes(looked)
+                    or self.filter.passes(parsed)
                 )
             ]
         if entries:
@@ -285,12 +280,12 @@ class _Selected:
             unlisten()
 
     def _came(self, batch: Batch) -> None:
-        looked = [(entry, ParsedItem(entry.item)) for entry in batch.entries if entry.number > self._seen]
-        if not looked:
+        parsed = [(entry, ParsedItem(entry.item)) for entry in batch.entries if entry.number > self._seen]
+        if not parsed:
             return
-        self._seen = looked[-1][0].number
+        self._seen = parsed[-1][0].number
         for key, selection in tuple(self.selections.items()):
-            selection.came(looked)
+            selection.came(parsed)
             if selection.overspent():
                 log.warning("! a filter of %s takes too long and is ended: %.200s", self.feed.name, key)
                 del self.selections[key]

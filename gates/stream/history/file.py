@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import logging
 import os
+import shutil
 import struct
 import threading
 import zlib
@@ -57,9 +58,8 @@ class HistoryFile:
         self.path = path
         self.size = size
         self._fd = fd
-        self._lock = (
-            threading.Lock()
-        )  # held while the file changes: for an append, and the last step of a rewriting
+        # Held while the file changes: for an append, and the last step of a rewriting
+        self._lock = threading.Lock()
         self._ragged = False
 
     @classmethod
@@ -71,12 +71,12 @@ class HistoryFile:
         """
         try:
             if not path.exists():
-                _write_new(path, source_id, (), 0)
+                _write_new(path, source_id)
             kept, size = _read(path)
             if kept is None or size != path.stat().st_size:
                 _cut(path, size)
             if kept is None:
-                _write_new(path, source_id, (), 0)
+                _write_new(path, source_id)
                 kept, size = Kept(source_id, [], 0), path.stat().st_size
             return cls(path, os.open(path, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC), size), kept
         except OSError as error:
@@ -235,8 +235,7 @@ def _cut(path: Path, size: int) -> None:
 
 def _copy(path: Path, other: Path) -> None:
     with path.open("rb") as source, other.open("wb") as target:
-        for piece in iter(lambda: source.read(_COPY_BYTES), b""):
-            target.write(piece)
+        shutil.copyfileobj(source, target, _COPY_BYTES)
         target.flush()
         os.fsync(target.fileno())
 
@@ -245,10 +244,10 @@ def _draft(path: Path) -> Path:
     return path.with_name(f"{path.name}.draft")
 
 
-def _write_new(path: Path, source_id: str, entries: Iterable[Entry], last: int) -> None:
+def _write_new(path: Path, source_id: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     draft = _draft(path)
-    _write_draft(draft, source_id, entries, last)
+    _write_draft(draft, source_id, (), 0)
     draft.replace(path)
     _sync_folder(path.parent)
 

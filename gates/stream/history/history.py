@@ -43,16 +43,15 @@ class History:
         self._most_items = config.kept_items
         self._most_bytes = config.history_bytes
         self._most_s = config.history_s  # 0: any age
-        self._clock = clock
-        self._entries: list[
-            Entry
-        ] = []  # those from `_start` on; the rest has gone and is cleared away now and then
+        self.clock = clock
+        # Those from `_start` on are kept; the rest has gone and is cleared away now and then
+        self._entries: list[Entry] = []
         self._start = 0
-        self._bytes = 0
+        self.bytes = 0  # of what is kept, as on the wire
         self._places: dict[str, int] = {}  # the numbers by the events' ids
         self._signs: dict[str, Entry] = {}  # signs of life, which are not kept
         self._replays: dict[tuple[int, int], Batch] = {}
-        self._last = 0
+        self.last = 0  # the number of the last item that was taken, kept or not
         self.gone = 0  # the number of the last entry that was let go of since the start
         # Up to which number entries may be let go of: what comes behind is held, whatever the bounds say
         self.free_upto: Callable[[], float] = lambda: math.inf
@@ -65,24 +64,14 @@ class History:
         return iter(self._entries[self._start :])
 
     @property
-    def last(self) -> int:
-        """The number of the last item that was taken, kept or not; 0 before the first."""
-        return self._last
-
-    @property
     def first(self) -> int:
         """The number of the oldest item that is kept; where there is none, the one that comes next."""
-        return self._entries[self._start].number if len(self) else self._last + 1
-
-    @property
-    def bytes(self) -> int:
-        """Of what is kept, as on the wire."""
-        return self._bytes
+        return self._entries[self._start].number if len(self) else self.last + 1
 
     @property
     def is_over(self) -> bool:
         """Whether it has more items or bytes than it should, as they are held."""
-        return len(self) > self._most_items or self._bytes > self._most_bytes
+        return len(self) > self._most_items or self.bytes > self._most_bytes
 
     @property
     def trouble(self) -> str:
@@ -131,18 +120,13 @@ class History:
         )
         return f"{_ALIVE}{uuid4()}:{next(newest, '')}"
 
-    @property
-    def clock(self) -> Callable[[], float]:
-        """What tells the age of entries."""
-        return self._clock
-
     def restore(self, entries: Iterable[Entry], last: int) -> None:
         """Begin with these, where `last` was the last number given: after a restart, or as a copy.
 
         The bounds count from the next call on, so that what waits to be stored can be held before.
         """
         self._remember(entries)
-        self._last = max(last, self._last)
+        self.last = max(last, self.last)
 
     def add(self, entries: Iterable[Entry]) -> None:
         """Keep these, which come after all that was added before; signs of life count and are not kept (facts 1.2).
@@ -158,18 +142,18 @@ class History:
 
     def _remember(self, entries: Iterable[Entry]) -> None:
         for entry in entries:
-            self._last = entry.number
+            self.last = entry.number
             if entry.item.command == TEST_CONNECTION:
                 self._remember_sign(entry)
             else:
                 self._entries.append(entry)
-                self._bytes += len(encode_item(entry.item))
+                self.bytes += len(encode_item(entry.item))
                 self._places[entry.item.event_id] = entry.number
         self._replays.clear()
 
     def expire(self) -> None:
         """Let go of what is over the bounds, and not held."""
-        oldest = self._clock() - self._most_s
+        oldest = self.clock() - self._most_s
         free_upto = self.free_upto()
         while (
             len(self)
@@ -181,12 +165,6 @@ class History:
         if self._start > len(self):
             del self._entries[: self._start]
             self._start = 0
-
-    def after(
-        self, event_id: str | None = None, limit: int | None = None, *, upto: int | None = None
-    ) -> tuple[Entry, ...]:
-        """What somebody missed who saw `event_id` last, as facts 1.4 have it; see `replay`."""
-        return self.replay(event_id, limit, upto=upto).entries
 
     def replay(  # noqa: PLR0913 - all that one can ask for
         self,
@@ -221,7 +199,7 @@ class History:
             begin, end = self._overlap(seen, overlap_s)
             place = self._entries[begin].number - 1 if begin < end else place
         elif event_id is not None and seen is None and away_s is not None:
-            place = behind = self._last_before(self._clock() - away_s - overlap_s)
+            place = behind = self._last_before(self.clock() - away_s - overlap_s)
         if most is not None:
             self.expire()
             upto = self._so_many(behind, most, upto)
@@ -293,7 +271,7 @@ class History:
         self._start += 1
         self.gone = entry.number
         self._replays.clear()
-        self._bytes -= len(encode_item(entry.item))
+        self.bytes -= len(encode_item(entry.item))
         # Another item of the same id may have come since, where the bounds of age let go of this one by then.
         if self._places.get(entry.item.event_id) == entry.number:
             del self._places[entry.item.event_id]

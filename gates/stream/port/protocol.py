@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import deque
-from typing import TYPE_CHECKING, Any, Protocol, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import httptools
 
@@ -19,43 +19,20 @@ from triplewire.gates.stream.responses import CONTINUE, failure, hang_up
 from .requests import Body, StreamRequest
 
 if TYPE_CHECKING:
-    from triplewire.broker.config import StreamGateConfig
     from triplewire.gates.stream.accounts import Hold
+
+    from .polls import Poll
+    from .server import StreamServer
 
 HEAD_BYTES = 64 * 1024
 # Requests that a client may send ahead of their answers before its socket is not read any more.
 _AHEAD = 8
 
 
-class Waiting(Protocol):
-    """What a connection waits for that may have to be told that it has gone."""
-
-    def gone(self) -> None:
-        """It has."""
-
-
-class Server(Protocol):
-    """What a connection needs to know of its server."""
-
-    config: StreamGateConfig
-
-    def opened(self, connection: Connection) -> None:
-        """There is one more; raises BrokerError where it is one too many."""
-
-    def closed(self, connection: Connection) -> None:
-        """It is none of these any more."""
-
-    def now(self) -> float:
-        """Seconds that do not go back."""
-
-    async def serve(self, connection: Connection, request: StreamRequest, body: Body) -> None:
-        """Answer, by `connection.answer` or by making it a consumer."""
-
-
 class Connection(asyncio.Protocol):
-    """See above; `deadline` is the moment at which the server cuts it, by `Server.now`."""
+    """Reads one client's requests, and has `server` answer them; that cuts it at `deadline`, by its `now`."""
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: StreamServer) -> None:
         self._server = server
         self._parser: Any = httptools.HttpRequestParser(self)
         self._url = b""
@@ -69,7 +46,7 @@ class Connection(asyncio.Protocol):
         self._upgrading = False  # to a WebSocket: the request for that is the last one
         self._refused = False  # nothing more is read
         self._refusal: BrokerError | None = None  # what is said of that, when what came before it is answered
-        self.waiting: Waiting | None = None
+        self.waiting: Poll | None = None  # is told when the client has gone
         self.address: str | None = None  # the client's
         self.place: Hold | None = None  # on its address's account
         self.lost = False

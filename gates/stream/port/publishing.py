@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 from triplewire.broker.errors import (
     MalformedRequest,
@@ -36,18 +36,6 @@ _JSON = "application/json"
 _LINES = frozenset({"application/x-ldjson", "application/x-ndjson"})
 # What is read between two looks at what else there is to do, and at a publisher's account.
 _PIECE = _COUNTED = 64 * 1024
-
-
-class Reader(Protocol):
-    """Items from bytes, whatever pieces they come in; `error` is what is wrong behind the last of them."""
-
-    error: ItemError | None
-
-    def feed(self, data: bytes) -> list[Item]:
-        """The items that end within `data`."""
-
-    def finish(self) -> list[Item]:
-        """No bytes follow."""
 
 
 class JsonReader:
@@ -167,7 +155,7 @@ class Publishing:
         if wrong is not None:
             raise wrong
 
-    def _reader(self, request: StreamRequest, *, continuous: bool) -> Reader:
+    def _reader(self, request: StreamRequest, *, continuous: bool) -> ItemReader | LineReader | JsonReader:
         media_type = request.media_type
         if media_type in _ITEMS:
             return ItemReader(self._limits)

@@ -32,13 +32,13 @@ if TYPE_CHECKING:
 class Readers:
     """There is one of each kind for each feed that somebody reads so, until the last has gone."""
 
-    def __init__(self, config: StreamGateConfig, lapses: TokenExpiry) -> None:
-        """`lapses` forget those who have gone."""
+    def __init__(self, config: StreamGateConfig, expiry: TokenExpiry) -> None:
+        """`expiry` forgets those who have gone."""
         self.consumers = 0  # who follow
         self.shed = 0  # how often there were too many
         self.skipped = 0  # how often one had too much unread, in fan-outs that are gone
         self._config = config
-        self._lapses = lapses
+        self._expiry = expiry
         self._readers: dict[tuple[Feed, str], Reader] = {}
         self._places: dict[Consumer, tuple[Hold, ...]] = {}  # of those who are on somebody's account
 
@@ -125,7 +125,7 @@ class Readers:
         fanout.feed.followed(-1)
         for place in self._places.pop(consumer, ()):
             place.give()
-        self._lapses.drop(consumer)
+        self._expiry.drop(consumer)
         self._drop(fanout)
 
     def _drop(self, reader: Reader) -> None:

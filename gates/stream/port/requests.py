@@ -150,15 +150,16 @@ class StreamRequest:
     @property
     def takes_deflate(self) -> bool:
         """Whether a stream is to be compressed: the client likes it at least as much as identity, and says so."""
-        given = qualities(self.headers.get("accept-encoding", ""))
-        deflate = given.get("deflate", given.get("*", 0.0))
-        return deflate > 0 and deflate >= given.get("identity", 0.0)
+        return self._takes("deflate")
 
     @property
     def takes_gzip(self) -> bool:
         """The same of a long poll."""
+        return self._takes("gzip")
+
+    def _takes(self, coding: str) -> bool:
         given = qualities(self.headers.get("accept-encoding", ""))
-        wanted = given.get("gzip", given.get("*", 0.0))
+        wanted = given.get(coding, given.get("*", 0.0))
         return wanted > 0 and wanted >= given.get("identity", 0.0)
 
     @property

@@ -27,11 +27,7 @@ from triplewire.gates.stream.accounts import Hold, OwnAccounts
 from triplewire.gates.stream.responses import failure, preflight, whole
 
 from .connections import Connections, listening
-from .delivery_mode import (
-    head_of,
-    opening,
-    way_of,
-)
+from .delivery_mode import head_of, opening, way_of
 from .polls import polled
 from .protocol import Connection
 from .publishing import ByteAccount, Publishing
@@ -56,9 +52,8 @@ if TYPE_CHECKING:
     Select: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Feed]
     # Returns when that can be had at once.
     Prepare: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Awaitable[None]]
-    # The list of streams: its media type and its bytes, for a client that may follow these, by its Accept and
-    # the scheme (http, https) that it has come by.
-    Directory: TypeAlias = Callable[[Access, StreamRequest, str], tuple[str, bytes]]
+    # The list of streams and its media type, by the Host and scheme that a client has come by, its Accept and its rights.
+    Directory: TypeAlias = Callable[[str, str, str, Access], tuple[bytes, str]]
 
 log = logging.getLogger("triplewire.gates.stream")
 
@@ -72,7 +67,7 @@ _PUBLISHES = ("/publish", "/publish-cont")
 
 
 class StreamServer:
-    """See above.  `feeds` are looked up at each request, so they may change."""
+    """Answers the requests on the stream port.  `feeds` are looked up at each request, so they may change."""
 
     def __init__(  # noqa: PLR0913 - all that it depends on
         self,
@@ -98,8 +93,8 @@ class StreamServer:
         self._connections = Connections(limits, self._accounts)
         self._listeners: list[asyncio.Server] = []
         self._sweeping: asyncio.TimerHandle | None = None
-        self._lapses = TokenExpiry(authority)
-        self._readers = Readers(config, self._lapses)
+        self._expiry = TokenExpiry(authority)
+        self._readers = Readers(config, self._expiry)
         self._unlisten: Callable[[], None] | None = None
         self._judging: asyncio.Task[None] | None = None
         self._closing = False
@@ -171,11 +166,11 @@ class StreamServer:
 
     @staticmethod
     def now() -> float:
-        """See `protocol.Server`."""
+        """Seconds that do not go back."""
         return asyncio.get_running_loop().time()
 
     def opened(self, connection: Connection) -> None:
-        """See `protocol.Server`.
+        """There is one more.
 
         Raises:
             Overloaded: there are as many as may be, or the broker is ending.
@@ -185,11 +180,11 @@ class StreamServer:
             raise ShuttingDown("the broker is ending")
 
     def closed(self, connection: Connection) -> None:
-        """See `protocol.Server`."""
+        """It has gone, or follows."""
         self._connections.remove(connection)
 
     async def serve(self, connection: Connection, request: StreamRequest, body: Body) -> None:
-        """See `protocol.Server`."""
+        """Answer, by `connection.answer` or by making it a consumer."""
         try:
             answer = await self._answered(connection, request, body)
         except ClientGone:
@@ -230,14 +225,14 @@ class StreamServer:
         if target.access in _READS:
             return await self._read(connection, request, access)
         feed = self._published(access, target)
-        paying = ByteAccount(self._accounts, access.client, connection, body)
+        account = ByteAccount(self._accounts, access.client, connection, body)
         try:
             if target.access == "publish":
                 await self._publishing.publish(feed, request, body, access.client)
             else:
-                await self._publishing.publish_on(feed, request, body, access.client, paying.came)
+                await self._publishing.publish_on(feed, request, body, access.client, account.came)
         finally:
-            paying.settle()
+            account.settle()
         return whole(200, keep_alive=connection.may_stay)
 
     async def _access(self, request: StreamRequest) -> Access:
@@ -308,7 +303,7 @@ class StreamServer:
         now = target.access == "priority"
         way = way._replace(head=opening(way, feed, past, now=now))
         consumer = self._readers.follow(connection, feed, way, past, now=now, places=places)
-        self._lapses.hold(consumer, request.token(), access, target.stream)
+        self._expiry.hold(consumer, request.token(), access, target.stream)
 
     def _poll(self, connection: Connection, request: StreamRequest, feed: Feed) -> bytes | None:
         past = request.past()
@@ -340,20 +335,23 @@ class StreamServer:
         if request.method not in {"GET", "HEAD"}:
             raise MethodNotAllowed("the list of streams can be read only", allow=("GET", "HEAD"))
         scheme = "http" if connection.transport.get_extra_info("sslcontext") is None else "https"
-        media_type, body = directory(await self._access(request), request, scheme)
+        access = await self._access(request)
+        access.need(Scope.SUBSCRIBE)
+        host, accept = request.headers.get("host", ""), request.headers.get("accept", "")
+        body, media_type = directory(host, scheme, accept, access)
         headers = [("Vary", "Accept"), ("Cache-Control", "no-cache")]
         head_only = request.method == "HEAD"
         return whole(200, body, media_type, headers, keep_alive=connection.may_stay, head_only=head_only)
 
     def _changed(self) -> None:
-        if len(self._lapses):
-            self._judging = asyncio.get_running_loop().create_task(self._lapses.judge_again())
+        if len(self._expiry):
+            self._judging = asyncio.get_running_loop().create_task(self._expiry.judge_again())
 
     def _sweep(self) -> None:
         """Cut those who say nothing in time, answer those who have polled for too long, and end what should not be followed."""
         now = self.now()
         self._sweeping = asyncio.get_running_loop().call_later(_SWEEP_S, self._sweep)
         self._connections.expire(now)
-        self._lapses.expire()
+        self._expiry.expire()
         self._readers.expire(now - self.config.poll_s)
         self._readers.end_absent()

@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 
     from triplewire.broker.config import LimitsConfig, StreamConfig
     from triplewire.broker.wire.items import Item
-    from triplewire.gates.stream.entry import Entry
     from triplewire.gates.stream.feed import Feed
     from triplewire.gates.stream.filters.filters import Filter
 
@@ -115,21 +114,19 @@ class JoinedSource:
     async def _pass_on(self, feed: Feed, following: StreamReader) -> None:
         missed, since = following.missed, feed.history.clock()
         async for entries in following.batches(_AT_ONCE):
-            items = [entry.item for entry in entries if self._passes(entry)]
+            items = [entry.item for entry in entries if self._passing.passes(entry.item)]
             if following.missed > missed:
                 missed = following.missed
-                items.insert(0, self._marker(since, entries[0].taken_at))
+                items.insert(0, gap_marker(self._into, since, entries[0].taken_at))
             since = entries[-1].taken_at
             if items:
                 await publish_with_retry(self._into, items, feed.name)
 
-    def _marker(self, since: float, until: float) -> Item:
-        """In the place of what was let go of."""
-        first = max(1, math.floor(since))
-        return gap_item(Missing(ANY_CHAIN, "", first, max(first, math.ceil(until))), self._into.source_id)
 
-    def _passes(self, entry: Entry) -> bool:
-        return self._passing.passes(entry.item)
+def gap_marker(into: Feed, since: float, until: float) -> Item:
+    """The item that stands in a stream in the place of what it may have missed between two moments."""
+    first = max(1, math.floor(since))
+    return gap_item(Missing(ANY_CHAIN, "", first, max(first, math.ceil(until))), into.source_id)
 
 
 async def publish_with_retry(into: Feed, items: Sequence[Item], publisher: str) -> None:

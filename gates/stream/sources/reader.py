@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from triplewire.gates.stream.entry import Batch, Entry
+    from triplewire.gates.stream.entry import Entry
     from triplewire.gates.stream.feed import Feed
 
 
@@ -35,11 +35,7 @@ class StreamReader:
         `position` is moved on when the next are asked for: what was handed out and not dealt with counts as behind.
         """
         come = asyncio.Event()
-
-        def on_entries(_: Batch) -> None:
-            come.set()
-
-        ends = [self._feed.listen_now(on_entries), self._feed.when_closed(come.set)]
+        ends = [self._feed.listen_now(lambda _: come.set()), self._feed.when_closed(come.set)]
         self._feed.followed(1)
         try:
             while True:

@@ -10,12 +10,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
 from itertools import islice
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ClientError, ConfigError
-from triplewire.broker.wire.gap_items import ANY_CHAIN, Missing, gap_item, missing_of
+from triplewire.broker.wire.gap_items import missing_of
 from triplewire.broker.wire.item_bodies import check_body
 from triplewire.broker.wire.items import ItemError
 from triplewire.clients.streams.addresses import followed_url, is_at_tracker, published_url
@@ -27,7 +26,7 @@ from triplewire.clients.streams.settings import StreamSettings
 from triplewire.gates.identity import tokens_at
 from triplewire.gates.stream.port.requests import MOST_OVERLAP_S
 
-from .joined import publish_with_retry
+from .joined import gap_marker, publish_with_retry
 
 if TYPE_CHECKING:
     from triplewire.broker.config import PathsConfig, StreamConfig
@@ -142,9 +141,7 @@ class Relay:
         """In the place of what was published since the last that was taken here."""
         # For so long one of several publishers may have been silent at the relay that was left
         since = self._since - (MOST_OVERLAP_S if is_at_tracker(self._url) else 0.0)
-        first = max(1, math.floor(since))
-        until = max(first, math.ceil(self._into.history.clock()))
-        return gap_item(Missing(ANY_CHAIN, "", first, until), self._into.source_id)
+        return gap_marker(self._into, since, self._into.history.clock())
 
     def _connects(self) -> None:
         self.tries += 1

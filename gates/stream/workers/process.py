@@ -7,7 +7,7 @@ import logging
 import socket
 import subprocess
 import sys
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.errors import BrokerError, EngineError
 from triplewire.gates.stream.channel import (
@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 
     from triplewire.gates.stream.accounts import Ledger
 
+    from .workers import Workers
+
 _log = logging.getLogger("triplewire.gates.stream.workers")
 
 _START_S = 30.0
@@ -36,26 +38,10 @@ SILENT_S = 10.0  # without a word, or without reading: it is replaced
 _UNREAD_BYTES = 256 * 1024 * 1024  # beyond what it was begun with
 
 
-class Owner(Protocol):
-    """Who has the workers."""
-
-    def took(self, took: Took) -> None:
-        """A worker has written a batch."""
-
-    def received(self, received: Received) -> None:
-        """A client of a worker has sent something."""
-
-    async def asked(self, what: Question) -> Any:
-        """What a worker asks for; raises BrokerError where it can't be had."""
-
-    def lost(self, worker: WorkerProcess) -> None:
-        """The channel has ended."""
-
-
 class WorkerProcess:
     """One of them: its process, the channel to it, and what it last said."""
 
-    def __init__(self, owner: Owner, index: int, ledger: Ledger) -> None:
+    def __init__(self, owner: Workers, index: int, ledger: Ledger) -> None:
         self.index = index
         self.ledger = ledger
         self.ready: asyncio.Future[None] = asyncio.get_running_loop().create_future()

@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Any
 
 import uvloop
 
-from triplewire.broker.rights import Scope
 from triplewire.broker.runtime.gc import give_back
 from triplewire.broker.security.authority import OpenAuthority
 from triplewire.broker.telemetry.logs import configure
@@ -46,7 +45,7 @@ from triplewire.gates.stream.channel import (
 )
 from triplewire.gates.stream.directory import Directory
 from triplewire.gates.stream.entry import Batch
-from triplewire.gates.stream.feed import Listeners, Receipt
+from triplewire.gates.stream.feed import FeedListeners, Listeners, Receipt
 from triplewire.gates.stream.filters.selection import Selections
 from triplewire.gates.stream.history.history import History
 from triplewire.gates.stream.port.connections import bound
@@ -59,7 +58,6 @@ if TYPE_CHECKING:
     from triplewire.broker.security.authority import Judge
     from triplewire.broker.wire.items import Item
     from triplewire.gates.stream.entry import Entry
-    from triplewire.gates.stream.port.requests import StreamRequest
 
 
 _log = logging.getLogger("triplewire.gates.stream.worker")
@@ -68,7 +66,7 @@ _STATS_S = 1.0
 _MOST_TOKENS = 10_000
 
 
-class Replica:
+class Replica(FeedListeners):
     """The `Feed` of a stream as a worker process has it: a copy of what the main process keeps, and of when batches leave.
 
     An item comes once, when it is taken; that it leaves, with which others, is a number.  Publishing is asked of the
@@ -76,6 +74,7 @@ class Replica:
     """
 
     def __init__(self, opened: Opened, channel: Channel, asking: Asking) -> None:
+        super().__init__()
         self.name = opened.name
         self.config = opened.config
         self.source_id = opened.source_id
@@ -89,21 +88,6 @@ class Replica:
         self._channel = channel
         self._asking = asking
         self._waiting = [entry for entry in opened.entries if entry.number > opened.sent]
-        self._batch_listeners: Listeners[Batch] = Listeners()
-        self._now_listeners: Listeners[Batch] = Listeners()
-        self._close_listeners: Listeners[None] = Listeners()
-
-    def listen(self, on_batch: Callable[[Batch], None]) -> Callable[[], None]:
-        """See `Feed`."""
-        return self._batch_listeners.add(on_batch)
-
-    def listen_now(self, on_entries: Callable[[Batch], None]) -> Callable[[], None]:
-        """See `Feed`."""
-        return self._now_listeners.add(on_entries)
-
-    def when_closed(self, on_close: Callable[[], None]) -> Callable[[], None]:
-        """See `Feed`."""
-        return self._close_listeners.add(lambda _: on_close())
 
     def followed(self, change: int) -> None:
         """Told to the main process with what else there is to tell, every second."""
@@ -200,8 +184,6 @@ class Worker:
         self.channel = Channel(self._on_message, self._on_lost)
         self._asking = Asking(self.channel)
         self._feeds: dict[str, Replica] = {}
-        self._directory = Directory(self._feeds)  # until it is known who the trackers are
-        self._url = ""
         self._authority = RemoteAuthority(self._asking)
         self._server: StreamServer | None = None
         self._task: asyncio.Task[None] | None = None
@@ -248,8 +230,7 @@ class Worker:
 
     async def _begin(self, begin: Begin) -> None:
         authority: Judge = OpenAuthority() if begin.open else self._authority
-        self._directory = Directory(self._feeds, trackers=begin.trackers)
-        self._url = begin.config.url
+        directory, url = Directory(self._feeds, trackers=begin.trackers), begin.config.url
         selections = Selections(begin.config, begin.limits)
         self._server = StreamServer(
             self._feeds,
@@ -258,7 +239,7 @@ class Worker:
             begin.config,
             select=selections.of,
             prepare=selections.prepare,
-            directory=self._list,
+            directory=lambda host, scheme, *asked: directory.page(url or f"{scheme}://{host}", *asked),
             accounts=AskedAccounts(self.channel, self._asking, begin.limits),
         )
         sockets = [bound(family, address, shared=True) for family, address in begin.addresses]
@@ -266,12 +247,6 @@ class Worker:
         gc.freeze()
         self.channel.send(Ready())
         self._tell()
-
-    def _list(self, access: Access, request: StreamRequest, scheme: str) -> tuple[str, bytes]:
-        access.need(Scope.SUBSCRIBE)
-        base = self._url or f"{scheme}://{request.headers.get('host', '')}"
-        body, media_type = self._directory.page(base, request.headers.get("accept", ""), access)
-        return media_type, body
 
     async def _stop(self) -> None:
         if self._server is not None:

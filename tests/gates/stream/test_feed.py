@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from support.stepped import Reader, SteppedLoop, ids, item, stream_of
+from typing import TYPE_CHECKING
 
-from triplewire.gates.stream.feed import Feed, join, join_now
+from support.stepped import Reader, SteppedLoop, ids, item, join, join_now, stream_of
+
+if TYPE_CHECKING:
+    from triplewire.gates.stream.feed import Feed
 
 
 def busy_stream(**settings):

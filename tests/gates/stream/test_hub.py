@@ -208,14 +208,14 @@ async def test_what_feeds_a_stream_is_begun_again(hub_of, monkeypatch):
     hub = hub_of(events=StreamConfig(), copy=StreamConfig(kind="join", of=("events",)))
     monkeypatch.setattr("triplewire.gates.stream.hub._AGAIN_S", 0.01)
     source = hub._held["copy"].source
-    passes, failing = source._passes, [True]
+    passes, failing = source._passing.passes, [True]
 
-    def fail_once(entry):
+    def fail_once(one):
         if failing:
             raise ZeroDivisionError(failing.pop())
-        return passes(entry)
+        return passes(one)
 
-    source._passes = fail_once
+    source._passing.passes = fail_once
     await asyncio.sleep(0)
     await hub.feeds["events"].publish([item("e1")], "us")
     await until(lambda: not failing)

@@ -20,13 +20,13 @@ SEEN = "last-seen=3&overlap=10"
 
 async def published(port):
     """Five items in a second by the history's own clock, 20 s after two others."""
-    clock = port.stream.history._clock
+    clock = port.stream.history.clock
     now = clock()
-    port.stream.history._clock = lambda: now
+    port.stream.history.clock = lambda: now
     for number, later in enumerate((0, 0, 20, 20.5, 21, 21, 22), -1):
-        port.stream.history._clock = lambda later=later: now + later
+        port.stream.history.clock = lambda later=later: now + later
         await port.publish(number)
-    port.stream.history._clock = clock
+    port.stream.history.clock = clock
 
 
 @pytest.mark.parametrize(
@@ -122,8 +122,8 @@ async def test_an_unknown_item_that_was_had_lately(access):
     async with serving() as port:
         await published(port)
         history = port.stream.history
-        clock = history._clock
-        history._clock = lambda: clock() + 30.0  # seconds after the first items
+        clock = history.clock
+        history.clock = lambda: clock() + 30.0  # seconds after the first items
         consumer = await port.follow(f"/events/{access}?last-seen=none&overlap=1.5&away=8")
         assert OVERLAP not in consumer.headers, "who comes is to take it that something may be missing"
         assert await consumer.ids(3) == ["3", "4", "5"]

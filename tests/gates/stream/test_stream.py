@@ -44,7 +44,7 @@ def test_a_time_that_is_there_stays(loop):
     """Whatever it says: it is the publisher's."""
     stream = stream_of(loop)
     stream.take([item("e1", timestamp="yesterday")], "us")
-    assert stream.history.after("?")[0].item.timestamp == "yesterday"
+    assert stream.history.replay("?").entries[0].item.timestamp == "yesterday"
 
 
 def test_without_a_window_items_leave_at_once(loop):
@@ -263,8 +263,8 @@ def test_a_sign_of_life_names_the_item_before_it(loop):
     other.take([item("e3")], "us")
     (sign,) = reader.batches[-1].entries
     assert sign.item.event_id.startswith("alive:")
-    assert ids(other.history.after(sign.item.event_id)) == ["e3"]
-    assert ids(stream.history.after(sign.item.event_id)) == []
+    assert ids(other.history.replay(sign.item.event_id).entries) == ["e3"]
+    assert ids(stream.history.replay(sign.item.event_id).entries) == []
 
 
 def test_who_has_lost_the_others_gives_no_sign_of_life(loop):
@@ -396,7 +396,7 @@ def test_a_stream_that_keeps_its_history(loop, tmp_path):
     assert again.source_id == stream.source_id
     assert again.sent == 2
     assert again.take([item("e2"), item("e3")], "us") == (1, 1, 0, 3)
-    assert again.history.after("e1")[0].item.aggregator_ids == (stream.source_id,)
+    assert again.history.replay("e1").entries[0].item.aggregator_ids == (stream.source_id,)
     again.close()
     assert [each.name for each in tmp_path.iterdir()] == ["events.items"]
 

@@ -8,9 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from support.examples import examples
-from support.stepped import Reader, SteppedLoop, ids, item, stream_of
-
-from triplewire.gates.stream.feed import join, join_now
+from support.stepped import Reader, SteppedLoop, ids, item, join, join_now, stream_of
 
 TICK_S = 0.001  # of a rounding of moments
 

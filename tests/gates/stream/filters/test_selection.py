@@ -7,12 +7,11 @@ import asyncio
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.stepped import Reader, SteppedLoop, ids, item, stream_of
+from support.stepped import Reader, SteppedLoop, ids, item, join, join_now, stream_of
 
 from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import MalformedRequest, Overloaded
 from triplewire.broker.wire.gap_items import Missing, gap_item
-from triplewire.gates.stream.feed import join, join_now
 from triplewire.gates.stream.filters import (
     filters,
     selection,
@@ -250,7 +249,7 @@ def test_a_filter_that_takes_too_long_is_ended(loop, monkeypatch):
     stream, found = stream_of(loop), selections_of(loop)
     condition = filters._condition
     monkeypatch.setattr(
-        filters, "_condition", lambda kind, *rest: Slow() if kind == "ask" else condition(kind, *rest)
+        filters, "_condition", lambda kind, *rest: Slow().passes if kind == "ask" else condition(kind, *rest)
     )
     slow, other = found.of(stream, [("ask", "x")]), found.of(stream, ALARM)
     reader, fine = Reader(slow, loop), Reader(other, loop)
@@ -279,7 +278,7 @@ def test_looking_back_is_bounded(loop, monkeypatch):
     monkeypatch.setattr(
         selection.filter_of([("event-type", "x")], LimitsConfig()).__class__, "passes", passes
     )
-    kept = ids(selections_of(loop).of(stream, ALARM).history.after("?"))
+    kept = ids(selections_of(loop).of(stream, ALARM).history.replay("?").entries)
     assert kept == [f"e{number}" for number in range(94, 100)]
 
 

@@ -49,15 +49,15 @@ def history_of(count, clock=None, *, each_s=0.0, **settings):
 )
 def test_what_somebody_missed(event_id, limit, expected):
     """As facts 1.4 have it: an unknown id stands for everything, a limit takes the newest."""
-    assert ids(history_of(5).after(event_id, limit)) == expected
+    assert ids(history_of(5).replay(event_id, limit).entries) == expected
 
 
 def test_only_up_to_a_number():
     """The newest of those, where there is a limit, too."""
     history = history_of(5)
-    assert ids(history.after("e1", upto=3)) == ["e2", "e3"]
-    assert ids(history.after(None, 1, upto=3)) == ["e3"]
-    assert ids(history.after("e4", upto=3)) == []
+    assert ids(history.replay("e1", upto=3).entries) == ["e2", "e3"]
+    assert ids(history.replay(None, 1, upto=3).entries) == ["e3"]
+    assert ids(history.replay("e4", upto=3).entries) == []
 
 
 def test_an_overlap_begins_before_the_item():
@@ -110,7 +110,7 @@ def test_bounded_by_the_count():
     assert history.entry("e6") is None
     assert history.entry("e7")
     assert history.place("e7") == 7
-    assert ids(history.after("e6")) == ids(history)
+    assert ids(history.replay("e6").entries) == ids(history)
 
 
 def test_bounded_by_the_bytes():
@@ -136,9 +136,9 @@ def test_bounded_by_the_age():
     history = history_of(2, clock, history_s=60.0)
     clock.now += 59.0
     history.add([Entry(3, item("e3"), clock.now)])
-    assert ids(history.after("e0")) == ["e1", "e2", "e3"]
+    assert ids(history.replay("e0").entries) == ["e1", "e2", "e3"]
     clock.now += 2.0
-    assert ids(history.after("e0")) == ["e3"]
+    assert ids(history.replay("e0").entries) == ["e3"]
     assert history.first == 3
 
 
@@ -147,7 +147,7 @@ def test_no_bound_of_age():
     clock = Clock()
     history = history_of(2, clock)
     clock.now += 1e9
-    assert ids(history.after("e0")) == ["e1", "e2"]
+    assert ids(history.replay("e0").entries) == ["e1", "e2"]
 
 
 def test_signs_of_life_are_not_kept():
@@ -155,7 +155,7 @@ def test_signs_of_life_are_not_kept():
     history = history_of(2)
     history.add([Entry(3, command_item(TEST_CONNECTION, "t"), 0.0), Entry(4, item("e4"), 0.0)])
     assert history.entry("t") is None
-    assert ids(history.after("e2")) == ["e4"]
+    assert ids(history.replay("e2").entries) == ["e4"]
     assert ids(history.since(3)) == ["e4"]
     assert history.last == 4
 
@@ -164,12 +164,12 @@ def test_who_saw_a_sign_of_life_last_comes_back_there():
     """It would get the whole history otherwise; of very old ones nothing is known any more."""
     history = history_of(2)
     history.add([Entry(3, command_item(TEST_CONNECTION, "t3"), 0.0), Entry(4, item("e4"), 0.0)])
-    assert ids(history.after("t3")) == ["e4"]
+    assert ids(history.replay("t3").entries) == ["e4"]
     for number in range(5, 1005):
         history.add([Entry(number, command_item(TEST_CONNECTION, f"t{number}"), 0.0)])
-    assert ids(history.after("t1004")) == []
-    assert ids(history.after("t604")) == []
-    assert ids(history.after("t3")) == ["e1", "e2", "e4"]
+    assert ids(history.replay("t1004").entries) == []
+    assert ids(history.replay("t604").entries) == []
+    assert ids(history.replay("t3").entries) == ["e1", "e2", "e4"]
     assert len(history._signs) < 600
 
 
@@ -212,14 +212,14 @@ def test_an_id_that_is_there_twice():
     history.add([Entry(3, item("e1"), 0.0)])
     history.add([Entry(4, item("e4"), 0.0)])
     assert history.place("e1") == 3
-    assert ids(history.after("e1")) == ["e4"]
+    assert ids(history.replay("e1").entries) == ["e4"]
 
 
 def test_it_goes_on_where_another_ended():
     """After a restart, or as a copy, within the bounds once it is used; numbers go on where nothing is kept, too."""
     copy = History("events", StreamConfig(history_items=3))
     copy.restore([*history_of(5)], 7)
-    assert ids(copy.after("none")) == ids(copy) == ["e3", "e4", "e5"]
+    assert ids(copy.replay("none").entries) == ids(copy) == ["e3", "e4", "e5"]
     assert copy.last == 7
     empty = History("events", StreamConfig())
     empty.restore([], 9)
@@ -244,10 +244,10 @@ def test_what_is_held_stays_over_the_bounds():
             history.free_upto = lambda free=free: free[0]
             entries = [Entry(number, item(f"e{number}"), clock.now - 10) for number in range(1, 6)]
             history.restore(entries, 5) if restored else history.add(entries)
-            assert ids(history.after("none")) == ["e2", "e3", "e4", "e5"]
+            assert ids(history.replay("none").entries) == ["e2", "e3", "e4", "e5"]
             assert (history.gone, history.is_over) == (1, "history_s" not in bound)
             free[0] = 5
-            assert ids(history.after("none")) == ([] if "history_s" in bound else ["e4", "e5"])
+            assert ids(history.replay("none").entries) == ([] if "history_s" in bound else ["e4", "e5"])
             assert not history.is_over
 
 
@@ -286,10 +286,10 @@ def test_another_relay_s_sign_of_life():
     assert sign != there.sign_id()
     assert (there.place(sign), here.place(sign)) == (3, 3)
     here.add([Entry(4, item("alive:e9:x"), 0.0), Entry(5, item("e5"), 0.0)])
-    assert ids(here.after(sign)) == ["alive:e9:x", "e5"]
+    assert ids(here.replay(sign).entries) == ["alive:e9:x", "e5"]
     assert here.covered_s(sign, 5.0) == 0.0, "it is known"
     there.add([Entry(5, item("alive:e9:x"), 0.0)])
-    assert ids(here.after(there.sign_id())) == ["e5"]
+    assert ids(here.replay(there.sign_id()).entries) == ["e5"]
     assert here.place(history_of(0).sign_id()) is here.place("alive:e3") is here.place("alive:") is None
 
 

@@ -70,7 +70,7 @@ def test_after_a_restart(path):
     assert ids(again) == ["e1", "e2", "e3"]
     assert again.source_id == history.source_id
     assert again.last == 3
-    assert ids(again.after("e1")) == ["e2", "e3"]
+    assert ids(again.replay("e1").entries) == ["e2", "e3"]
     again.close()
 
 
@@ -88,7 +88,7 @@ def test_bounds_hold_after_a_restart(path):
     add(history, 1, 2, 3)
     history.close()
     smaller = opened(path, clock=lambda: 1000.0, history_items=2)
-    assert ids(smaller.after("none")) == ["e2", "e3"]
+    assert ids(smaller.replay("none").entries) == ["e2", "e3"]
     smaller.close()
     older = opened(path, clock=lambda: 2000.0, history_s=60.0)
     older.expire()
@@ -121,7 +121,7 @@ def test_the_file_is_rewritten_when_it_is_twice_as_large(path):
     last = history.last
     history.close()
     again = opened(path, history_items=100)
-    assert ids(again.after("none")) == [f"e{number}" for number in range(last - 99, last + 1)]
+    assert ids(again.replay("none").entries) == [f"e{number}" for number in range(last - 99, last + 1)]
     assert again.source_id == history.source_id
     again.close()
 
@@ -238,7 +238,7 @@ def test_what_was_taken_survives_sigkill(path):
         # One more may be in the file than was said.
         assert said[-1] <= history.last <= said[-1] + 1
         taken = history.last
-        kept = ids(history.after("none"))
+        kept = ids(history.replay("none").entries)
         assert kept == [f"e{number}" for number in range(max(1, taken - 299), taken + 1)]
         history.close()
     assert taken > 1000

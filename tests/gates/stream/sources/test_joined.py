@@ -41,7 +41,7 @@ async def test_a_join_takes_the_items_of_several():
         await until(lambda: len(joined.history) == 4)
     ids = kept(joined)
     assert [each for each in ids if each[0] == "a"] == ["a1", "a2", "a3"]
-    last = joined.history.after("a2")[-1].item
+    last = joined.history.replay("a2").entries[-1].item
     assert last.aggregator_ids == (one.source_id, joined.source_id)
 
 

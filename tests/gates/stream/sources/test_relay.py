@@ -55,11 +55,11 @@ async def test_what_comes_there_comes_here():
             there.take([item("e1", event_type="T")], "us")
             there.take([command_item("Event-Source-Started", "c1"), item("e2")], "us")
             await until(lambda: len(here.history) == 3)
-    entries = here.history.after("?")
+    entries = here.history.replay("?").entries
     assert [entry.item.event_id for entry in entries] == ["e1", "c1", "e2"]
     assert entries[0].item.aggregator_ids == (there.source_id, here.source_id)
     assert (entries[0].item.event_type, entries[0].item.body) == ("T", b"<a> <b> <c> .")
-    assert entries[0].item.timestamp == there.history.after("?")[0].item.timestamp
+    assert entries[0].item.timestamp == there.history.replay("?").entries[0].item.timestamp
 
 
 async def test_nothing_is_lost_where_the_connection_is():
@@ -177,7 +177,7 @@ async def test_hops_add_no_window():
                 first.take([item("e1")], "us")
                 await until(lambda: "e1" in kept(third))
                 assert time.perf_counter() - began < 2.0
-                assert len(third.history.after("?")[1].item.aggregator_ids) == 3
+                assert len(third.history.replay("?").entries[1].item.aggregator_ids) == 3
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:9/events", "{}/none"])
@@ -204,7 +204,7 @@ async def test_a_gap_is_told():
             there.take([item(f"x{number}") for number in range(9)], "us")
             await until(lambda: len(here.history) == 5)
             assert relay.gaps == 1
-    marker = here.history.after("e2")[0].item
+    marker = here.history.replay("e2").entries[0].item
     assert kept(here) == ["e1", "e2", marker.event_id, "x7", "x8"]
     missing = missing_of(marker)
     assert (missing.chain, missing.publisher) == ("*", "")
