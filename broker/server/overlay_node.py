@@ -31,8 +31,8 @@ class StreamPlaces(NamedTuple):
     links: str = ""
 
 
-class Joining:
-    """The node of this process; `state` tells what else there is, `status` being `ok` or what is wrong."""
+class OverlayNode:
+    """Makes this process's `node`, and its port's pages; `state` tells what they show, `status` being `ok` or what is wrong."""
 
     def __init__(
         self,
@@ -67,14 +67,6 @@ class Joining:
         """
         await self.node.start(streams_at)
         return self.node.links_at
-
-    async def end(self) -> None:
-        """Leave; what was published before has left."""
-        await self.node.close()
-
-    def health(self) -> dict[str, Any]:
-        """What happens between this process and the others."""
-        return self.node.health()
 
     async def _health(self, authorization: str | None) -> tuple[str, bytes]:
         """As at a broker's /health: all for administrators, else whether this is well."""

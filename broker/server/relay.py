@@ -21,7 +21,7 @@ from triplewire.gates.stream.stream import folder_of, open_stream, silence_of, t
 from triplewire.gates.tls import Certificate
 
 from . import programs
-from .overlay_node import Joining, StreamPlaces
+from .overlay_node import OverlayNode, StreamPlaces
 from .stream_port import StreamPort
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ class Relay:
         self._started = time.time()
         self._streams: dict[str, Stream] = {}
         self._feeds: dict[str, OverlayFeed] = {}
-        self._joining = Joining(config, tls, authority, self.health)
+        self._overlay = OverlayNode(config, tls, authority, self.health)
         self._port = StreamPort(config, self._feeds, authority, Quotas(config.limits))
 
     @property
@@ -58,7 +58,7 @@ class Relay:
     @property
     def node(self) -> str:
         """Its name among the others."""
-        return self._joining.node.node
+        return self._overlay.node.node
 
     @contextlib.asynccontextmanager
     async def served(self) -> AsyncIterator[StreamPlaces]:
@@ -72,7 +72,7 @@ class Relay:
         try:
             self._open()
             async with self._port.served(self._tls) as (plain, secure):
-                links = await self._joining.begin(self._port.reached)
+                links = await self._overlay.begin(self._port.reached)
                 yield StreamPlaces(plain, secure, links)
                 self._port.refuse()
                 await self._end()
@@ -90,7 +90,7 @@ class Relay:
                 for name, feed in self._feeds.items()
             },
         }
-        relay = self._joining.health()
+        relay = self._overlay.node.health()
         is_well = not (streams["not_kept"] or relay["tracker_trouble"])
         return {
             "status": "ok" if is_well else "degraded",
@@ -106,11 +106,11 @@ class Relay:
             folder, silence_s = folder_of(self._config, config), silence_of(self._config, config)
             stream = open_stream(name, config, loop, folder=folder, silence_s=silence_s)
             self._streams[name] = stream
-            self._feeds[name] = replicated(stream, stream, self._joining.node, self._config.relay, folder)
+            self._feeds[name] = replicated(stream, stream, self._overlay.node, self._config.relay, folder)
 
     async def _end(self) -> None:
         await asyncio.gather(*(feed.close() for feed in self._feeds.values()))
-        await self._joining.end()
+        await self._overlay.node.close()
         for stream in self._streams.values():
             stream.close()
 

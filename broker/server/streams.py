@@ -9,7 +9,7 @@ from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.directory import PATH
 from triplewire.gates.stream.hub import Hub
 
-from .overlay_node import Joining, StreamPlaces
+from .overlay_node import OverlayNode, StreamPlaces
 from .stream_port import StreamPort
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class Streams:
-    """Made on the running event loop; `writes` takes what is to be stored."""
+    """Serves a broker's streams; made on the running event loop.  `writes` takes what is to be stored."""
 
     PATH: Final = PATH  # of the directory, which looks for itself at who asks
 
@@ -43,7 +43,7 @@ class Streams:
         self._hub = Hub(config, scheduler, writes)
         self._port = StreamPort(config, self._hub.feeds, authority, quotas or Quotas(config.limits))
         self._hub.when_changed(self._port.refresh)
-        self._joining: Joining | None = None
+        self._overlay: OverlayNode | None = None
 
     @contextlib.asynccontextmanager
     async def served(self, tls: Certificate | None) -> AsyncIterator[StreamPlaces]:
@@ -56,11 +56,11 @@ class Streams:
             EngineError: a worker ended as it began.
         """
         if self._config.relay.trackers:
-            self._joining = Joining(self._config, tls, self._authority, self._state)
+            self._overlay = OverlayNode(self._config, tls, self._authority, self._state)
         try:
-            self._hub.open(self._joining.node if self._joining is not None else None)
+            self._hub.open(self._overlay.node if self._overlay is not None else None)
             async with self._port.served(tls) as (plain, secure):
-                links = "" if self._joining is None else await self._joining.begin(self._port.reached)
+                links = "" if self._overlay is None else await self._overlay.begin(self._port.reached)
                 yield StreamPlaces(plain, secure, links)
         finally:
             await self._end()
@@ -71,17 +71,17 @@ class Streams:
         await self._end()
 
     async def _end(self) -> None:
-        if self._joining is not None:
+        if self._overlay is not None:
             # Nobody is sent here any more before those who are here have to look for another.
             await self._hub.leave()
-            await self._joining.end()
+            await self._overlay.node.close()
         await self._hub.close()
 
     def routes(self) -> APIRouter:
         """What is on the HTTP port: the directory, and streams made and ended by administrators."""
-        from triplewire.gates.stream.administration import StreamAdministration, stream_routes  # noqa: PLC0415
+        from triplewire.gates.stream.administration import StreamAdministration  # noqa: PLC0415 - it brings FastAPI along
 
-        return stream_routes(StreamAdministration(self._hub, self._port.directory, self._port.origin))
+        return StreamAdministration(self._hub, self._port.directory, self._port.origin).router()
 
     def origin(self, hostname: str | None, scheme: str) -> str:
         """Where the stream port is; see `StreamPort`."""
@@ -103,4 +103,4 @@ class Streams:
 
     def relaying(self) -> dict[str, Any] | None:
         """What happens between this process and the others that have its streams; None where there are no others."""
-        return self._joining.health() if self._joining is not None else None
+        return self._overlay.node.health() if self._overlay is not None else None

@@ -85,9 +85,6 @@ class Replicator(Protocol):
             BrokerError: they have not left, and won't.
         """
 
-    def health(self) -> dict[str, Any]:
-        """What happens."""
-
 
 @dataclass(slots=True)
 class ReplicationCounts:

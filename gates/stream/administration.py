@@ -26,16 +26,41 @@ log = logging.getLogger("triplewire.gates.stream")
 
 _SECURE = "/secure"
 _MOST_BYTES = 64 * 1024
+_LISTED: dict[int | str, dict[str, Any]] = {
+    200: {"content": {LD_JSON: {"schema": {"type": "object"}}, "text/html": {"schema": {"type": "string"}}}}
+}
 
 
 class StreamAdministration:
-    """Who asks was found out by the router, which puts an Access into the request's scope."""
+    """Lists, makes and ends streams for whom the broker's router has put an Access into the request's scope."""
 
     def __init__(self, hub: Hub, directory: Directory, place: Callable[[str | None, str], str]) -> None:
         """`place` tells where the stream port is, for one who calls this machine by that name and scheme."""
         self._hub = hub
         self._directory = directory
         self._place = place
+
+    def router(self) -> APIRouter:
+        """The routes for the FastAPI application."""
+        router = APIRouter(tags=["streams"])
+        for path, method, serve in (
+            (PATH, "GET", self.directory),
+            (PATH, "POST", self.add),
+            (f"{PATH}/{{name}}", "DELETE", self.remove),
+            (PATH, "HEAD", self.directory),
+        ):
+            for prefix in ("", _SECURE):
+                router.add_api_route(
+                    f"{prefix}{path}",
+                    answering(serve),
+                    methods=[method],
+                    name=f"streams_{serve.__name__}",
+                    description=serve.__doc__,
+                    response_model=None,
+                    responses=_LISTED if method == "GET" else None,
+                    include_in_schema=not prefix and method != "HEAD",
+                )
+        return router
 
     async def directory(self, request: Request) -> Response:
         """The streams that there are: for browsers a page, for others JSON-LD (DCAT)."""
@@ -72,41 +97,6 @@ class StreamAdministration:
         await self._hub.remove(name)
         log.info("= %r ended the stream %.100s", access.client, name)
         return Response(status_code=204)
-
-
-_LISTED: dict[int | str, dict[str, Any]] = {
-    200: {"content": {LD_JSON: {"schema": {"type": "object"}}, "text/html": {"schema": {"type": "string"}}}}
-}
-
-
-def stream_routes(administration: StreamAdministration) -> APIRouter:
-    """The routes for the FastAPI application."""
-    router = APIRouter(tags=["streams"])
-    for path, method, serve in (
-        (PATH, "GET", administration.directory),
-        (PATH, "POST", administration.add),
-        (f"{PATH}/{{name}}", "DELETE", administration.remove),
-    ):
-        for prefix in ("", _SECURE):
-            router.add_api_route(
-                f"{prefix}{path}",
-                answering(serve),
-                methods=[method],
-                name=f"streams_{serve.__name__}",
-                description=serve.__doc__,
-                response_model=None,
-                responses=_LISTED if method == "GET" else None,
-                include_in_schema=not prefix,
-            )
-    for prefix in ("", _SECURE):
-        router.add_api_route(
-            f"{prefix}{PATH}",
-            answering(administration.directory),
-            methods=["HEAD"],
-            response_model=None,
-            include_in_schema=False,
-        )
-    return router
 
 
 def _access(request: Request) -> Access:

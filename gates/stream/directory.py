@@ -58,7 +58,7 @@ _POLICY = (
 
 
 class Directory:
-    """Of the streams `feeds`, whichever there are when it is asked."""
+    """Lists the streams `feeds`, whichever there are when it is asked."""
 
     def __init__(
         self,

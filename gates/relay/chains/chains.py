@@ -49,11 +49,11 @@ SEQUENCER_LIMITS: Final = SequencerLimits()
 
 
 class Sequencer:
-    """The chains of one stream.
+    """Puts the parcels of one stream into the order of their chains, and says what is to be asked for.
 
-    A chain that has been idle for too long goes when another comes, or the one that was idle longest where there are too
-    many, with markers for what it still missed.  Its place stays known, for as many chains again.  Where too much waits behind
-    gaps, the chain that holds back most gives up its oldest one early.
+    A chain that has been idle for too long goes when another comes, or the one that was idle longest where there are
+    too many, with markers for what it still missed.  Its place stays known, for as many chains again.  Where too much
+    waits behind gaps, the chain that holds back most gives up its oldest one early.
 
     `p99_ms` is the delay that one parcel in a hundred exceeds, from its publisher to here; 50 to 3,000 are believed.
 
@@ -77,24 +77,14 @@ class Sequencer:
         self._gone: OrderedDict[bytes, int] = OrderedDict()  # the next numbers of chains that went
         self._left: dict[bytes, int] = {}  # and of those that were there before `leave`
         self._stalled: dict[bytes, Chain] = {}  # those that hold something back
-        self._held_parcels = 0
-        self._held_bytes = 0
+        self.held_parcels = 0  # that are held back behind gaps
+        self.held_bytes = 0
         self._asks: dict[Gap, None] = {}  # in order, each once
         self._out: list[Delivery] = []
         self._now = 0.0
 
     def __len__(self) -> int:
         return len(self._chains)
-
-    @property
-    def held_parcels(self) -> int:
-        """How many are held back."""
-        return self._held_parcels
-
-    @property
-    def held_bytes(self) -> int:
-        """Of what is held back."""
-        return self._held_bytes
 
     @property
     def p99_ms(self) -> float:
@@ -256,8 +246,8 @@ class Sequencer:
                 gap.close()
             if chain.tail is not None:
                 chain.tail.close()
-            self._held_parcels -= len(chain.held)
-            self._held_bytes -= chain.held_bytes
+            self.held_parcels -= len(chain.held)
+            self.held_bytes -= chain.held_bytes
             if chain.started or chain.was is not None:
                 self._left[chain.name] = chain.next if chain.started else chain.was or 1
         self._left |= self._gone
@@ -293,8 +283,8 @@ class Sequencer:
         else:
             chain.hold(parcel)
             self._stalled[chain.name] = chain
-            self._held_parcels += 1
-            self._held_bytes += len(parcel.data)
+            self.held_parcels += 1
+            self.held_bytes += len(parcel.data)
             self._give_up_early()
 
     def _extend(self, chain: Chain, parcel: Parcel, now: float) -> bool:
@@ -403,13 +393,13 @@ class Sequencer:
         parcels, size = len(chain.held), chain.held_bytes
         for delivery in chain.release():
             self._out.append(self._marker(delivery) if isinstance(delivery, GapMarker) else delivery)
-        self._held_parcels -= parcels - len(chain.held)
-        self._held_bytes -= size - chain.held_bytes
+        self.held_parcels -= parcels - len(chain.held)
+        self.held_bytes -= size - chain.held_bytes
         if not chain.held:
             self._stalled.pop(chain.name, None)
 
     def _give_up_early(self) -> None:
-        while self._held_parcels > self._limits.held_parcels or self._held_bytes > self._limits.held_bytes:
+        while self.held_parcels > self._limits.held_parcels or self.held_bytes > self._limits.held_bytes:
             chain = max(self._stalled.values(), key=self._share)
             chain.gaps[0].lost = True
             self.counted.early += 1

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import OrderedDict
+from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import TypeAlias
 
@@ -20,18 +21,14 @@ _last = itemgetter(1)
 _first = itemgetter(0)
 
 
+@dataclass(slots=True, eq=False)
 class _Seen:
     """Of one chain: seen are all numbers up to `newest` but those in `gaps`, which are in order and apart from each other."""
 
-    __slots__ = ("gaps", "newest", "started", "used_at")
-
-    def __init__(self, newest: int, now: float, *, started: bool) -> None:
-        self.newest = newest
-        self.gaps: list[Range] = []
-        self.started = (
-            started  # a parcel came, or came once; before that, `newest` is only what somebody said
-        )
-        self.used_at = now
+    newest: int
+    used_at: float
+    started: bool  # a parcel came, or came once; before that, `newest` is only what somebody said
+    gaps: list[Range] = field(default_factory=list)
 
     def unseen(self, first: int, last: int) -> list[Range]:
         """What of the range was not here."""

@@ -63,7 +63,7 @@ class _Neighbour:
 
 
 class Forwarding:
-    """A stream's parcels.  `ask_origin` is called with what no neighbour has; all times are the event loop's."""
+    """Passes on and orders one stream's parcels.  `ask_origin` gets what no neighbour has; times are the event loop's."""
 
     def __init__(  # noqa: PLR0913, PLR0917 - all that it depends on
         self,
@@ -91,12 +91,12 @@ class Forwarding:
         self._duplicates = Duplicates(config.chains, config.gaps, config.chain_idle_s)
         self._kept = Kept(config.kept_bytes, config.kept_s)
         self._answers = Answers(self._kept, config, counted)
-        self._unheard = Unreplicated(self._kept, config.kept_s, config.silent_s + config.ping_s)
+        self._unreplicated = Unreplicated(self._kept, config.kept_s, config.silent_s + config.ping_s)
         limits = SequencerLimits(tries=config.gap_tries, chains=config.chains, idle_s=config.chain_idle_s)
         self._sequencer = Sequencer(random.Random(), limits, counted=counted)  # noqa: S311 - spreads waits
         self._places = places
         self._returning = Returning(places, config.chain_idle_s, self._newest) if places is not None else None
-        self._giving = DeliveryQueue(
+        self._delivery = DeliveryQueue(
             sink,
             config.sink_parcels,
             self._publisher,
@@ -104,9 +104,8 @@ class Forwarding:
             counted,
             places.gave if places is not None else None,
         )
-        self._unsaid: dict[
-            bytes, set[str]
-        ] = {}  # where these begin is not known yet; who need not be told of them
+        # Where these begin is not known yet; who need not be told of them
+        self._unsaid: dict[bytes, set[str]] = {}
         self._withheld: dict[bytes, int] = {}  # by chain, the first number that the sink was too slow for
         self._telling = Announcements(self._kept, self._sequencer, self._withheld, config.backfill_s)
         self._since: float | None = None  # when the first neighbour came
@@ -134,7 +133,7 @@ class Forwarding:
     @property
     def alone(self) -> bool:
         """Whether something was published here, and nobody else has it, as there was no neighbour."""
-        return bool(self._unheard)
+        return bool(self._unreplicated)
 
     def expect(self, p99_ms: float) -> None:
         """So long takes what takes long on its way here."""
@@ -162,7 +161,7 @@ class Forwarding:
                     link.send(message)
         for message in self._telling.messages(chains, now):
             link.send(message)
-        for parcel in self._unheard.give(now):
+        for parcel in self._unreplicated.give(now):
             link.send_parcel(parcel.data)
         self._sequencer.linked(link.peer, now)
         self._chase()
@@ -178,7 +177,7 @@ class Forwarding:
         self._sequencer.unlinked(peer, now)
         if not self._neighbours:
             own = next((name for name, known in self._chains.items() if known.own), None)
-            self._unheard.left(own, now)
+            self._unreplicated.left(own, now)
         self._chase()
 
     def leave(self) -> None:
@@ -335,7 +334,7 @@ class Forwarding:
         chain.newest = parcel.last
         self._telling.came(parcel.chain, chain)
         if not self._neighbours:
-            self._unheard.published(parcel)
+            self._unreplicated.published(parcel)
         self._pass_on(parcel, None)
 
     def _is_true(self, parcel: Parcel) -> bool:
@@ -375,11 +374,11 @@ class Forwarding:
         chain.heard_at = now
         chain.newest = max(chain.newest, parcel.last)
         self._telling.came(name, chain)
-        if name in self._withheld or self._giving.full:
+        if name in self._withheld or self._delivery.full:
             self._counted.withheld += 1
             self._withheld[name] = min(self._withheld.get(name, parcel.first), parcel.first)
             return
-        self._giving.put(self._sequencer.arrived(parcel, now))
+        self._delivery.put(self._sequencer.arrived(parcel, now))
         self._chase()
 
     def _catch_up(self) -> None:
@@ -390,10 +389,10 @@ class Forwarding:
         for name in list(self._withheld):
             first, newest = self._withheld.pop(name), self._chains[name].newest
             for parcel in self._kept.between(name, first, newest):
-                if self._giving.full:
+                if self._delivery.full:
                     self._withheld[name] = parcel.first
                     return
-                self._giving.put(self._sequencer.arrived(parcel, now))
+                self._delivery.put(self._sequencer.arrived(parcel, now))
             self._sequencer.passed(name, first, newest, now)
             for peer, one in self._neighbours.items():
                 if name in one.claims:
@@ -451,7 +450,7 @@ class Forwarding:
             return
         now = self._loop.time()
         if due <= now:
-            self._giving.put(self._sequencer.given_up(now))
+            self._delivery.put(self._sequencer.given_up(now))
             for want in self._sequencer.wants(now):
                 self._ask(want, now)
             due = self._sequencer.due()
@@ -470,7 +469,7 @@ class Forwarding:
         here = self._kept.between(want.chain, want.first, want.last)
         if here:  # the sink was too slow for it, or it came by another way
             for parcel in here:
-                self._giving.put(self._sequencer.arrived(parcel, now))
+                self._delivery.put(self._sequencer.arrived(parcel, now))
             return
         left = [peer for peer in self._neighbours if peer not in want.absent]
         peers = [peer for peer in left if peer in want.holders]
@@ -510,7 +509,7 @@ class Forwarding:
         for one in asks:
             want = Want(one.chain, one.last, one.last, 0, frozenset(), frozenset(), proven=False)
             self._ask_origin(self._chains[one.chain].certificate, want)
-        self._giving.put(markers)
+        self._delivery.put(markers)
 
     def _expire(self, now: float) -> int:
         """How many chains went."""
@@ -534,7 +533,7 @@ class Forwarding:
         for one in self._neighbours.values():
             one.claims.pop(name, None)
         self._kept.forget(name)
-        self._unheard.forget(name)
+        self._unreplicated.forget(name)
         self._forget(name)
 
     def _newest(self, chain: bytes) -> int:
@@ -553,6 +552,6 @@ class Forwarding:
         if self._timer is not None:
             self._timer.cancel()
         self._neighbours.clear()
-        await self._giving.close()
+        await self._delivery.close()
         if self._places is not None:
             self._places.write()

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import heapq
 from bisect import bisect_left, insort
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from itertools import count
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, TypeAlias
@@ -20,9 +20,8 @@ if TYPE_CHECKING:
 
 _first = attrgetter("first")
 _last = attrgetter("last")
-_PATIENCE: Final = (
-    3  # times the delay that only one in a hundred parcels exceeds: what comes at all has come by then
-)
+# Times the delay that only one in a hundred parcels exceeds: what comes at all has come by then
+_PATIENCE: Final = 3
 _LEAST_P99_MS: Final = 50.0
 _MOST_P99_MS: Final = 3_000.0
 _BACKOFF: Final = 1.5
@@ -62,6 +61,7 @@ class GapMarker:
 Delivery: TypeAlias = Piece | GapMarker
 
 
+@dataclass(slots=True, eq=False)
 class Chain:
     """Delivered is all before `next`; from there to `newest` each number is held back, or in one of the `gaps`.
 
@@ -70,36 +70,19 @@ class Chain:
     the `floor` is too old to be wanted where the chain has not started; `was` is where it stood before everything was left.
     """
 
-    __slots__ = (
-        "begun",
-        "claims",
-        "floor",
-        "gaps",
-        "held",
-        "held_bytes",
-        "name",
-        "newest",
-        "next",
-        "started",
-        "tail",
-        "used_at",
-        "was",
-    )
-
-    def __init__(self, name: bytes, now: float) -> None:
-        self.name = name
-        self.used_at = now
-        self.started = False
-        self.begun: int | None = None  # what comes after this is wanted
-        self.floor: int | None = None
-        self.was: int | None = None
-        self.next = 1
-        self.newest = 0
-        self.held: list[Parcel] = []
-        self.held_bytes = 0
-        self.gaps: list[Gap] = []
-        self.tail: Gap | None = None
-        self.claims: dict[str, tuple[int, int]] = {}
+    name: bytes
+    used_at: float
+    started: bool = False
+    begun: int | None = None  # what comes after this is wanted
+    floor: int | None = None
+    was: int | None = None
+    next: int = 1
+    newest: int = 0
+    held: list[Parcel] = field(default_factory=list)
+    held_bytes: int = 0
+    gaps: list[Gap] = field(default_factory=list)
+    tail: Gap | None = None
+    claims: dict[str, tuple[int, int]] = field(default_factory=dict)
 
     def wanted_from(self, oldest: int, recent: int) -> int:
         """From where on what somebody has from `oldest` on is wanted here, of which what comes before `recent` is old."""
@@ -245,24 +228,22 @@ class Want:
     proven: bool
 
 
+@dataclass(slots=True, eq=False)
 class Gap:
     """The numbers `first` to `last` of a chain, which have not come.
 
     `proven` says that a later parcel has come, which is signed, so that there are such items; else only heads say so.
     """
 
-    __slots__ = ("absent", "asked", "chain", "due", "first", "last", "lost", "proven", "tried")
-
-    def __init__(self, chain: Chain, first: int, last: int, due: float, *, proven: bool) -> None:
-        self.chain = chain
-        self.first = first
-        self.last = last
-        self.proven = proven
-        self.due = due  # when to ask, or when to give up
-        self.tried = 0
-        self.asked = 0  # up to which number, the last time
-        self.absent: set[str] = set()  # those that said in this round that they have not got it
-        self.lost = False  # given up: its marker waits for its place
+    chain: Chain
+    first: int
+    last: int
+    due: float  # when to ask, or when to give up
+    proven: bool
+    tried: int = 0
+    asked: int = 0  # up to which number, the last time
+    absent: set[str] = field(default_factory=set)  # those that said in this round that they have not got it
+    lost: bool = False  # given up: its marker waits for its place
 
     @property
     def open(self) -> bool:
@@ -284,10 +265,7 @@ class Gap:
 
     def behind(self, first: int) -> Gap:
         """What is left of it from `first` on, when something has come in its middle."""
-        rest = Gap(self.chain, first, self.last, self.due, proven=self.proven)
-        rest.tried, rest.asked, rest.lost = self.tried, self.asked, self.lost
-        rest.absent = set(self.absent)
-        return rest
+        return replace(self, first=first, absent=set(self.absent))
 
 
 class Schedule:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import deque
+from dataclasses import dataclass
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
@@ -19,13 +20,11 @@ _last = attrgetter("parcel.last")
 _added_at = attrgetter("added_at")
 
 
+@dataclass(slots=True, eq=False)
 class _Entry:
-    __slots__ = ("added_at", "forgotten", "parcel")
-
-    def __init__(self, parcel: Parcel, added_at: float) -> None:
-        self.parcel = parcel
-        self.added_at = added_at
-        self.forgotten = False
+    parcel: Parcel
+    added_at: float
+    forgotten: bool = False
 
 
 class _Shelf:
@@ -87,20 +86,14 @@ class Kept:
         self._seconds = seconds
         self._entries: deque[_Entry] = deque()  # in the order in which they came
         self._shelves: dict[bytes, _Shelf] = {}
-        self._lasts: dict[
-            bytes, _Entry
-        ] = {}  # of their chains: they are too old, and stay while there is room
+        # The last ones of their chains: they are too old, and stay while there is room
+        self._lasts: dict[bytes, _Entry] = {}
         self._own: set[bytes] = set()
-        self._bytes = 0
+        self.size = 0  # of what is kept, in bytes as on the wire
         self._forgotten = 0  # of the entries: they go when they come up, or are too many
 
     def __len__(self) -> int:
         return len(self._entries) - self._forgotten + len(self._lasts)
-
-    @property
-    def size(self) -> int:
-        """Of what is kept, in bytes as on the wire."""
-        return self._bytes
 
     def add(self, parcel: Parcel, now: float, *, own: bool = False) -> None:
         """Keep it, unless one of its numbers is kept already, or it alone is too much; the oldest go to make room.
@@ -139,7 +132,7 @@ class Kept:
         self._own.discard(chain)
         last = self._lasts.pop(chain, None)
         for entry in shelf.entries[shelf.start :]:
-            self._bytes -= len(entry.parcel.data)
+            self.size -= len(entry.parcel.data)
             if entry is not last:
                 entry.forgotten = True
                 self._forgotten += 1
@@ -158,7 +151,7 @@ class Kept:
                 self._lasts[entry.parcel.chain] = entry
             else:
                 self._drop(entry)
-        while self._bytes > self._most_bytes and (least := self._least()) is not None:
+        while self.size > self._most_bytes and (least := self._least()) is not None:
             self._drop(least)
 
     def _least(self) -> _Entry | None:
@@ -180,7 +173,7 @@ class Kept:
         return self._shelves[entry.parcel.chain].entries[-1] is entry
 
     def _drop(self, entry: _Entry) -> None:
-        self._bytes -= len(entry.parcel.data)
+        self.size -= len(entry.parcel.data)
         shelf = self._shelves[entry.parcel.chain]
         shelf.drop(entry)
         if not len(shelf):
@@ -192,7 +185,7 @@ class Kept:
             shelf = self._shelves[entry.parcel.chain] = _Shelf()
         if shelf.put(entry):
             self._entries.append(entry)
-            self._bytes += len(entry.parcel.data)
+            self.size += len(entry.parcel.data)
             before = self._lasts.get(entry.parcel.chain)
             if before is not None and not self._is_last(before):
                 self._drop(self._lasts.pop(entry.parcel.chain))

@@ -33,7 +33,7 @@ _PARCEL_S: Final = 1.0  # between two parcels of a link whose chains are asked f
 
 
 class AnnouncedChains:
-    """Of a node with these `members`, by stream; `chains` are those that are certified, at most `most` of others are asked of each link."""
+    """Routes messages about chains to `members`, by stream; `chains` are certified, at most `most` others are asked of a link."""
 
     def __init__(
         self,

@@ -1,7 +1,7 @@
 """A node's links: one WebSocket for each pair of nodes, whatever streams they share.
 
 Of two nodes one dials, and the other lets in whoever shows a tracker's ticket for the two of them.  `Links` has the port
-and those who dial; what is said over a link, and who is wanted at its other end, is the business of its `LinkUser`.
+and those who dial; what is said over a link, and who is wanted at its other end, is the business of its user, the `Node`.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import logging
 import socket
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from websockets.asyncio.client import connect
 from websockets.asyncio.server import Server, ServerConnection, serve
@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from triplewire.gates.relay.protocol.statuses import Neighbour
 
     from .link import FaultInjection
+    from .node import Node
 
 log = logging.getLogger("triplewire.gates.relay")
 
@@ -56,28 +57,6 @@ _QUIET.setLevel(logging.CRITICAL)  # a stranger's broken handshake is not our er
 Pages: TypeAlias = "Mapping[str, Callable[[str | None], Awaitable[tuple[str, bytes]]]]"
 
 
-class LinkUser(Protocol):
-    """Who uses the links: calls are on the event loop and return at once, but `admit`."""
-
-    async def admit(self, peer: str, ticket: str) -> None:
-        """Raises Unauthorized where the ticket does not let that node in."""
-
-    def wanted(self, peer: str) -> Neighbour | None:
-        """Where to dial that node, and with which ticket; None where it is not to be dialled (any more)."""
-
-    def opened(self, link: Link) -> None:
-        """There is a link."""
-
-    def received(self, link: Link, message: bytes) -> None:
-        """Over it came a message; raises ProtocolError where it is none."""
-
-    def closed(self, link: Link) -> None:
-        """It has ended."""
-
-    def failed(self, peer: str) -> None:
-        """That node could not be reached, or did not let us in; it is tried again while it is wanted."""
-
-
 class Links:
     """The links of `node`; `pages` are what its port answers to a GET."""
 
@@ -85,7 +64,7 @@ class Links:
         self,
         node: str,
         config: RelayConfig,
-        user: LinkUser,
+        user: Node,
         counted: NodeCounts,
         *,
         tls: ssl.SSLContext | None = None,
@@ -169,9 +148,7 @@ class Links:
             return await self._answer(connection, request)
         except BrokerError as error:
             body = encode_failure(Failure(error.code, error.status, error.description))
-            response = connection.respond(HTTPStatus(error.status), body)
-            del response.headers["Content-Type"]
-            response.headers["Content-Type"] = "application/json"
+            response = _response(connection, error.status, body, "application/json")
             if isinstance(error, Unauthorized):
                 self._counted.links_refused += 1
                 log.info("! a link from %s is refused: %.200s", connection.remote_address, error.description)
@@ -184,10 +161,7 @@ class Links:
         path = request.path.partition("?")[0]
         if path in self._pages:
             media_type, body = await self._pages[path](request.headers.get("Authorization"))
-            response = connection.respond(HTTPStatus.OK, body.decode())
-            del response.headers["Content-Type"]
-            response.headers["Content-Type"] = media_type
-            return response
+            return _response(connection, HTTPStatus.OK, body.decode(), media_type)
         if path != PATH:
             raise NotFound(f"there is nothing at {path:.100}")
         if "websocket" not in request.headers.get("Upgrade", "").lower():
@@ -244,11 +218,8 @@ class Links:
                 began = connection.loop.time()
                 await self._serve(peer, connection)
                 # One that lived is dialled again at once
-                wait_s = (
-                    _AGAIN_S
-                    if connection.loop.time() - began > _LIVED_S
-                    else min(2 * wait_s, self._config.dial_s)
-                )
+                has_lived = connection.loop.time() - began > _LIVED_S
+                wait_s = _AGAIN_S if has_lived else min(2 * wait_s, self._config.dial_s)
                 await asyncio.sleep(0 if wait_s == _AGAIN_S else wait_s)
 
     async def _opened(self, target: Neighbour) -> Dialled:
@@ -321,3 +292,10 @@ class Links:
             await asyncio.gather(*late, return_exceptions=True)
         if self._server is not None:
             await self._server.wait_closed()
+
+
+def _response(connection: ServerConnection, status: int, body: str, media_type: str) -> Response:
+    response = connection.respond(HTTPStatus(status), body)
+    del response.headers["Content-Type"]
+    response.headers["Content-Type"] = media_type
+    return response

@@ -30,7 +30,7 @@ _BREAK_S: Final = 1.0  # how long neighbours that have to go stay when the other
 
 
 class Membership:
-    """What happens with one stream here.  `changed` is called when the tracker should hear of it."""
+    """Shares one stream with the neighbours that the tracker names.  `changed` is called when that should hear of it."""
 
     def __init__(
         self, stream: str, forwarding: Forwarding, changed: Callable[[str], None], dial_s: float

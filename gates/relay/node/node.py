@@ -71,7 +71,7 @@ _JAM_S: Final = 0.005
 
 
 class Node:
-    """Implements Carrier, and is the user of its links and its trackers.  Made on the event loop."""
+    """The `Replicator` of this process's streams, which uses links and trackers.  Made on the event loop."""
 
     def __init__(
         self,
@@ -109,11 +109,11 @@ class Node:
         )
         self._idle: dict[str, float] = {}
         self._origins = Origins(self.node, config.dial_s, self._tracked, self._links, self.counted)
-        self._unproven = Unverified(self._tracked.learn, self._proven)
-        self._told_chains = AnnouncedChains(
+        self._unverified = Unverified(self._tracked.learn, self._proven)
+        self._announced = AnnouncedChains(
             self._members, self._chains, self._tracked.keys, self.counted, config.chains
         )
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: list[asyncio.Task[None]] = []
         self._closed = False
 
     async def start(self, streams_at: str = "") -> None:
@@ -126,22 +126,17 @@ class Node:
         self._streams_at = self._config.streams_at or streams_at
         self.links_at = self._config.links_at or self._links.url
         self._tracked.start()
-        self._begin(self._pass_time())
+        self._tasks.append(asyncio.create_task(self._pass_time()))
 
     @property
     def port(self) -> int:
         """The port for links."""
         return self._links.port
 
-    def _begin(self, work: Any) -> None:
-        task = asyncio.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-
-    # What streams ask of it: Carrier
+    # What streams ask of it: Replicator
 
     def carry(self, stream: str, sink: Sink, places: Checkpoints | None = None) -> None:
-        """See `Carrier`."""
+        """See `Replicator`."""
         if self._closed or stream in self._members:
             return
         forwarding = Forwarding(
@@ -158,7 +153,7 @@ class Node:
         self._tracked.changed()
 
     async def drop(self, stream: str) -> None:
-        """See `Carrier`."""
+        """See `Replicator`."""
         if stream in self._members:
             await self._members[stream].handed_over()
         member = self._members.pop(stream, None)
@@ -172,7 +167,7 @@ class Node:
         await member.forwarding.close()
 
     def follow(self, stream: str, followers: int) -> None:
-        """See `Carrier`."""
+        """See `Replicator`."""
         member = self._members.get(stream)
         if member is None or self._closed or followers == member.followers:
             return
@@ -184,11 +179,13 @@ class Node:
             self._tracked.changed(stream)
 
     async def ready(self, stream: str) -> None:
-        """See `Carrier`."""
+        """See `Replicator`."""
         member = self._member(stream)
         member.used_at = asyncio.get_running_loop().time()
         if member.own is None:
-            member.own = self._own(member)
+            member.own = PublishingChain(
+                stream, self.node, self._config, self.counted, member.forwarding.publish
+            )
             member.decided.clear()
             self._tracked.changed(stream)
         if not member.joined:
@@ -209,14 +206,14 @@ class Node:
             raise Overloaded(f"{self.node} is not linked with any of the nodes that have {stream}")
 
     def is_there(self, stream: str) -> bool:
-        """See `Carrier`."""
+        """See `Replicator`."""
         member = self._members.get(stream)
         if member is None or not member.joined:
             return member is not None
         return member.is_in and not self._tracked.trouble(stream)[1]
 
     async def publish(self, stream: str, items: Sequence[Item]) -> None:
-        """See `Carrier`."""
+        """See `Replicator`."""
         member = self._member(stream)
         if member.refused:
             raise Forbidden(member.refused)
@@ -241,11 +238,6 @@ class Node:
         if member is None:
             raise NotFound(f"{stream} is not carried here")
         return member
-
-    def _own(self, member: Membership) -> PublishingChain:
-        return PublishingChain(
-            member.stream, self.node, self._config, self.counted, member.forwarding.publish
-        )
 
     def _let_end(self, member: Membership) -> None:
         """A certificate that has ended is none any more where a tracker is there to give another one."""
@@ -278,7 +270,7 @@ class Node:
     # What trackers say
 
     def status(self, streams: Iterable[str]) -> Status:
-        """See `TrackedUser`."""
+        """What there is to say, of these streams alone."""
         joined = {name: self._members[name].status() for name in streams if name in self._members}
         self._statuses += 1
         return Status(
@@ -296,7 +288,7 @@ class Node:
     def instructed(
         self, stream: str, epoch: str, instructions: StreamInstructions, status: StreamStatus | None
     ) -> None:
-        """See `TrackedUser`."""
+        """What the stream's present tracker says, as the answer to a status or by itself."""
         member = self._members.get(stream)
         if member is None or not member.joined or self._closed:
             return
@@ -346,10 +338,10 @@ class Node:
             member.unpublished = f"the tracker does not let this node publish in {member.stream}"
             member.decided.set()
 
-    # What its links ask of it: LinkUser
+    # What its links ask of it: calls return at once, but `admit`
 
     async def admit(self, peer: str, ticket: str) -> None:
-        """See `LinkUser`."""
+        """Raises Unauthorized where the ticket does not let that node in."""
         said = await self._tracked.ticket(ticket)
         if said.nodes != {self.node, peer}:
             raise Unauthorized("the ticket is for others")
@@ -358,7 +350,7 @@ class Node:
             raise Unauthorized(f"{self.node} is not in {said.stream}")
 
     def wanted(self, peer: str) -> Neighbour | None:
-        """See `LinkUser`."""
+        """Where to dial that node, and with which ticket; None where it is not to be dialled (any more)."""
         if self._closed:
             return None
         if peer < self.node or peer in self._origins:
@@ -367,29 +359,29 @@ class Node:
         return next((member.wanted[peer] for member in members if peer in member.wanted), None)
 
     def opened(self, link: Link) -> None:
-        """See `LinkUser`."""
+        """There is a new link."""
         self._origins.opened(link.peer)
         for member in self._members.values():
             if member.joined and link.peer in member.wanted:
                 member.offer(link)
 
     def closed(self, link: Link) -> None:
-        """See `LinkUser`."""
+        """A link has ended."""
         self._idle.pop(link.peer, None)
-        self._told_chains.closed(link)
+        self._announced.closed(link)
         for member in self._members.values():
             member.left(link)
         if self.wanted(link.peer) is not None:
             self._links.dial(link.peer)
 
     def failed(self, peer: str) -> None:
-        """See `LinkUser`."""
+        """That node could not be reached, or did not let us in; it is tried again while it is wanted."""
         for member in self._members.values():
             if member.joined and peer in member.wanted:
                 member.failed(peer)
 
     def received(self, link: Link, frame: bytes) -> None:
-        """See `LinkUser`."""
+        """A frame came over a link; raises ProtocolError where it has no messages."""
         if self._links.get(link.peer) is not link:
             return  # another one has taken its place
         counted = self.counted
@@ -401,9 +393,9 @@ class Node:
                 member = self._chains.get(message.chain)
                 if member is None:
                     counted.uncertified += 1
-                    self._told_chains.lacks(message.chain, link)
+                    self._announced.lacks(message.chain, link)
                 elif member.joined and not member.forwarding.came(message, link):
-                    self._told_chains.lacks(message.chain, link)
+                    self._announced.lacks(message.chain, link)
             elif isinstance(message, Resent):
                 counted.data_in += 1
                 data += len(message.parcel.data) + 1
@@ -421,8 +413,8 @@ class Node:
             self._told(link, message, may_learn=False)
 
     def _told(self, link: Link, message: Message, *, may_learn: bool) -> None:
-        if may_learn and self._unproven.holds(link):
-            self._unproven.put(link, message)
+        if may_learn and self._unverified.holds(link):
+            self._unverified.put(link, message)
             return
         match message:
             case Join() | Certified():
@@ -431,11 +423,11 @@ class Node:
                 if stream in self._members:
                     self._members[stream].left(link)
             case Heads():
-                self._told_chains.heads(message, link)
+                self._announced.heads(message, link)
             case Wanted() | Need():
-                self._told_chains.asked(message, link)
+                self._announced.asked(message, link)
             case Absent():
-                self._told_chains.absent(message, link)
+                self._announced.absent(message, link)
 
     def _shown(self, link: Link, message: Join | Certified, *, may_learn: bool) -> None:
         """A token; where its signer is not known, the trackers are asked for their keys first.
@@ -446,11 +438,11 @@ class Node:
         token = message.ticket if isinstance(message, Join) else message.token
         try:
             if may_learn and not self._tracked.keys.knows(token):
-                self._unproven.put(link, message)
+                self._unverified.put(link, message)
             elif isinstance(message, Join):
                 self._joins(link, message)
             else:
-                self._told_chains.certified(message, link)
+                self._announced.certified(message, link)
         except Unauthorized as error:
             log.info("! %s: %s", link.peer, error.description)
             if isinstance(message, Join):
@@ -483,7 +475,7 @@ class Node:
                     log.exception("! %s", member.stream)
             try:
                 now = asyncio.get_running_loop().time()
-                self._told_chains.tick()
+                self._announced.tick()
                 self._end_idle(now)
             except Exception:
                 log.exception("! the node")
@@ -504,7 +496,7 @@ class Node:
                 link.end(1000, "no stream is shared")
 
     def health(self) -> dict[str, Any]:
-        """See `Carrier`."""
+        """Its name, its tracker, and its counts."""
         return {
             "node": self.node,
             **self._tracked.health(),
@@ -521,10 +513,10 @@ class Node:
         for member in self._members.values():
             if member.own is not None and member.own.token:
                 member.own.flush()
-        for task in tuple(self._tasks):
+        for task in self._tasks:
             task.cancel()
         await asyncio.gather(
-            *self._tasks, self._origins.close(), self._unproven.close(), return_exceptions=True
+            *self._tasks, self._origins.close(), self._unverified.close(), return_exceptions=True
         )
         await self._tracked.close()
         await self._links.close()

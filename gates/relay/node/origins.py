@@ -24,7 +24,7 @@ _ANSWER_S: Final = 2.0  # for the answer, and before the next question to the sa
 
 
 class Origins:
-    """The questions of `node`; each costs the tracker one request, so there are few, whoever publishes what gaps."""
+    """Asks origins for `node`; each question costs the tracker a request, so there are few, whoever publishes what gaps."""
 
     def __init__(
         self, node: str, dial_s: float, tracked: Trackers, links: Links, counted: NodeCounts
@@ -35,9 +35,8 @@ class Origins:
         self._tracked = tracked
         self._links = links
         self._counted = counted
-        self._asked: set[str] = set()
+        self._asked: dict[str, asyncio.Task[None]] = {}  # by node
         self._dialled: dict[str, tuple[Neighbour, asyncio.Event]] = {}
-        self._tasks: set[asyncio.Task[None]] = set()
         self._closed = False
 
     def __contains__(self, peer: str) -> bool:
@@ -57,10 +56,8 @@ class Origins:
         peer = certificate.node
         if self._closed or peer == self._node or peer in self._asked or len(self._asked) >= _MOST:
             return
-        self._asked.add(peer)
-        task = asyncio.create_task(self._ask(certificate, Wanted(want.chain, want.first, want.last)))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        wanted = Wanted(want.chain, want.first, want.last)
+        self._asked[peer] = asyncio.create_task(self._ask(certificate, wanted))
 
     async def _ask(self, certificate: Certificate, wanted: Wanted) -> None:
         peer = certificate.node
@@ -73,7 +70,7 @@ class Origins:
             log.info("! %s, where a chain of %s begins, can't be reached", peer, certificate.stream)
         finally:
             self._dialled.pop(peer, None)
-            self._asked.discard(peer)
+            del self._asked[peer]
 
     async def _ask_there(self, target: Neighbour, join: Join, wanted: Wanted) -> None:
         there = asyncio.Event()
@@ -91,6 +88,6 @@ class Origins:
     async def close(self) -> None:
         """Ask nobody any more."""
         self._closed = True
-        for task in tuple(self._tasks):
+        for task in self._asked.values():
             task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await asyncio.gather(*self._asked.values(), return_exceptions=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final
 
 import httpx
 
@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
 
     from triplewire.gates.relay.protocol.statuses import Status
+
+    from .trackers import Trackers
 
 log = logging.getLogger("triplewire.gates.relay")
 
@@ -33,28 +35,10 @@ _MOST_TRACKERS: Final = 16  # of one stream
 _MOST_BYTES: Final = 4 * 1024 * 1024  # of one answer, or of one event
 
 
-class TrackerClientUser(Protocol):
-    """Who has something to say, and listens."""
-
-    def status_for(self, url: str) -> Status | None:
-        """What this tracker is to know now; None where it is told by another of its URLs."""
-
-    def instructed(self, url: str, instructions: Instructions, status: Status | None) -> None:
-        """What it says, as the answer to a status or by itself."""
-
-    def has_keys(self, url: str, jwks: bytes) -> None:
-        """What it signs by; raises ProtocolError where these are no keys."""
-
-    def unanswered(self, url: str) -> None:
-        """It did not answer, or refused; `talk.trouble` says why."""
-
-
 class TrackerClient:
     """The talk with the tracker at `url`; begins by `start`."""
 
-    def __init__(
-        self, url: str, http: httpx.AsyncClient, user: TrackerClientUser, limits: StatusLimits
-    ) -> None:
+    def __init__(self, url: str, http: httpx.AsyncClient, user: Trackers, limits: StatusLimits) -> None:
         self.url = url.rstrip("/")
         self.trouble = ""  # of the last try; "" where it was answered
         self.refused = False  # whether the trouble is the tracker's word, and not its silence
@@ -92,8 +76,8 @@ class TrackerClient:
         since = self._failing_since
         return 0.0 if since is None else asyncio.get_running_loop().time() - since
 
-    async def stop(self, *, goodbye: bool) -> None:
-        """End the talk, and tell the tracker where it is a `goodbye`."""
+    async def stop(self) -> None:
+        """End the talk, and say goodbye."""
         self._stopping = True
         self._poke.set()
         # A status that is under way may be read behind the goodbye, and would take it back
@@ -102,7 +86,7 @@ class TrackerClient:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self._tasks = []
-        if goodbye and self._known_as is not None:
+        if self._known_as is not None:
             node, instance = self._known_as
             with suppress(httpx.HTTPError, ClientError):
                 url = f"{self.url}/nodes/{node}"

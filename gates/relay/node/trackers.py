@@ -13,7 +13,7 @@ import asyncio
 import functools
 import logging
 import time
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final
 
 import httpx
 
@@ -28,7 +28,7 @@ from .tracker_client import TrackerClient
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Coroutine, Iterable
+    from collections.abc import Coroutine
 
     from triplewire.broker.config.overlay import RelayConfig
     from triplewire.clients.protocol.authorization import TokenSource
@@ -37,10 +37,10 @@ if TYPE_CHECKING:
         Instructions,
         Neighbour,
         Status,
-        StreamInstructions,
-        StreamStatus,
     )
     from triplewire.gates.relay.protocol.tickets import Ticket
+
+    from .node import Node
 
 log = logging.getLogger("triplewire.gates.relay")
 
@@ -58,18 +58,6 @@ _EPOCHS: Final = 8  # of one tracker, that are over
 def _trust(ca: str) -> ssl.SSLContext:
     """Which certificates are believed; to read the system's takes a tenth of a second, and one will do for all nodes."""
     return tls_context(ClientSettings(ca_file=ca or None))
-
-
-class TrackersUser(Protocol):
-    """The node."""
-
-    def status(self, streams: Iterable[str]) -> Status:
-        """What there is to say, of these streams alone."""
-
-    def instructed(
-        self, stream: str, epoch: str, instructions: StreamInstructions, status: StreamStatus | None
-    ) -> None:
-        """What the stream's present tracker says, as the answer to a status or by itself."""
 
 
 class _Epochs:
@@ -95,7 +83,7 @@ class Trackers:
         self,
         node: str,
         config: RelayConfig,
-        user: TrackersUser,
+        user: Node,
         counted: NodeCounts,
         tokens: TokenSource | None = None,
     ) -> None:
@@ -111,9 +99,8 @@ class Trackers:
         self._epochs: dict[str, _Epochs] = {}
         for url in self._order:
             self._add(url)
-        self._orders: dict[
-            str, list[str]
-        ] = {}  # by stream, its trackers by the registry; none where that names none
+        # By stream, its trackers by the registry; none where that names none
+        self._orders: dict[str, list[str]] = {}
         self._named_by: dict[str, str] = {}  # by stream, which tracker has told so
         self._at: dict[str, str] = {}  # by stream, where it is
         self._finding: dict[str, asyncio.Task[None]] = {}  # by stream, who finds its trackers
@@ -223,7 +210,7 @@ class Trackers:
         self._talks[url].poke()
 
     def status_for(self, url: str) -> Status | None:
-        """See `TalkUser`."""
+        """What the tracker at `url` is to know now; None where it is told by another of its URLs."""
         present = self._talked_with(url)
         if present != url:
             self._home = present if self._home == url else self._home
@@ -237,7 +224,7 @@ class Trackers:
         )
 
     def instructed(self, url: str, instructions: Instructions, status: Status | None) -> None:
-        """See `TalkUser`."""
+        """Take what a tracker says, as the answer to a status or by itself."""
         if not self._epochs[url].takes(instructions.epoch):
             self._counted.instructions_ignored += 1
             return
@@ -252,11 +239,11 @@ class Trackers:
                 log.exception("! %s: what tracker %s says can't be done", stream, url)
 
     def has_keys(self, url: str, jwks: bytes) -> None:
-        """See `TalkUser`."""
+        """Take the keys that a tracker signs by; raises ProtocolError where these are none."""
         self.keys.add(jwks, url)
 
     def unanswered(self, url: str) -> None:
-        """See `TalkUser`: what is with this one goes to the next, if this one is dead."""
+        """It did not answer, or refused: what is with this one goes to the next, if this one is dead."""
         talk = self._talks[url]
         # One that never answered is not waited for: whoever joins would wait, too
         if not talk.silent_s() or (talk.answered and talk.silent_s() < _DEAD_S):
@@ -367,7 +354,7 @@ class Trackers:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        await asyncio.gather(*(talk.stop(goodbye=True) for talk in self._talks.values() if talk.running))
+        await asyncio.gather(*(talk.stop() for talk in self._talks.values() if talk.running))
         await self._http.aclose()
 
 

@@ -39,7 +39,7 @@ class _Chain(NamedTuple):
 
 
 class Issuing:
-    """`wall` gives seconds since the epoch, by which what is signed expires `life_s` later."""
+    """Signs for one stream; what is signed expires `life_s` later by `wall`, which gives seconds since the epoch."""
 
     def __init__(  # noqa: PLR0913, PLR0917 - the parts of what is signed
         self,

@@ -43,9 +43,8 @@ _EXCHANGES = 4  # degrees: so many of one node's links are exchanged for better 
 _EXCHANGED_S = 300.0  # within this
 _AGREED = 0.5  # what an exchange counts for a node whose neighbour says the same of their link; 1 is too much for 32 nodes
 _ALONE_S = 10.0  # a neighbour that says nothing of a link for so long leaves its length to the other end
-_MEASURED_S = (
-    0.5  # after an exchange its links have to be there, and measured, before these nodes are in another
-)
+# After an exchange its links have to be there, and measured, before these nodes are in another
+_MEASURED_S = 0.5
 _MEASURING = 4  # one of so many nodes, at most
 
 

@@ -28,7 +28,7 @@ _SEED_BITS = 64
 
 
 class Overlays:
-    """By their streams' names; what nodes measure is known to all of them."""
+    """Keeps the overlays by their streams' names; what nodes measure is known to all of them."""
 
     def __init__(  # noqa: PLR0913 - what it is given, by keyword
         self,

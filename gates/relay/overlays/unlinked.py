@@ -11,6 +11,7 @@ link it counts for both, as neither is known to be at fault, and beyond that the
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from triplewire.gates.relay.protocol.rate_limits import RateLimits
@@ -22,19 +23,17 @@ _LEAST = 2  # statuses that lack a link before it is given up
 _RENEWED_S = 30.0  # a node may have one pair more given up
 
 
+@dataclass(slots=True)
 class _Lack:
     """That a node has no link with one of its neighbours: since when, in how many statuses."""
 
-    __slots__ = ("count", "since", "unreachable")
-
-    def __init__(self, now: float) -> None:
-        self.since = now
-        self.count = 0
-        self.unreachable = False
+    since: float
+    count: int = 0
+    unreachable: bool = False
 
 
 class Unlinked:
-    """Of one stream; moments are in seconds of any clock."""
+    """Finds the pairs of one stream that have to be given up; moments are in seconds of any clock."""
 
     def __init__(self, after_s: float, forgive_s: float, most: int) -> None:
         """A link is given up `after_s`, tried again after `forgive_s`; `most` of one node may be given up at once."""

@@ -15,7 +15,7 @@ can stand in one message of a WebSocket.
 
 A chain's name is made of who publishes it, so that nobody can have a certificate for another's (`chain_name`).
 
-Nobody on the way parses items: `read` looks at the frame alone, and `verify` at the bytes.  Whoever gives the items to
+Nobody on the way parses items: `read_at` looks at the frame alone, and `verify` at the bytes.  Whoever gives the items to
 somebody unpacks them.
 """
 
@@ -138,20 +138,6 @@ def seal(
     head = b"".join((MARK, chain, varint(first), varint(len(items)), varint(len(wire))))
     content = head + wire
     return Parcel(chain, first, len(items), content + key.sign(_SIGNED + content), len(head))
-
-
-def read(data: bytes, limits: ParcelLimits = LIMITS) -> Parcel:
-    """The parcel that these bytes are, and nothing behind it; its items are not looked at, nor its signature.
-
-    Raises:
-        ProtocolError: it is none, or over a limit; says what and at which byte.
-    """
-    parcel, end = read_at(data, 0, limits)
-    if end != len(data):
-        raise ProtocolError(
-            f"a parcel: {len(data) - end} bytes behind its signature, which ends at byte {end}"
-        )
-    return parcel
 
 
 def read_at(data: bytes, at: int, limits: ParcelLimits = LIMITS) -> tuple[Parcel, int]:

@@ -33,6 +33,7 @@ LINK_SCHEMES = ("ws", "wss")
 STREAM_SCHEMES = ("http", "https")
 MOST_RTT_MS = 60_000.0
 _MOST_TOKEN_CHARS = 8192
+_STATUS_MEMBERS = ("instance", "number", "region", "links_at", "streams_at", "capacity", "carries", "streams")
 _KEY = re.compile(r"(?:[A-Za-z0-9_-]{43})?")  # 32 bytes, base64url
 _PROOF_CHARS = 86  # 64 bytes
 _PROOF = re.compile(rf"(?:[A-Za-z0-9_-]{{{_PROOF_CHARS}}})?")
@@ -85,29 +86,7 @@ class Status:
 
     def encode(self) -> bytes:
         """The body of PUT /nodes/{node}."""
-        return _encoded(
-            {
-                "instance": self.instance,
-                "number": self.number,
-                "region": self.region,
-                "links_at": self.links_at,
-                "streams_at": self.streams_at,
-                "capacity": self.capacity,
-                "carries": list(self.carries),
-                "streams": {
-                    stream: {
-                        "epoch": one.epoch,
-                        "counter": one.counter,
-                        "neighbours": dict(one.neighbours),
-                        "consumers": one.consumers,
-                        "publishes": one.publishes,
-                        "key": one.key,
-                        "proof": one.proof,
-                    }
-                    for stream, one in self.streams.items()
-                },
-            }
-        )
+        return _encoded({name: getattr(self, name) for name in _STATUS_MEMBERS})
 
     @classmethod
     def read(cls, node: str, body: bytes, limits: StatusLimits) -> Status:
@@ -190,7 +169,7 @@ class Neighbour:
 
     def document(self) -> dict[str, str]:
         """As JSON has it."""
-        return {"node": self.node, "links_at": self.links_at, "ticket": self.ticket}
+        return _members(self)
 
     @classmethod
     def read(cls, body: bytes | str) -> Neighbour:
@@ -241,13 +220,7 @@ class Instructions:
 
     def encode(self) -> bytes:
         """The answer's body, and the data of a server-sent event: one line."""
-        return _encoded(
-            {
-                "epoch": self.epoch,
-                "heartbeat_s": self.heartbeat_s,
-                "streams": {stream: _instructed(one) for stream, one in self.streams.items()},
-            }
-        )
+        return _encoded(self)
 
     @classmethod
     def read(cls, body: bytes | str, limits: StatusLimits) -> Instructions:
@@ -267,17 +240,6 @@ class Instructions:
         )
 
 
-def _instructed(one: StreamInstructions) -> dict[str, Any]:
-    return {
-        "counter": one.counter,
-        "neighbours": [each.document() for each in one.neighbours],
-        "certificate": one.certificate,
-        "p99_ms": one.p99_ms,
-        "refused": one.refused,
-        "nodes": one.nodes,
-    }
-
-
 def _stream_instructions(members: Members, limits: StatusLimits) -> StreamInstructions:
     return StreamInstructions(
         counter=members.count("counter"),
@@ -289,5 +251,10 @@ def _stream_instructions(members: Members, limits: StatusLimits) -> StreamInstru
     )
 
 
-def _encoded(document: dict[str, Any]) -> bytes:
-    return json.dumps(document, separators=(",", ":"), allow_nan=False).encode()
+def _encoded(document: object) -> bytes:
+    return json.dumps(document, separators=(",", ":"), allow_nan=False, default=_members).encode()
+
+
+def _members(part: Any) -> dict[str, Any]:
+    """The JSON object of one of the dataclasses here: its fields in their order.  `asdict` would copy all below it."""
+    return {name: getattr(part, name) for name in part.__slots__}

@@ -116,18 +116,8 @@ class TrackerKey:
 
     def jwks(self) -> dict[str, list[dict[str, str]]]:
         """The public key as a JWK Set (RFC 7517, 5; RFC 8037, 2)."""
-        return {
-            "keys": [
-                {
-                    "kty": "OKP",
-                    "crv": "Ed25519",
-                    "x": self._x,
-                    "use": "sig",
-                    "alg": ALGORITHM,
-                    "kid": self.kid,
-                }
-            ]
-        }
+        key = {"kty": "OKP", "crv": "Ed25519", "x": self._x, "use": "sig", "alg": ALGORITHM, "kid": self.kid}
+        return {"keys": [key]}
 
     def _signed(self, kind: tuple[str, str], expires: float, claims: dict[str, Any]) -> str:
         typ, audience = kind

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, TypeAlias
 
 from triplewire.broker.errors import ConfigError, Forbidden
 from triplewire.broker.rights import Access, Scope
@@ -34,44 +34,6 @@ if TYPE_CHECKING:
     from triplewire.broker.security.authority import Authority
 
     from .registry import Registry
-
-
-class Judge(Protocol):
-    """Who may do what; see `TrackerAccess`."""
-
-    @property
-    def known(self) -> bool:
-        """Whether all is known that decides over streams; until then nobody is told anything of those that it may be in."""
-
-    def registered(self, stream: str) -> bool:
-        """Whether the stream is no name that somebody has made up."""
-
-    def refusal(self, stream: str, who: Access) -> str:
-        """Why a client's node may not be in a stream; "" where it may."""
-
-    def publisher(self, stream: str, who: Access) -> str | None:
-        """The name under which a client's node publishes into a stream; None where it may not."""
-
-
-class Everybody:
-    """A judge who lets everybody do everything."""
-
-    known = True
-
-    @staticmethod
-    def registered(stream: str) -> bool:  # noqa: ARG004
-        """See `Judge`."""
-        return False
-
-    @staticmethod
-    def refusal(stream: str, who: Access) -> str:  # noqa: ARG004
-        """See `Judge`."""
-        return ""
-
-    @staticmethod
-    def publisher(stream: str, who: Access) -> str | None:  # noqa: ARG004
-        """See `Judge`."""
-        return ""
 
 
 class TrackerAccess:
@@ -100,11 +62,11 @@ class TrackerAccess:
 
     @property
     def known(self) -> bool:
-        """Whether the registry has been read, or there is none: see `Judge`."""
+        """Whether the registry has been read, or there is none; until then nobody is told anything of its streams."""
         return self._registry.known
 
     def registered(self, stream: str) -> bool:
-        """Whether the registry has the stream."""
+        """Whether the registry has the stream, so that it is no name that somebody has made up."""
         return self._registry.of(stream) is not None
 
     @staticmethod
@@ -142,7 +104,7 @@ class TrackerAccess:
         Raises:
             Forbidden: it may not follow the stream, and is no administrator.
         """
-        if _is_admin(who):
+        if TrackerAccess.is_admin(who):
             return
         who.need(Scope.SUBSCRIBE)
         if not who.rights.may_follow(stream):
@@ -151,7 +113,7 @@ class TrackerAccess:
     @staticmethod
     def visible(streams: Iterable[str], who: Access) -> list[str]:
         """Those of the streams that a client may see; raises Forbidden where it may see none at all."""
-        if _is_admin(who):
+        if TrackerAccess.is_admin(who):
             return [*streams]
         who.need(Scope.SUBSCRIBE)
         return [stream for stream in streams if who.rights.may_follow(stream)]
@@ -164,16 +126,37 @@ class TrackerAccess:
     @staticmethod
     def is_admin(who: Access) -> bool:
         """Whether a client is told all of the state."""
-        return _is_admin(who)
-
-
-def _is_admin(who: Access) -> bool:
-    return Scope.ADMIN in who.scopes
+        return Scope.ADMIN in who.scopes
 
 
 def _name(who: Access) -> tuple[str, str]:
     # Two issuers may have a client of the same name.
     return who.issuer, who.client
+
+
+class Everybody:
+    """A judge who lets everybody do everything."""
+
+    known = True
+
+    @staticmethod
+    def registered(stream: str) -> bool:  # noqa: ARG004 - the same for all
+        """See `TrackerAccess`."""
+        return False
+
+    @staticmethod
+    def refusal(stream: str, who: Access) -> str:  # noqa: ARG004 - the same for all
+        """See `TrackerAccess`."""
+        return ""
+
+    @staticmethod
+    def publisher(stream: str, who: Access) -> str | None:  # noqa: ARG004 - the same for all
+        """See `TrackerAccess`."""
+        return ""
+
+
+# Who tells a tracker's decisions who may do what
+Judge: TypeAlias = TrackerAccess | Everybody
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,7 +170,7 @@ class Judging:
 class _Never:
     """Revocations of one who hears of none."""
 
-    def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:  # noqa: ARG002
+    def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:  # noqa: ARG002 - none is
         """See `Revocations`."""
         return False
 

@@ -36,7 +36,7 @@ from .callers import Callers, answer
 from .estimates import Estimates
 from .listeners import Listeners
 from .metrics import TrackerMetrics
-from .routes import NODE, OverlayRoutes, node_routes, registry_routes
+from .routes import NODE, OverlayRoutes, node_routes
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterable
@@ -60,7 +60,7 @@ _CODES: Final = {404: "not_found", 405: "method_not_allowed"}
 
 
 class Tracker:
-    """What is served, on one event loop; `clock` gives seconds and never goes back."""
+    """Serves `tracking` as `app` and lets its time pass, on one event loop; `clock` gives seconds and never goes back."""
 
     def __init__(  # noqa: PLR0913 - its parts, by keyword
         self,
@@ -151,21 +151,12 @@ class Tracker:
         app = FastAPI(
             title="Triplewire tracker", version=version("triplewire"), docs_url=None, redoc_url=None
         )
-        app.include_router(
-            node_routes(
-                self._tracking,
-                self._callers,
-                self._listeners,
-                self._changed.set,
-                self._clock,
-            )
+        tracking, callers, clock = self._tracking, self._callers, self._clock
+        nodes = node_routes(tracking, callers, self._listeners, self._changed.set, clock)
+        overlays = OverlayRoutes(
+            self._config, tracking, callers, self._access, self._registry, self._estimates, clock
         )
-        app.include_router(
-            OverlayRoutes(
-                self._config, self._tracking, self._callers, self._access, self._estimates, self._clock
-            ).router()
-        )
-        for router in (registry_routes(self._registry, self._callers), *routers):
+        for router in (nodes, overlays.router(), *routers):
             app.include_router(router)
         for path, serve in (("/keys", self._keys), ("/health", self._health), ("/metrics", self._figures)):
             app.add_api_route(path, serve, methods=["GET"], tags=["tracker"])
@@ -198,7 +189,7 @@ class Tracker:
             return said
 
         @app.exception_handler(ClientDisconnect)
-        async def hung_up(request: Request, error: ClientDisconnect) -> Response:  # noqa: ARG001
+        async def hung_up(request: Request, error: ClientDisconnect) -> Response:  # noqa: ARG001 - as all handlers
             return Response(status_code=400)  # nobody is there to read it
 
         @app.exception_handler(Exception)

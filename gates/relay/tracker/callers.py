@@ -33,7 +33,7 @@ _PROOFS = 10
 
 
 class Callers:
-    """What stands before each path; `clock` gives seconds."""
+    """Authenticates and limits each request before its route does anything; `clock` gives seconds."""
 
     def __init__(
         self,

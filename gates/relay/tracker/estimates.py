@@ -42,7 +42,7 @@ class _Kept:
 
 
 class Estimates:
-    """Of all streams of a tracker; `clock` gives seconds."""
+    """Estimates the delays in all streams of a tracker; `clock` gives seconds."""
 
     def __init__(self, overlays: Overlays, config: TrackerConfig, clock: Callable[[], float]) -> None:
         self._overlays = overlays

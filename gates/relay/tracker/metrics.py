@@ -68,7 +68,7 @@ class Counts:
 
 
 class TrackerMetrics:
-    """All of them as text; `state` is what /health tells administrators."""
+    """Collects the figures for Prometheus from `state`, which is what /health tells administrators."""
 
     def __init__(self, state: Callable[[], dict[str, Any]]) -> None:
         self._state = state

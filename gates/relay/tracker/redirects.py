@@ -29,7 +29,7 @@ _AS_GOOD_MS = 1.0
 
 
 class Redirects:
-    """Among the nodes of a stream, and those that carry it."""
+    """Chooses a consumer's node among those of a stream, and those that carry it."""
 
     def __init__(
         self, nodes: Nodes, overlays: Overlays, judge: Judge, rng: random.Random, counts: Counts

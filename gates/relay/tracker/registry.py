@@ -41,8 +41,15 @@ if TYPE_CHECKING:
 
     from .registered import Registered, Triples
 
+log = logging.getLogger("triplewire.gates.relay")
 
 NAME = "registry.nt"
+OPEN = "open"
+_FIRST_S = 5.0  # how long a start waits for the first reading
+_AGAIN_FIRST_S = 0.2
+_AGAIN_LONGEST_S = 30.0
+_TRIPLES = 200_000
+_MESSAGE_BYTES = 64 * 1024 * 1024
 
 
 class RegistryFile:
@@ -73,16 +80,6 @@ class RegistryFile:
             replace_file(self._path, lines.decode("utf-8"), synced=True)
         except OSError as error:
             log.warning("! the registry can't be kept in %s: %s", self._path, error)
-
-
-log = logging.getLogger("triplewire.gates.relay")
-
-OPEN = "open"
-_FIRST_S = 5.0  # how long a start waits for the first reading
-_AGAIN_FIRST_S = 0.2
-_AGAIN_LONGEST_S = 30.0
-_TRIPLES = 200_000
-_MESSAGE_BYTES = 64 * 1024 * 1024
 
 
 class Registry:
@@ -189,9 +186,7 @@ class Registry:
             except ClientError as error:
                 self.trouble = str(error)
                 log.warning("! the registry at %s can't be followed: %.300s", self._config.registry, error)
-            except (
-                Exception
-            ) as error:  # it must not be followed no more, without a word, for an error of ours
+            except Exception as error:  # an error of ours must not end the following without a word
                 self.trouble = repr(error)
                 log.exception("! the registry at %s can't be followed", self._config.registry)
             wait_s = _AGAIN_FIRST_S if self.readings > before else min(2 * wait_s, _AGAIN_LONGEST_S)

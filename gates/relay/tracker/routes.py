@@ -37,7 +37,6 @@ _SHOWN_S: Final = 1.0  # a picture of an overlay is as old as this at most
 # Who is sent on more often at one address is not thought to be so many consumers: it could fill all nodes but its own
 _CONSUMERS_S: Final = 5.0
 _CONSUMERS: Final = 100  # at once
-PATH = "/streams/{stream}"
 
 
 def node_routes(
@@ -90,7 +89,7 @@ def node_routes(
 
 
 class OverlayRoutes:
-    """The paths, whatever they are read with; `clock` gives seconds."""
+    """The paths that tell of streams: where to follow one, its overlay, its delays; `clock` gives seconds."""
 
     def __init__(  # noqa: PLR0913, PLR0917 - the parts of a tracker
         self,
@@ -98,6 +97,7 @@ class OverlayRoutes:
         tracking: Tracking,
         callers: Callers,
         access: TrackerAccess,
+        registry: Registry,
         estimates: Estimates,
         clock: Callable[[], float],
     ) -> None:
@@ -105,6 +105,7 @@ class OverlayRoutes:
         self._tracking = tracking
         self._callers = callers
         self._access = access
+        self._registry = registry
         self._estimates = estimates
         self._clock = clock
         self._consumers = RateLimits(1 / _CONSUMERS_S, _CONSUMERS)
@@ -119,6 +120,7 @@ class OverlayRoutes:
             ("/topology", self.topologies, "overlays"),
             ("/topology/{stream}", self.topology, "overlays"),
             ("/latency", self.latency, "overlays"),
+            ("/streams/{stream}", self.stream, "streams"),
         ):
             router.add_api_route(path, serve, methods=["GET"], tags=[tag])
             router.add_api_route(path, serve, methods=["HEAD"], include_in_schema=False)
@@ -158,6 +160,27 @@ class OverlayRoutes:
         who = await self._callers.anybody(request)
         visible = self._access.visible(self._tracking.overlays.names(), who)
         return answer({"streams": [{"stream": stream, **self._summary(stream)} for stream in visible]})
+
+    async def stream(self, request: Request) -> Response:
+        """Which trackers keep a stream, in the order to ask them; none where the registry leaves that open.
+
+        503 until the registry has been read for the first time.
+        """
+        # Any tracker tells it, so a node that knows one of them learns the others
+        name, registry = str(request.path_params["stream"]), self._registry
+        await self._callers.reader(request, name)
+        if not registry.known:  # who goes by another tracker than the stream's is in an overlay of its own
+            raise Overloaded("the registry has not been read yet")
+        found = registry.of(name)
+        return answer(
+            {
+                "stream": name,
+                "registered": found is not None,
+                "title": found.title if found is not None else "",
+                "trackers": [*registry.trackers(name)],
+                "degree": registry.degree(name),
+            }
+        )
 
     async def topologies(self, request: Request) -> Response:
         """All overlays."""
@@ -218,32 +241,3 @@ class OverlayRoutes:
             picture = json.dumps(self._tracking.topology(stream), separators=(",", ":")).encode()
             self._shown[stream] = (now, picture)
         return self._shown[stream][1]
-
-
-def registry_routes(registry: Registry, callers: Callers) -> APIRouter:
-    """GET /streams/{stream}, for those who may follow it."""
-    router = APIRouter(tags=["streams"])
-
-    async def stream(request: Request) -> Response:
-        """Which trackers keep a stream, in the order to ask them; none where the registry leaves that open.
-
-        503 until the registry has been read for the first time.
-        """
-        name = str(request.path_params["stream"])
-        await callers.reader(request, name)
-        if not registry.known:  # who goes by another tracker than the stream's is in an overlay of its own
-            raise Overloaded("the registry has not been read yet")
-        found = registry.of(name)
-        return answer(
-            {
-                "stream": name,
-                "registered": found is not None,
-                "title": found.title if found is not None else "",
-                "trackers": [*registry.trackers(name)],
-                "degree": registry.degree(name),
-            }
-        )
-
-    router.add_api_route(PATH, stream, methods=["GET"], name="stream", description=stream.__doc__)
-    router.add_api_route(PATH, stream, methods=["HEAD"], include_in_schema=False)
-    return router

@@ -79,7 +79,7 @@ class BodyBudget:
 
 
 class Publishing:
-    """The accesses publish and publish-cont."""
+    """Reads the items of requests to /publish and /publish-cont, and has their streams take them."""
 
     def __init__(self, config: StreamGateConfig, bodies_bytes: int) -> None:
         self._config = config

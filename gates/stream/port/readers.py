@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 class Readers:
-    """There is one of each kind for each feed that somebody reads so, until the last has gone."""
+    """Keeps a `Fanout` or `Polls` for each feed and kind of reading, until its last reader has gone."""
 
     def __init__(self, config: StreamGateConfig, expiry: TokenExpiry) -> None:
         """`expiry` forgets those who have gone."""

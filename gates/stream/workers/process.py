@@ -39,7 +39,7 @@ _UNREAD_BYTES = 256 * 1024 * 1024  # beyond what it was begun with
 
 
 class WorkerProcess:
-    """One of them: its process, the channel to it, and what it last said."""
+    """One worker: its process, the channel to it, and what it last said."""
 
     def __init__(self, owner: Workers, index: int, ledger: Ledger) -> None:
         self.index = index

@@ -177,7 +177,7 @@ class RemoteAuthority:
 
 
 class Worker:
-    """What the messages of the main process do."""
+    """Serves the stream port in this process, as the main process's messages say."""
 
     def __init__(self) -> None:
         self.ended = asyncio.get_running_loop().create_future()

@@ -56,7 +56,7 @@ _LIVED_S = 10.0
 
 
 class Workers:
-    """`config.workers` of them, that serve `feeds`; `level` is that of their logs."""
+    """Runs `config.workers` processes that serve `feeds`; `level` is that of their logs."""
 
     def __init__(  # noqa: PLR0913, PLR0917 - all that it depends on
         self,

@@ -17,6 +17,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from support.attacker import Attacker, FalseTracker
 from support.aws_delays import REGIONS, one_way_ms
+from support.chained import read
 from support.overlay import STREAM, Overlay, items, neighbours_of, until
 from support.resilience import Flow, either
 from support.running_tracker import RunningTracker
@@ -24,7 +25,7 @@ from support.simulated_nodes import World
 
 from triplewire.gates.relay.overlays.delays import Delays
 from triplewire.gates.relay.protocol.messages import LINK_LIMITS, Certified, Heads, Resent, Wanted
-from triplewire.gates.relay.protocol.parcels import chain_name, read, varint
+from triplewire.gates.relay.protocol.parcels import chain_name, varint
 from triplewire.gates.relay.protocol.tickets import TrackerKey, decoded, encoded
 
 PUBLISHERS = ("n01", "n02")

@@ -11,7 +11,7 @@ from fastapi import FastAPI
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import NotFound, RequestError
 from triplewire.broker.rights import OPEN, Access, Scope
-from triplewire.gates.stream.administration import StreamAdministration, stream_routes
+from triplewire.gates.stream.administration import StreamAdministration
 
 
 class Hub:
@@ -46,7 +46,7 @@ def client_of(hub, access):
     """A client that the router has found to be this one."""
     app = FastAPI()
     app.include_router(
-        stream_routes(StreamAdministration(hub, Directory(), lambda host, scheme: f"{scheme}://{host}:1"))
+        StreamAdministration(hub, Directory(), lambda host, scheme: f"{scheme}://{host}:1").router()
     )
 
     async def routed(scope, receive, send):

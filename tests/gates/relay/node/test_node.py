@@ -194,7 +194,7 @@ async def test_what_is_said_of_a_chain_waits_for_the_keys_of_its_certificate(ove
         await asyncio.sleep(0.05)
         node._tracked.keys.add(newer.jwks(), "http://another")
 
-    monkeypatch.setattr(node._unproven, "_learn", learn)
+    monkeypatch.setattr(node._unverified, "_learn", learn)
     ticket = trusting(overlay, "n00").ticket(STREAM, "x", "n00", "e", later)
     async with Stranger(node, "x", ticket) as stranger:
         await stranger.say(Join(STREAM, ticket), Certified(token), Heads({chain: (3, 7)}))
@@ -223,7 +223,7 @@ async def test_the_certificate_of_a_chain_that_only_heads_tell_of_is_asked_for(o
         for each in overlay.sinks.values():
             await until(lambda each=each: len(each.ids) == 1)
             assert not each.gaps
-        assert len(node._told_chains) == 0
+        assert len(node._announced) == 0
 
 
 async def test_a_parcel_of_a_chain_that_is_not_known_has_its_certificate_asked_for(overlay):
@@ -292,14 +292,14 @@ async def test_too_much_that_is_signed_by_nobody_knows_whom_ends_its_link_alone(
         await asyncio.sleep(0.5)
         raise ValueError("a bug")
 
-    monkeypatch.setattr(node._unproven, "_learn", learn)
+    monkeypatch.setattr(node._unverified, "_learn", learn)
     ticket = trusting(overlay, "n00").ticket(STREAM, "x", "n00", "e", later)
     unknown = TrackerKey(Ed25519PrivateKey.generate()).ticket(STREAM, "x", "n00", "e", later)
     async with Stranger(node, "x", ticket) as stranger:
         with suppress(ConnectionClosed):
             await stranger.say(*[Join(STREAM, unknown)] * 1_001)
         await until(lambda: node._links.get("x") is None)
-    await until(lambda: not len(node._unproven))
+    await until(lambda: not len(node._unverified))
     async with Stranger(node, "x", ticket) as stranger:
         await stranger.say(Join(STREAM, unknown))
         await until(lambda: stranger.heard == [Leave(STREAM)])
@@ -359,7 +359,7 @@ async def test_a_slow_sink_holds_up_nothing_but_itself():
         await until(lambda: len(overlay.sinks["n02"].ids) == 200)
         assert slow.ids == []
         assert overlay.nodes["n01"].counted.parcels > 20
-        assert len(overlay.nodes["n01"]._members[STREAM].forwarding._giving) <= 6
+        assert len(overlay.nodes["n01"]._members[STREAM].forwarding._delivery) <= 6
         slow.may_take.set()
         await until(lambda: len(slow.ids) == 200)
         assert slow.ids == [item.event_id for item in some]

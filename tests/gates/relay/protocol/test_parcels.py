@@ -9,7 +9,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from hypothesis import given
 from hypothesis import strategies as st
-from support.chained import CHAIN, KEY, items, sealed
+from support.chained import CHAIN, KEY, items, read, sealed
 
 from triplewire.broker.errors import ProtocolError
 from triplewire.broker.wire.items import Item, encode_item
@@ -18,7 +18,6 @@ from triplewire.gates.relay.protocol.parcels import (
     MOST,
     Parcel,
     ParcelLimits,
-    read,
     read_at,
     seal,
     unpack,
