@@ -40,6 +40,7 @@ _AGAIN_S = 1.0
 _LAST_S = 5.0  # for what is still to be passed on or stored at the end
 # What reaches into the broker's machine, or would have to outlive the process.
 _SETTINGS_ONLY = ("keep", "jsap", "python", "credentials", "ca")
+_STORE_FIGURES = ("stored", "store_failed", "store_missed", "store_behind")
 
 
 @dataclass(slots=True)
@@ -151,10 +152,7 @@ class Hub:
         told = {name: _told(held) for name, held in self._held.items()}
         return {
             **totals([held.stream for held in self._held.values()]),
-            "stored": sum(held.stored.stored for held in self._held.values() if held.stored),
-            "store_failed": sum(held.stored.failed for held in self._held.values() if held.stored),
-            "store_missed": sum(held.stored.missed for held in self._held.values() if held.stored),
-            "store_behind": sum(held.stored.behind for held in self._held.values() if held.stored),
+            **{name: sum(one.get(name, 0) for one in told.values()) for name in _STORE_FIGURES},
             "not_kept": sum(bool(held.stream.history.trouble) for held in self._held.values()),
             "of": told,
         }

@@ -169,7 +169,12 @@ def neighbours_of(node: Node) -> dict:
 async def cut(node: Node) -> None:
     """As if its process had been killed."""
     node._closed = True
-    tasks = [*node._tasks, *node._origins._tasks, *node._links._dialling.values(), *node._tracked._tasks]
+    tasks = [
+        *node._tasks,
+        *node._origins._asked.values(),
+        *node._links._dialling.values(),
+        *node._tracked._tasks,
+    ]
     for talk in node._tracked._talks.values():
         tasks += talk._tasks
         talk._tasks = []

@@ -24,7 +24,10 @@ if TYPE_CHECKING:
     from .kept import Kept
 
 _QUIET_S: Final = 0.5
-_NODES: Final = 1_000  # of which it is known how much they were given
+_NODES: Final = 1_000  # of which Allowances knows how much they were given
+_HOLES: Final = 10  # ranges that one answer names as absent
+_WANT_COST: Final = 4096  # bytes, to look for what somebody misses
+_BUSY: Final = 2  # a link with more than this part of its queue in use is asked for nothing
 
 
 @dataclass(slots=True, eq=False)
@@ -144,11 +147,6 @@ class Allowances:
             del self._left[next(iter(self._left))]
         self._left[node] = (left - size if left > 0 else left, now)
         return left > 0
-
-
-_HOLES: Final = 10  # ranges that one answer names as absent
-_WANT_COST: Final = 4096  # bytes, to look for what somebody misses
-_BUSY: Final = 2  # a link with more than this part of its queue in use is asked for nothing
 
 
 class Answers:

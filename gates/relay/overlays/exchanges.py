@@ -33,6 +33,8 @@ GAIN = 0.001
 JUDGES = 32
 # Exchanges are asked for so often, before there is said to be none: some are of nodes that may not take part.
 PROPOSALS = 8
+
+# For `Improving`
 _TURN_S: Final = 0.01
 _NODE_S: Final = 0.8e-6  # of a look from one node at all: for each that is reached
 _PROPOSED_S: Final = 80e-6  # to choose what is tried

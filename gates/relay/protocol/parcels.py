@@ -47,8 +47,8 @@ _SIGNED: Final = b"triplewire-parcel.1\x00"
 _NAMED: Final = b"triplewire-chain.1"
 _PROVEN: Final = b"triplewire-chain-proof.1"
 _AFTER_CHAIN: Final = len(MARK) + CHAIN_BYTES
-MOST: Final = 2**63 - 1  # what other languages have without trouble, too
-_MOST_BYTES: Final = 9
+MOST: Final = 2**63 - 1  # the greatest varint: what other languages have without trouble, too
+_MOST_BYTES: Final = 9  # of a varint
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from .fanout import Output
 
 
-MESSAGE_BYTES = 1024  # of what it may say
+MESSAGE_BYTES = 1024  # of what a consumer on a WebSocket may say
 # More than this within so long is an attack: each few bytes of it are a frame to be read.
 _SAID_BYTES = 16 * 1024
 _SAID_S = 60.0

@@ -40,7 +40,7 @@ _LIMIT = re.compile(r"[0-9]{1,9}", re.ASCII)
 _SECONDS = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,9})?", re.ASCII)
 # Two relays of a stream have an item within seconds of each other; who asks for more gets this.
 MOST_OVERLAP_S = 60.0
-# What may have come and not been read; beyond, the socket is not read.
+# What may have come of a body and not been read; beyond, the socket is not read.
 AHEAD_BYTES = 256 * 1024
 
 

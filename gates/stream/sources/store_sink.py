@@ -49,9 +49,9 @@ _AT_ONCE = 100
 _AGAIN_S = 0.1
 _INLINE_BYTES = 16 * 1024
 
-_MAGIC = b"TWSs"
+_MAGIC = b"TWSs"  # of a StoredMark
 _FIELDS = struct.Struct("<4sQI")
-# Made for this: the names in it are this module's alone (RFC 9562, 5.5).
+# Made for blank nodes: the names in it are this module's alone (RFC 9562, 5.5).
 _NAMESPACE = UUID("0b2e1f5c-51ce-4c0e-9d9e-6f4f3f8a7a55")
 
 
