@@ -1,30 +1,31 @@
-"""From sources to parts: everything that a mapping's run is, in one function."""
+"""Runs a mapping on Spark: from its sources to parts, or to a preview of the first rows."""
 
 from __future__ import annotations
 
+import json
 from dataclasses import dataclass, field, replace
 from functools import reduce
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from triplewire.clients.historic.execution.execution import carried_out, joined, records
 from triplewire.clients.historic.execution.rdf import RDF_FORMATS, rdf_records, rdf_table
+from triplewire.clients.historic.execution.records import QUADS, SUBJECT
 from triplewire.clients.historic.execution.repeated_hours import told_apart
-from triplewire.clients.historic.parts.limits import Limit
 from triplewire.clients.historic.parts.parts import (
     Manifest,
     PartSettings,
+    Summary,
     finish,
     mapping_hash,
+    summary,
     write_records,
 )
-from triplewire.clients.historic.parts.quality import Summary, summary
 from triplewire.clients.historic.parts.quarantine import Quarantine
-from triplewire.clients.historic.parts.report import Report
-from triplewire.clients.historic.parts.shares import Sample, fraction_of
-from triplewire.clients.historic.parts.subjects import REJECTED
+from triplewire.clients.historic.parts.report import Limit, Report
+from triplewire.clients.historic.parts.sorting import REJECTED, Sample, fraction_of
+from triplewire.clients.historic.sources.csv_layout import wanted_of
 from triplewire.clients.historic.sources.sources import table_of
 from triplewire.clients.historic.sources.unpacked import unpacked
-from triplewire.clients.historic.sources.wanted import wanted_of
 
 from .errors import SourceError, TooManyRejected
 
@@ -40,6 +41,8 @@ if TYPE_CHECKING:
     from .plan import Mapping
 
 QUARANTINE: Final = "quarantine"
+_PREVIEW_ROWS: Final = 1000
+_MOST_SHOWN: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,3 +182,53 @@ def _report(told: Report, found: Summary) -> Report:
         sensors=found.sensors,
         notes=(*told.notes, *found.notes),
     )
+
+
+@dataclass(frozen=True, slots=True)
+class Preview:
+    """Quads of the first subjects, and of the rows looked at those that would be rejected."""
+
+    quads: tuple[str, ...]
+    rejected: tuple[dict[str, Any], ...]
+    notes: tuple[str, ...]
+
+    def problems(self) -> list[str]:
+        """Lines for people."""
+        lines = [
+            f"  {'; '.join(row['why']) or ', '.join(row['reasons'])}: {row['raw'][:80]}"
+            for row in self.rejected[:_MOST_SHOWN]
+        ]
+        told = [f"{len(self.rejected)} of the first {_PREVIEW_ROWS:,} rows would be rejected"]
+        return [*self.notes, *told, *lines]
+
+
+def preview(spark: SparkSession, mapping: Mapping, paths: Mappings[str, str], subjects: int = 4) -> Preview:
+    """What a mapping makes of the first rows of each source, without writing anything; rules that join sources are left out.
+
+    Raises:
+        SourceError: a source is not there or not as the mapping says.
+    """
+    with unpacked(with_paths(mapping, paths)) as ready:
+        return _preview(spark, ready, subjects)
+
+
+def _preview(spark: SparkSession, mapping: Mapping, subjects: int) -> Preview:
+    quads: list[str] = []
+    rejected: list[dict[str, Any]] = []
+    notes: list[str] = []
+    for table in tables_of(spark, mapping).values():
+        is_rdf = table.source.format in RDF_FORMATS
+        made = (
+            rdf_records(table, mapping.base_iri)
+            if is_rdf
+            else records(carried_out(table.first(_PREVIEW_ROWS), mapping))
+        )
+        notes += table.notes
+        found: dict[str, list[str]] = {}
+        for subject, lines in made.select(SUBJECT, QUADS).limit(50 * _PREVIEW_ROWS).collect():
+            if subject is not None and subject.startswith("{"):
+                rejected.append(json.loads(subject))
+            elif lines and (subject in found or len(found) < subjects):
+                found.setdefault(subject, []).extend(lines.split("\n"))
+        quads += [line for one in found.values() for line in dict.fromkeys(one)]
+    return Preview(tuple(quads), tuple(rejected), tuple(notes))

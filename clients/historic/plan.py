@@ -17,7 +17,7 @@ from typing import TypeAlias
 class TermType(StrEnum):
     """What a term map makes (R2RML 7.4).
 
-    A blank node is written as the IRI of `blank_nodes.genid()` (RDF 1.1 Concepts 3.5), so that loading twice changes nothing.
+    A blank node is written as the IRI of `lexical.genid()` (RDF 1.1 Concepts 3.5), so that loading twice changes nothing.
     """
 
     IRI = "iri"
@@ -209,3 +209,19 @@ class Mapping:
     def source(self, name: str) -> Source:
         """The one of that name."""
         return next(source for source in self.sources if source.name == name)
+
+
+class Reason(StrEnum):
+    """Why a row makes no quads, in the words of the quarantine and the report; a row may have several."""
+
+    BAD_NUMBER = "bad number"  # a text that is read as a number, and is none
+    IMPOSSIBLE_TIME = "impossible time"  # a text that is read as a moment, and is none, or one that never was
+    MISSING_VALUE = "missing value"  # a null in what is required
+    BAD_IRI = "bad IRI"  # RFC 3987, after the base was put before it (R2RML 7.3)
+    BAD_LANGUAGE_TAG = "bad language tag"  # BCP 47
+    UNKNOWN_NAME = "unknown name"  # of a sensor, a property, a unit: the mapping's table does not have it
+    NOT_A_VALUE = "not a value"  # the reference names an object or an array, of which no term can be made
+    BAD_LINE = "bad line"  # unreadable as CSV or JSON
+    BAD_ENCODING = "bad encoding"  # bytes that are none in the source's encoding
+    TOO_MANY_COLUMNS = "too many columns"
+    TOO_FEW_COLUMNS = "too few columns"

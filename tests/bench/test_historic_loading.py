@@ -24,8 +24,7 @@ from support.probing import probing
 from support.running import RunningBroker, RunningOxigraph
 
 from triplewire.clients.historic.generator import rows
-from triplewire.clients.historic.loading.loading import load_into_broker
-from triplewire.clients.historic.loading.offline import load_offline
+from triplewire.clients.historic.loading.loading import load_into_broker, load_offline
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 

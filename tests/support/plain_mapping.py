@@ -19,9 +19,17 @@ from typing import TYPE_CHECKING, Any
 from pyoxigraph import NamedNode
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.execution.blank_nodes import genid
-from triplewire.clients.historic.plan import Constant, Encoding, Lookup, Number, Reference, Template, TermType
-from triplewire.clients.historic.reasons import Reason
+from triplewire.clients.historic.lexical import genid
+from triplewire.clients.historic.plan import (
+    Constant,
+    Encoding,
+    Lookup,
+    Number,
+    Reason,
+    Reference,
+    Template,
+    TermType,
+)
 
 from .plain_moments import moment
 from .plain_terms import XSD, Broken, encoded, escaped, natural, number

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
 from triplewire.clients.historic.execution.time_patterns import relaxed
-from triplewire.clients.historic.reasons import Reason
+from triplewire.clients.historic.plan import Reason
 
 from .plain_terms import SPACE, Broken
 

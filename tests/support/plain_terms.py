@@ -7,8 +7,7 @@ import re
 from decimal import ROUND_HALF_UP, Decimal
 from urllib.parse import quote
 
-from triplewire.clients.historic.plan import Encoding, Number
-from triplewire.clients.historic.reasons import Reason
+from triplewire.clients.historic.plan import Encoding, Number, Reason
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 SPACE = " \t\r\n"

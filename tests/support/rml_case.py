@@ -27,10 +27,10 @@ from typing import Any
 from pyoxigraph import BlankNode, CanonicalizationAlgorithm, Dataset, NamedNode, Quad, RdfFormat, parse
 
 from triplewire.clients.historic.errors import HistoryError, SourceError
-from triplewire.clients.historic.execution.blank_nodes import genid
+from triplewire.clients.historic.lexical import genid
 from triplewire.clients.historic.plan import Mapping, Source
+from triplewire.clients.historic.references import json_path
 from triplewire.clients.historic.rml.mapping import read_rml
-from triplewire.clients.historic.sources.json_paths import json_path
 
 from .plain_mapping import plain_mapping_of
 

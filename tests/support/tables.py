@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
-from triplewire.clients.historic.parts.lines import numbered
+from triplewire.clients.historic.parts.quarantine import numbered
 from triplewire.clients.historic.plan import (
     Constant,
     Mapping,

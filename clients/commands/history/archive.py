@@ -21,15 +21,14 @@ from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
 from .archive_rows import FORMATS, write_rows
-from .durations import Duration, Time
-from .options import Destination, pace_options, spark_options
+from .options import Destination, Duration, Time, pace_options, spark_options
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from datetime import timedelta
 
     from triplewire.clients.commands.common import Access
-    from triplewire.clients.historic.archive.rolling_up import RolledUp
+    from triplewire.clients.historic.archive.rollups import RolledUp
 
     from .options import Pace, SparkChoice
 
@@ -188,9 +187,8 @@ def query(path: str, every: str | None, format_: str, spark: SparkChoice, **aske
     if asked["start"] >= asked["end"]:
         raise click.UsageError("--from is not before --to")
     session = spark.session()
-    from triplewire.clients.historic.archive.archive import Archive  # noqa: PLC0415
-    from triplewire.clients.historic.archive.asking import ask  # noqa: PLC0415
-    from triplewire.clients.historic.archive.slices import Slice  # noqa: PLC0415
+    from triplewire.clients.historic.archive.archive import Archive  # noqa: PLC0415 - it needs Spark
+    from triplewire.clients.historic.archive.slices import Slice, ask  # noqa: PLC0415 - likewise
 
     try:
         answer = ask(Archive(session, _absolute(path)), Slice(**asked), every)  # type: ignore[arg-type]  # click checked
@@ -258,20 +256,16 @@ def rollup(  # noqa: PLR0913, PLR0917 - one for each option
     Repeating it changes only what late observations have changed.
     """
     session = spark.session()
-    from triplewire.clients.historic.archive.archive import Archive  # noqa: PLC0415
-    from triplewire.clients.historic.archive.archiving import told  # noqa: PLC0415
-    from triplewire.clients.historic.archive.ntriples_columns import iri_term  # noqa: PLC0415
-    from triplewire.clients.historic.archive.rolling_up import rolled_up  # noqa: PLC0415
-    from triplewire.clients.historic.archive.rollups import STATISTICS, Rollup  # noqa: PLC0415
-    from triplewire.clients.historic.archive.slices import Slice  # noqa: PLC0415
+    from triplewire.clients.historic.archive import rollups, slices  # noqa: PLC0415 - it needs Spark
+    from triplewire.clients.historic.archive.archive import Archive, told  # noqa: PLC0415 - likewise
 
     one = Archive(session, _absolute(path))
-    wanted = Rollup(every, "", base, statistics or STATISTICS)  # type: ignore[arg-type]  # click has checked both
+    wanted = rollups.Rollup(every, "", base, statistics or rollups.STATISTICS)  # type: ignore[arg-type]  # click has checked both
     try:
         with told():
             if graph is not None:
-                iri_term(graph)
-            done = rolled_up(one, Slice(**asked), wanted, grace)
+                slices.iri_term(graph)
+            done = rollups.rolled_up(one, slices.Slice(**asked), wanted, grace)
             manifest = done.write(_absolute(out) if out is not None else one.files.at("rollups"))
     except ValueError as error:
         raise click.UsageError(str(error)) from error
@@ -284,8 +278,8 @@ def rollup(  # noqa: PLR0913, PLR0917 - one for each option
 
 def _load(done: RolledUp, parts: str, destination: Destination, pace: Pace, spark: SparkChoice) -> None:
     """First what is not true any more goes, then all comes: in between there is no result, rather than two."""
-    from triplewire.clients.historic.archive.archiving import told  # noqa: PLC0415
-    from triplewire.clients.historic.archive.outdated import take_away  # noqa: PLC0415
+    from triplewire.clients.historic.archive.archive import told  # noqa: PLC0415
+    from triplewire.clients.historic.archive.rollups import take_away  # noqa: PLC0415
 
     access = destination.access
     settings = access.settings(ClientSettings(urgency=_URGENCY))

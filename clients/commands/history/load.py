@@ -14,14 +14,12 @@ import click
 from click.core import ParameterSource
 
 from triplewire.clients.commands.help import example
-from triplewire.clients.historic.errors import HistoryError, TooManyRejected
-from triplewire.clients.historic.loading.inputs import Inputs, bytes_of, fingerprint
+from triplewire.clients.historic.errors import HistoryError, MappingError, TooManyRejected
 from triplewire.clients.historic.loading.loading import open_parts
-from triplewire.clients.historic.loading.progress_file import state_folder
-from triplewire.clients.historic.mapping_problems import MappingError
+from triplewire.clients.historic.loading.resume import Inputs, bytes_of, fingerprint, state_folder
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import PartsError, is_local
-from triplewire.clients.historic.parts.limits import Limit
+from triplewire.clients.historic.parts.report import Limit
 from triplewire.clients.prefixes import escaped
 
 from .options import destination_options, pace_options, spark_options
@@ -145,7 +143,7 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
 def show(mapping: Mapping, paths: Named[str, str], spark: SparkChoice) -> None:
     """The first quads on standard output, and what would be rejected on standard error."""
     session = spark.session(is_short=True)
-    from triplewire.clients.historic.preview import preview  # noqa: PLC0415 - it needs Spark
+    from triplewire.clients.historic.mapping_run import preview  # noqa: PLC0415 - it needs Spark
 
     with waiting("mapping"):
         found = preview(session, mapping, paths)

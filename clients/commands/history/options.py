@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import functools
 import os
+import re
 import sys
 from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -13,10 +15,8 @@ import click
 from pyoxigraph import NamedNode
 
 from triplewire.clients.commands.common import access_options, url_option
-from triplewire.clients.historic.loading.chunk_size import ChunkSettings
-from triplewire.clients.historic.loading.loading import load_into_broker, open_parts
-from triplewire.clients.historic.loading.offline import load_offline
-from triplewire.clients.historic.loading.online import OnlineSettings
+from triplewire.clients.historic.loading.loading import load_into_broker, load_offline, open_parts
+from triplewire.clients.historic.loading.online import ChunkSettings, OnlineSettings
 from triplewire.clients.protocol.addresses import Addresses
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
@@ -30,12 +30,51 @@ if TYPE_CHECKING:
     from triplewire.clients.historic.part_files import PartFiles
     from triplewire.clients.historic.spark.session import Session
 
+_DURATION = re.compile(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h|d)", re.ASCII)
+_UNITS = {"ms": "milliseconds", "s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 C = TypeVar("C", bound="Callable[..., object]")
 
 _URGENCY = 6  # a load lets everybody else's updates go first
 _DEFAULTS = ChunkSettings()
 # Set where spark-submit has started us: it says which master.
 _SUBMITTED = "PYSPARK_GATEWAY_PORT"
+
+
+class Duration(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
+    """`500ms`, `10s`, `5m`, `1h` or `2d` as a timedelta."""
+
+    name = "duration"
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> timedelta:
+        """Not negative; what click has made already stays."""
+        if isinstance(value, timedelta):
+            return value
+        found = _DURATION.fullmatch(str(value).strip())
+        if found is None:
+            self.fail(f"{value!r} is no duration; 500ms, 10s, 5m, 1h and 2d are", param, ctx)
+        try:
+            return timedelta(**{_UNITS[found[2]]: float(found[1])})
+        except OverflowError:
+            self.fail(f"{value!r} is too long", param, ctx)
+
+
+class Time(click.ParamType):  # type: ignore[type-arg]
+    """`2026-05-04T10:00:00Z`, or `now`; local where it has no zone."""
+
+    name = "time"
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> datetime:
+        """With a zone."""
+        if isinstance(value, datetime):
+            return value
+        text = str(value).strip()
+        if text == "now":
+            return datetime.now(UTC)
+        try:
+            moment = datetime.fromisoformat(text)
+            return (moment if moment.tzinfo is not None else moment.astimezone()).astimezone(UTC)
+        except (ValueError, OverflowError):
+            self.fail(f"{text!r} is no time; 2026-05-04T10:00:00Z and 2026-05-04 are", param, ctx)
 
 
 class Share(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on

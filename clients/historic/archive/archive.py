@@ -11,7 +11,7 @@
 Structured Streaming writes generation after generation into `live`.  Its sink counts a file by its log
 (`changes/_spark_metadata`), which is what makes each change be there exactly once: files that are not in it are left
 over from a crash.  The log and the number of files grow with each batch, so from time to time a generation is folded
-into `days` and the next one is begun (folding.py).  Generation 0 is the dataset that was there before the first
+into `days` and the next one is begun (`archiving.fold`).  Generation 0 is the dataset that was there before the first
 record that the journal still had: rows that came, with that place's sequence number.
 
 Who reads the files by other means than `Archive.changes`: of `days` the generations that the newest manifest names as
@@ -21,52 +21,27 @@ Who reads the files by other means than `Archive.changes`: of `days` the generat
 from __future__ import annotations
 
 import json
+import re
 import uuid
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote, urlsplit
 
+from py4j.protocol import Py4JJavaError
+from pyspark.errors import PySparkException
 from pyspark.sql import functions as F  # noqa: N812 - as everybody calls it
 
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.change_rows import SCHEMA
-from triplewire.clients.historic.journal.place import Place
-
-from .files import ArchiveFiles
+from triplewire.clients.historic.journal.place import JournalGap, OriginAway, OriginError, Place
+from triplewire.clients.historic.spark.hadoop import Folder
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from pyspark.sql import DataFrame, SparkSession
-
-
-LOG: Final = "_spark_metadata"
-_COMPACT: Final = ".compact"
-
-
-def logged_files(files: ArchiveFiles, folder: str) -> list[str] | None:
-    """The names below `folder` of the files that count; None where the log's paths are right, and Spark reads it itself."""
-    entries = _entries(files, f"{folder}/{LOG}")
-    here = f"{urlsplit(files.uri).path}/{folder}/"
-    if all(urlsplit(path).path.startswith(here) for path in entries):
-        return None
-    return [unquote(urlsplit(path).path).rpartition(f"/{folder}/")[2] for path in entries]
-
-
-def _entries(files: ArchiveFiles, log: str) -> list[str]:
-    """The paths in the newest compact file, which has all before it, and in those behind it."""
-    numbers = {int(name.removesuffix(_COMPACT)): name for name in files.names(log) if name[0].isdigit()}
-    compact = [number for number, name in numbers.items() if name.endswith(_COMPACT)]
-    start = max(compact, default=0)
-    found: dict[str, None] = {}
-    for number in sorted(number for number in numbers if number >= start):
-        # The first line is the log's version.
-        for line in files.read(f"{log}/{numbers[number]}").splitlines()[1:]:
-            entry = json.loads(line)
-            if entry["action"] == "add":
-                found[entry["path"]] = None
-            else:
-                found.pop(entry["path"], None)
-    return list(found)
 
 
 FORMAT: Final = 1
@@ -76,6 +51,12 @@ DAYS: Final = "days"
 _MANIFESTS: Final = "manifest"
 _MANIFESTS_KEPT: Final = 5
 _BEGUN: Final = "ARCHIVE"
+LOG: Final = "_spark_metadata"
+_COMPACT: Final = ".compact"
+_STACK: Final = re.compile(r"\n\n|\n\tat ")
+_LONGEST: Final = 1000  # Spark's messages can hold a whole plan
+# The last line of a traceback of our own, in whatever Spark makes of it.
+_OURS: Final = re.compile(r"^\s*triplewire\.[\w.]+\.(\w+): (.+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +108,7 @@ class Archive:
 
     def __init__(self, spark: SparkSession, path: str) -> None:
         self.spark = spark
-        self.files = ArchiveFiles(spark, path)
+        self.files = Folder(spark, path)
         self.path = path
 
     def manifest(self) -> Manifest | None:
@@ -154,7 +135,7 @@ class Archive:
         if self.files.has(_BEGUN):
             # A beginning that was cut short: what it wrote may be of another day than what comes now.
             self.files.remove(DAYS)
-        elif self.files.names("."):
+        elif self.files.names():
             raise HistoryError(f"{self.path}: it has files, and is no archive: name another place")
         else:
             self.files.write_new(_BEGUN, f"An archive of a journal by Triplewire, format {FORMAT}.\n")
@@ -234,3 +215,54 @@ class Archive:
 def live_folder(generation: int) -> str:
     """Where the files of a generation are until it is folded."""
     return f"live/{generation:08}"
+
+
+def logged_files(files: Folder, folder: str) -> list[str] | None:
+    """The names below `folder` of the files that count; None where the log's paths are right, and Spark reads it itself."""
+    entries = _entries(files, f"{folder}/{LOG}")
+    here = f"{urlsplit(files.uri).path}/{folder}/"
+    if all(urlsplit(path).path.startswith(here) for path in entries):
+        return None
+    return [unquote(urlsplit(path).path).rpartition(f"/{folder}/")[2] for path in entries]
+
+
+def _entries(files: Folder, log: str) -> list[str]:
+    """The paths in the newest compact file, which has all before it, and in those behind it."""
+    numbers = {int(name.removesuffix(_COMPACT)): name for name in files.names(log) if name[0].isdigit()}
+    compact = [number for number, name in numbers.items() if name.endswith(_COMPACT)]
+    start = max(compact, default=0)
+    found: dict[str, None] = {}
+    for number in sorted(number for number in numbers if number >= start):
+        # The first line is the log's version.
+        for line in files.read(f"{log}/{numbers[number]}").splitlines()[1:]:
+            entry = json.loads(line)
+            if entry["action"] == "add":
+                found[entry["path"]] = None
+            else:
+                found.pop(entry["path"], None)
+    return list(found)
+
+
+@contextmanager
+def told() -> Iterator[None]:
+    """Around what Spark is asked to do: its errors are ours.
+
+    Raises:
+        HistoryError: it failed.
+    """
+    try:
+        yield
+    except (PySparkException, Py4JJavaError) as error:
+        raise reason(error) from error
+
+
+def reason(error: Exception) -> HistoryError:
+    """What it was, where it was something of ours that failed in Spark's processes; else what Spark says, in short."""
+    found = _OURS.findall(str(error))
+    if not found:
+        return HistoryError(_STACK.split(str(error))[0][:_LONGEST])
+    name, text = found[-1]
+    kinds: dict[str, type[HistoryError]] = {
+        kind.__name__: kind for kind in (JournalGap, OriginAway, OriginError)
+    }
+    return kinds.get(name, HistoryError)(text)

@@ -1,45 +1,45 @@
-"""Keeping an archive of a journal: once, or for ever."""
+"""Writes a journal into an archive, once or for ever, and folds its past days into few large files."""
 
 from __future__ import annotations
 
+import json
 import logging
-import re
+import math
 import time
-from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from py4j.protocol import Py4JJavaError
 from pyspark.errors import PySparkException
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.journal.place import JournalGap, OriginAway, OriginError
-from triplewire.clients.historic.journal.source import JOURNAL, register
-from triplewire.clients.historic.journal.stream import BATCH_BYTES
+from triplewire.clients.historic.journal.change_rows import QUAD, SCHEMA
+from triplewire.clients.historic.journal.place import JournalGap, OriginAway, Place
+from triplewire.clients.historic.journal.source import BATCH_BYTES, JOURNAL, SNAPSHOT, register
 
-from .archive import Archive, Manifest, live_folder
-from .base import dataset_before
-from .folding import fold, holds_closed_day, write_generation
+from .archive import DAYS, Archive, Manifest, live_folder, reason, told
 
 if TYPE_CHECKING:
+    import datetime as dt
     import threading
-    from collections.abc import Iterator
 
+    from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.streaming.query import StreamingQuery
 
     from triplewire.clients.historic.journal.options import JournalOptions
+    from triplewire.clients.historic.journal.place import Beginning
 
 log = logging.getLogger("triplewire.clients.historic")
 
 _TRIES: Final = 3
 _LOOK_S: Final = 1
 _AWAY_S: Final = (1.0, 30.0)  # the first and the longest wait for a broker that has gone away
-_STACK: Final = re.compile(r"\n\n|\n\tat ")
-_LONGEST: Final = 1000  # Spark's messages can hold a whole plan
-# The last line of a traceback of our own, in whatever Spark makes of it.
-_OURS: Final = re.compile(r"^\s*triplewire\.[\w.]+\.(\w+): (.+)$", re.MULTILINE)
+# Sorted by the predicate first, a query for a few predicates of a day reads their row groups only.
+_ORDER: Final = ("day", "predicate", "object", "subject", "sequence")
+_FILE_ROWS: Final = 2_000_000
+_GROUP_BYTES: Final = 16 * 1024 * 1024
+_COLUMNS: Final = [column.split()[0] for column in SCHEMA.split(", ")]
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,26 +158,89 @@ def _name(manifest: Manifest) -> str:
     return f"archive {manifest.name} {manifest.generation}"
 
 
-@contextmanager
-def told() -> Iterator[None]:
-    """Around what Spark is asked to do: its errors are ours.
+def write_generation(archive: Archive, generation: int, rows: DataFrame) -> None:
+    """Write `rows`, which have a `day`, as that generation; over what a try before this one left."""
+    count = rows.count()
+    if not count:
+        return
+    files = math.ceil(count / _FILE_ROWS)
+    ordered = rows.withColumn("generation", F.lit(generation))
+    ordered = ordered.repartitionByRange(files, *_ORDER) if files > 1 else ordered.coalesce(1)
+    writer = ordered.sortWithinPartitions(*_ORDER).write.mode("overwrite")
+    writer = writer.option("partitionOverwriteMode", "dynamic").option("parquet.block.size", _GROUP_BYTES)
+    writer.partitionBy("day", "generation").parquet(archive.files.at(DAYS))
+
+
+def holds_closed_day(archive: Archive, manifest: Manifest, today: dt.date) -> bool:
+    """Whether the live generation has a day that is over."""
+    return not archive.live(manifest).filter(F.col("day") < F.lit(today)).isEmpty()
+
+
+def fold(archive: Archive, manifest: Manifest) -> Manifest:
+    """Fold the live generation, whose stream is not running and has done its last batch; the next one's manifest.
+
+    Crash-safe by the manifest: what is written before it does not count and is written again, over itself; what it has made
+    dispensable is taken away after it, a generation late, so that who has just read the older manifest can still read on.
 
     Raises:
-        HistoryError: it failed.
+        HistoryError: a batch is half done, or another process writes here.
     """
-    try:
-        yield
-    except (PySparkException, Py4JJavaError) as error:
-        raise reason(error) from error
+    place = _place(archive, manifest)
+    if place is None:
+        return manifest
+    write_generation(archive, manifest.generation, archive.live(manifest))
+    following = manifest.next(place)
+    archive.publish(following)
+    for name in archive.files.names("live"):
+        if name < live_folder(manifest.generation).rpartition("/")[2]:
+            archive.files.remove(f"live/{name}")
+    return following
 
 
-def reason(error: Exception) -> HistoryError:
-    """What it was, where it was something of ours that failed in Spark's processes; else what Spark says, in short."""
-    found = _OURS.findall(str(error))
-    if not found:
-        return HistoryError(_STACK.split(str(error))[0][:_LONGEST])
-    name, text = found[-1]
-    kinds: dict[str, type[HistoryError]] = {
-        kind.__name__: kind for kind in (JournalGap, OriginAway, OriginError)
-    }
-    return kinds.get(name, HistoryError)(text)
+def _place(archive: Archive, manifest: Manifest) -> Place | None:
+    """Where the generation's stream is; None where it has written nothing."""
+    checkpoint = f"{live_folder(manifest.generation)}/checkpoint"
+    begun = _batches(archive, f"{checkpoint}/offsets")
+    if not begun:
+        return None
+    if begun[-1] not in _batches(archive, f"{checkpoint}/commits"):
+        raise HistoryError(f"{archive.path}: batch {begun[-1]} of the archive is not done")
+    # Spark's log of offsets: a version, the batch's settings, then one line for each source.
+    offset = json.loads(archive.files.read(f"{checkpoint}/offsets/{begun[-1]}").split("\n")[2])
+    return Place(int(offset["sequence"]), str(offset["epoch"]))
+
+
+def _batches(archive: Archive, folder: str) -> list[int]:
+    return sorted(int(name) for name in archive.files.names(folder) if name.isdigit())
+
+
+def dataset_before(spark: SparkSession, options: JournalOptions, beginning: Beginning) -> DataFrame | None:
+    """The dataset that was there before the first record that a journal still has; None for surely none.
+
+    Its quads are rows of an archive that came, `sequence` and `time` those of the beginning.  The newest snapshot tells it,
+    together with the records up to what the snapshot may hold: of a quad that they name, the first of them has the word: it
+    came with it, so it was not there before; or it went with it, so it was.  Of any other quad the snapshot has the word
+    (broker/journal/past.py).  Spark does that by one aggregation, whatever its size.
+    """
+    if beginning.snapshot is None:
+        return None
+    told = options.texts()
+    place = beginning.place
+    snapshot = spark.read.format(SNAPSHOT).options(**told, snapshot=str(beginning.snapshot)).load()
+    words = snapshot.select(*QUAD, F.lit(None).cast("bigint").alias("sequence"), F.lit(True).alias("there"))
+    if beginning.until > place.sequence:
+        between = {"after": str(place.sequence), "epoch": place.epoch, "upto": str(beginning.until)}
+        records = spark.read.format(JOURNAL).options(**told, **between).load()
+        words = words.unionByName(records.select(*QUAD, "sequence", (~F.col("added")).alias("there")))
+    # The snapshot's word comes last: after every number.
+    order = F.coalesce("sequence", F.lit((1 << 63) - 1))
+    first = words.groupBy(*QUAD).agg(F.min_by("there", order).alias("there")).filter("there")
+    time = F.timestamp_millis(F.lit(beginning.time_ms))
+    rows = first.select(
+        F.lit(place.sequence).cast("bigint").alias("sequence"),
+        time.alias("time"),
+        F.lit("").alias("client"),
+        F.lit(True).alias("added"),
+        *QUAD,
+    )
+    return rows.select(*_COLUMNS, F.to_date("time").alias("day"))

@@ -1,4 +1,4 @@
-"""Samples of an archive as observations of their own: the least, greatest, mean, number and last of each hour or day.
+"""Rolls an archive up into observations of their own: the least, greatest, mean, number and last of each hour or day.
 
 Each is a `sosa:Observation` (SOSA, W3C Recommendation 2017-10-19) of the same sensor and property, with the hour or day
 as its `sosa:phenomenonTime` (OWL-Time's Interval with two Instants), the statistic as its `sosa:usedProcedure`, and a
@@ -11,16 +11,27 @@ All IRIs are made of what the observation is of, none of when it was made: the s
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from itertools import islice
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from pyspark.sql import functions as F  # noqa: N812
 
-from .ntriples_columns import iri_term
-from .slices import SOSA
+from triplewire.clients.historic.execution.records import records_of
+from triplewire.clients.historic.parts.parts import Manifest, PartSettings, finish, summary, write_records
+
+from .slices import SOSA, downsampled, iri_term, values
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
     from pyspark.sql import Column, DataFrame
+
+    from triplewire.clients.sparql import SparqlClient
+
+    from .archive import Archive
+    from .slices import Slice
 
 Statistic: TypeAlias = Literal["min", "max", "mean", "count", "last"]
 STATISTICS: Final[tuple[Statistic, ...]] = ("min", "max", "mean", "count", "last")
@@ -31,6 +42,98 @@ _TIME: Final = "http://www.w3.org/2006/time#"
 _TYPE: Final = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
 _LABEL: Final = "<http://www.w3.org/2000/01/rdf-schema#label>"
 _NAME_DIGITS: Final = 32
+_AT_ONCE: Final = 500
+
+
+def write_parts(
+    quads: DataFrame,
+    out: str,
+    settings: PartSettings | None = None,
+    *,
+    mapping: str = "",
+    sources: tuple[str, ...] = (),
+) -> Manifest:
+    """Lines of N-Quads (column `line`, without line ends, no blank nodes) as parts with their manifest.
+
+    Raises:
+        HistoryError: there are parts already, and they shall not be overwritten, or it can't be written there.
+    """
+    written = write_records(records_of(quads), out, settings or PartSettings(), None)
+    manifest = Manifest(summary(quads.sparkSession, written).parts, mapping, sources)
+    finish(written, manifest)
+    return manifest
+
+
+GRACE: Final = timedelta(hours=1)
+
+
+@dataclass(frozen=True, slots=True)
+class RolledUp:
+    """Samples of whole periods, and what observations they become."""
+
+    samples: DataFrame
+    rollup: Rollup
+
+    def write(self, out: str) -> Manifest:
+        """As parts in a directory, in place of those that are there.
+
+        Raises:
+            HistoryError: it can't be written.
+            ValueError: the base is no IRI.
+        """
+        told = f"{self.rollup.every} {' '.join(self.rollup.statistics)}"
+        lines = rollup_lines(self.samples, self.rollup)
+        return write_parts(
+            lines, out, PartSettings(overwrite=True), mapping=told, sources=(self.rollup.archive,)
+        )
+
+    def close(self) -> None:
+        """Let go of the samples, which Spark keeps."""
+        self.samples.unpersist()
+
+    def results(self) -> Iterator[tuple[str, float]]:
+        """Each observation and its number, as they come."""
+        for row in results(self.samples, self.rollup).toLocalIterator():
+            yield row.observation, row.number
+
+
+def rolled_up(archive: Archive, wanted: Slice, rollup: Rollup, grace: timedelta) -> RolledUp:
+    """The periods that lie in the slice as a whole, and had ended `grace` before the archive's last change.
+
+    Raises:
+        HistoryError: there is no archive.
+        ValueError: an IRI is none.
+    """
+    one = timedelta(hours=1) if rollup.every == "hour" else timedelta(days=1)
+    end = min(wanted.end, last_change(archive) - grace)
+    whole = replace(
+        wanted, start=_cut(wanted.start + one - timedelta(microseconds=1), one), end=_cut(end, one)
+    )
+    found = values(archive.changes(), whole, archive.since().date())
+    # Read twice where it is loaded: for what is not true any more, and for the parts.
+    return RolledUp(downsampled(found, rollup.every).cache(), replace(rollup, archive=archive.whole().name))
+
+
+def last_change(archive: Archive) -> datetime:
+    """When the last change was made that is in the archive; when it began where there is none.
+
+    Raises:
+        HistoryError: there is no archive.
+    """
+    changes = archive.changes()
+    (day,) = changes.agg(F.max("day")).first() or (None,)
+    if day is None:
+        return archive.since()
+    (micros,) = changes.filter(F.col("day") == F.lit(day)).agg(F.max(F.unix_micros("time"))).first() or (0,)
+    return _EPOCH + timedelta(microseconds=int(micros))
+
+
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+def _cut(moment: datetime, period: timedelta) -> datetime:
+    """The beginning of the hour or day (UTC) that a moment is in."""
+    return moment - (moment - _EPOCH) % period
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,3 +269,31 @@ def results(samples: DataFrame, rollup: Rollup) -> DataFrame:
         .select(F.explode(pairs).alias("pair"))
         .select("pair.*")
     )
+
+
+def outdated_updates(results: Iterable[tuple[str, float]], graph: str | None) -> Iterator[str]:
+    """SPARQL updates that delete every other result of these observations (IRIs in brackets) in a graph."""
+    rest = iter(results)
+    while some := list(islice(rest, _AT_ONCE)):
+        rows = " ".join(f"({observation} {_double(number)})" for observation, number in some)
+        where = f"?o <{SOSA}hasSimpleResult> ?old"
+        block = where if graph is None else f"GRAPH <{graph}> {{ {where} }}"
+        yield f"DELETE {{ {block} }} WHERE {{ VALUES (?o ?new) {{ {rows} }} {block} FILTER (?old != ?new) }}"
+
+
+def take_away(client: SparqlClient, results: Iterable[tuple[str, float]], graph: str | None) -> None:
+    """Delete the results that are not true any more because an observation came late; the others stay, and nobody is told.
+
+    A roll-up's IRI is the same whatever its result is, so without this the old result would stand beside the new one.
+
+    Raises:
+        BrokerRefused: the broker says no.
+        ConnectionLost: it does not answer.
+    """
+    for update in outdated_updates(results, graph):
+        client.update(update)
+
+
+def _double(number: float) -> str:
+    text = repr(number)
+    return text if "e" in text else f"{text}e0"  # without an exponent SPARQL takes it for a decimal

@@ -1,4 +1,4 @@
-"""Values between two times, from an archive: of a sensor's observations, or of one subject's property.
+"""Queries an archive for the values between two times: of a sensor's observations, or of one subject's property.
 
 An observation is a subject with `sosa:madeBySensor`, `sosa:resultTime` and `sosa:hasSimpleResult` in one graph (SOSA,
 W3C Recommendation 2017-10-19, section 4.3), and perhaps `sosa:observedProperty`; every combination of their values is a
@@ -15,26 +15,72 @@ says so by `within`, and other days are not touched.  What was there before the 
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeAlias
 
 from pyspark.sql import functions as F  # noqa: N812
 
-from .ntriples_columns import iri_term, moment_of, number_of
+from triplewire.clients.historic.errors import HistoryError
+from triplewire.clients.historic.journal.change_rows import QUAD
+
+from .archive import told
 
 if TYPE_CHECKING:
     import datetime as dt
+    from collections.abc import Iterator, Sequence
 
     from pyspark.sql import Column, DataFrame
+
+    from .archive import Archive
 
 SOSA: Final = "http://www.w3.org/ns/sosa/"
 _SENSOR, _PROPERTY, _TIME, _VALUE = (
     f"<{SOSA}{name}>" for name in ("madeBySensor", "observedProperty", "resultTime", "hasSimpleResult")
 )
-_QUAD: Final = ("graph", "subject", "predicate", "object")
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 Every: TypeAlias = Literal["minute", "hour", "day"]
+_XSD: Final = "http://www.w3.org/2001/XMLSchema#"
+_NUMBER: Final = r'^"([+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)"(?:\^\^<[^>]*>)?$'
+# XSD 1.1 dateTime without what Spark has no moments for: years of more than four digits, or before the first.
+_MOMENT: Final = (
+    r'^"([0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]+)?(?:Z|[+-][0-9]{2}:[0-9]{2})?)"'
+    rf"\^\^<{_XSD}dateTime(?:Stamp)?>$"
+)
+_MICROSECONDS: Final = r"(\.[0-9]{6})[0-9]+"
+_BAD_IN_IRI: Final = re.compile(r'[\x00-\x20<>"{}|^`\\]')
+
+
+class Answer(NamedTuple):
+    """Names, and rows in order as they come: what is held of them is a partition of Spark's."""
+
+    columns: list[str]
+    rows: Iterator[Sequence[Any]]
+
+
+def ask(archive: Archive, wanted: Slice, every: Every | None = None) -> Answer:
+    """Values by time, or samples of each minute, hour or day.
+
+    Raises:
+        HistoryError: there is no archive, it can't be read, or does not reach back to `as_of`; also from the rows.
+        ValueError: an IRI is none.
+    """
+    since = archive.since()
+    if wanted.as_of is not None and wanted.as_of < since:
+        raise HistoryError(f"the archive begins at {since.isoformat()}: what was there before is not known")
+    with told():
+        found = values(archive.changes(), wanted, since.date())
+        if every is None:
+            found = found.orderBy("time", "sequence", "observation", "value")
+        else:
+            found = downsampled(found, every).orderBy("start", "sensor", "property")
+        return Answer(found.columns, _rows(found.toLocalIterator()))
+
+
+def _rows(rows: Iterator[Sequence[Any]]) -> Iterator[Sequence[Any]]:
+    with told():
+        yield from rows
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -136,11 +182,11 @@ def _facts(changes: DataFrame, wanted: Slice) -> DataFrame:
     if wanted.as_of is None:
         return (
             changes.filter("added")
-            .groupBy(*_QUAD)
+            .groupBy(*QUAD)
             .agg(F.min("sequence").alias("sequence"), F.min("time").alias("time"))
         )
     return (
-        changes.groupBy(*_QUAD)
+        changes.groupBy(*QUAD)
         .agg(
             F.max_by("added", "sequence").alias("added"),
             F.max("sequence").alias("sequence"),
@@ -185,3 +231,27 @@ def _moment(moment: datetime) -> Column:
 
 def _day(moment: datetime) -> Column:
     return F.lit(moment.astimezone(UTC).date())
+
+
+def number_of(term: Column) -> Column:
+    """A literal as a double, whatever its datatype calls it; null for what is no finite decimal number."""
+    text = F.regexp_extract(term, _NUMBER, 1)
+    number = F.when(text != "", text).try_cast("double")
+    return F.when(F.abs(number) < F.lit(float("inf")), number)
+
+
+def moment_of(term: Column) -> Column:
+    """An xsd:dateTime or xsd:dateTimeStamp to the microsecond; UTC where it has no zone, null for anything else."""
+    text = F.regexp_replace(F.regexp_extract(term, _MOMENT, 1), _MICROSECONDS, "$1")
+    return F.when(text != "", text).try_cast("timestamp")
+
+
+def iri_term(iri: str) -> str:
+    """An IRI as N-Triples writes it.
+
+    Raises:
+        ValueError: it has a character that no IRI has, or no scheme.
+    """
+    if _BAD_IN_IRI.search(iri) or ":" not in iri:
+        raise ValueError(f"{iri!r} is not a whole IRI")
+    return f"<{iri}>"

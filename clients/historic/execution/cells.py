@@ -9,8 +9,7 @@ from pyspark.sql import Column
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 from pyspark.sql import types as T  # noqa: N812 - likewise
 
-from triplewire.clients.historic.plan import Moment, Number
-from triplewire.clients.historic.reasons import Reason
+from triplewire.clients.historic.plan import Moment, Number, Reason
 
 from .moments import moment, moment_of, spelled
 from .numbers_read import (

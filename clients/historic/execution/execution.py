@@ -13,14 +13,13 @@ from typing import TYPE_CHECKING, Final
 
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
-from triplewire.clients.historic.reasons import Reason
+from triplewire.clients.historic.plan import Reason
 from triplewire.clients.historic.sources.table import BLOCK, FAULT, FILE, PLACE, RAW
 
 from .records import LINE, no_record, record_of, records_of, rejected_record
 from .statements import Said, as_line, statements
-from .steps import SOUND
 from .term_maps import Made, TermMaps
-from .texts import Texts
+from .texts import SOUND, Texts
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -12,12 +12,12 @@ from urllib.parse import quote
 from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat, parse, serialize
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
-from triplewire.clients.historic.reasons import Reason
+from triplewire.clients.historic.lexical import genid
+from triplewire.clients.historic.plan import Reason
 from triplewire.clients.historic.sources.files import base_of, below, files_at, paths_of, size_of
 from triplewire.clients.historic.sources.table import BLOCK, FAULT, FILE, PLACE, RAW, ROW, Table
-from triplewire.clients.historic.spark.arrow import in_arrow
+from triplewire.clients.historic.spark.session import in_arrow
 
-from .blank_nodes import genid
 from .execution import rejected
 from .records import LINE, records_of
 

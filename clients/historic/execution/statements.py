@@ -12,15 +12,15 @@ from typing import TYPE_CHECKING, Final
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from .records import MADE_BY, OBSERVATION, RESULT_TIME, TYPE, Record, micros, record_of
-from .steps import LINES
 from .term_maps import Made
+from .texts import LINES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable, Sequence
 
     from pyspark.sql import Column
 
-    from .steps import Steps
+    from .texts import Steps
 
 _END: Final = "\n"
 

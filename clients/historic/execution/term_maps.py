@@ -14,24 +14,22 @@ from urllib.parse import quote
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 from pyspark.sql import types as T  # noqa: N812 - likewise
 
-from triplewire.clients.historic.lexical import IRI, LANGUAGE_TAG, SCHEME
+from triplewire.clients.historic.lexical import IRI, LANGUAGE_TAG, SCHEME, genid
 from triplewire.clients.historic.plan import (
     Constant,
     Encoding,
     Expression,
     Lookup,
+    Reason,
     Reference,
     Template,
     TermMap,
     TermType,
 )
-from triplewire.clients.historic.reasons import Reason
 
-from .blank_nodes import genid
-from .iri_patterns import is_safe_start
 from .numbers_read import XSD
-from .steps import TERM
-from .terms import encoded, escaped, escaped_text, is_bad_iri, is_bad_language, resolved
+from .terms import encoded, escaped, escaped_text, is_bad_iri, is_bad_language, is_safe_start, resolved
+from .texts import TERM
 
 if TYPE_CHECKING:
     from collections.abc import Callable

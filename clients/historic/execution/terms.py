@@ -2,18 +2,42 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
-from triplewire.clients.historic.lexical import IUNRESERVED, LANGUAGE_TAG, UNRESERVED
+from triplewire.clients.historic.lexical import (
+    GROUPS,
+    IUNRESERVED,
+    LANGUAGE_TAG,
+    PRIVATE,
+    SCHEME,
+    UCSCHAR,
+    UNRESERVED,
+)
 from triplewire.clients.historic.plan import Encoding
-
-from .iri_patterns import ABSOLUTE, BAD_BRACKETS, SHAPE, STRAY_PERCENT
 
 if TYPE_CHECKING:
     from pyspark.sql import Column
 
+# IRIs as Java's regular expressions read them: without groups in loops, which overflow its stack on long texts.
+_NAME: Final = rf"{IUNRESERVED}!$&'()*+,;=%"
+_AUTHORITY: Final = rf"(?:[{_NAME}:]*+@)?(?:\[[0-9A-Fa-f:]++\]|[{_NAME}]*+)(?::[0-9]*+)?"
+_PATH: Final = f"[{_NAME}:@/]*+"
+
+SHAPE: Final = f"^{SCHEME}(?://{_AUTHORITY}(?:/{_PATH})?|(?!//){_PATH})(?:\\?[{_NAME}{PRIVATE}:@/?]*+)?(?:#[{_NAME}:@/?]*+)?\\z"
+"""An absolute IRI (RFC 3987 2.2), but for what follows its percent signs, and what is in its brackets."""
+
+STRAY_PERCENT: Final = "%(?![0-9A-Fa-f]{2})"
+"""A percent sign that encodes nothing."""
+
+
+BAD_BRACKETS: Final = rf"^{SCHEME}//[^/?#]*\[(?!(?:{GROUPS}{{7}}|(?!(?:[^:\]]*:){{8}})(?:{GROUPS}{{0,6}})?::(?:{GROUPS}{{0,6}})?)\])"
+"""An IPv6 address that is none (RFC 3986 3.2.2), with the exceptions of `lexical`."""
+
+# All of what comes before the first value: then whatever is percent-encoded in it can't break it.
+_SAFE_START: Final = re.compile(rf"{SCHEME}(?://[^/?#\[\]]*/|(?!/)|/(?!/)[^/])")
 _ESCAPES: Final = (
     ("\\", "\\\\"),
     ('"', '\\"'),
@@ -23,7 +47,11 @@ _CONTROLS: Final = tuple(chr(code) for code in (*range(0x08), 0x0B, *range(0x0E,
 # What JSON leaves as it is and N-Quads does not.
 _BEYOND_JSON: Final = tuple((char, f"\\u{ord(char):04X}") for char in "\x7f\ufffe\uffff")
 _ESCAPED: Final = r"[\x00-\x1F\"\\\\\x7F\uFFFE\uFFFF]"
-_UCSCHAR: Final = IUNRESERVED.removeprefix(UNRESERVED)
+
+
+def is_safe_start(text: str) -> bool:
+    """Whether an IRI that begins like this stays one, whatever percent-encoded text and what the template has follows."""
+    return _SAFE_START.match(text) is not None and not text.endswith(":")
 
 
 def escaped(text: Column) -> Column:
@@ -54,10 +82,10 @@ def encoded(text: Column, encoding: Encoding) -> Column:
     plain = text.rlike(rf"^[{UNRESERVED}]*\z")
     if encoding is Encoding.URI:
         return F.when(plain, text).otherwise(_form_encoded(text))
-    pieces = F.regexp_extract_all(text, F.lit(f"([{_UCSCHAR}]+|[^{_UCSCHAR}]+)"), F.lit(1))
+    pieces = F.regexp_extract_all(text, F.lit(f"([{UCSCHAR}]+|[^{UCSCHAR}]+)"), F.lit(1))
     kept = F.transform(
         pieces,
-        lambda piece: F.when(piece.rlike(f"^[{_UCSCHAR}]"), piece).otherwise(_form_encoded(piece)),
+        lambda piece: F.when(piece.rlike(f"^[{UCSCHAR}]"), piece).otherwise(_form_encoded(piece)),
     )
     ascii_ = text.rlike(r"^[\x00-\x7F]*\z")
     return F.when(plain, text).when(ascii_, _form_encoded(text)).otherwise(F.array_join(kept, ""))
@@ -65,7 +93,7 @@ def encoded(text: Column, encoding: Encoding) -> Column:
 
 def resolved(text: Column, base: str) -> Column:
     """What is no absolute IRI goes behind the base, as it is (R2RML 7.3)."""
-    return F.when(text.rlike(ABSOLUTE), text).otherwise(F.concat(F.lit(base), text))
+    return F.when(text.rlike(f"^{SCHEME}"), text).otherwise(F.concat(F.lit(base), text))
 
 
 def is_bad_iri(iri: Column) -> Column:

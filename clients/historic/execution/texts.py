@@ -19,25 +19,54 @@ from triplewire.clients.historic.plan import (
     Lookup,
     Moment,
     Number,
+    Reason,
     Reference,
     Template,
     TermMap,
 )
-from triplewire.clients.historic.reasons import Reason
-from triplewire.clients.historic.sources.json_values import all_of, at_each
+from triplewire.clients.historic.sources.table import all_of, at_each
 
 from .cells import Flag, Read, read
-from .steps import ENCODED, JOINED, TEXT, Steps
 from .terms import encoded
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable, Mapping
 
+    from pyspark.sql import DataFrame
+
     from triplewire.clients.historic.plan import Reading
     from triplewire.clients.historic.sources.table import Table
 
-
+# Each value takes six steps: the cell, what it is, its spelling, its digits or what a clock showed, the moment of that, its text.
+TEXT: Final = 5
+# One that is joined takes six more behind them.
+JOINED: Final = 6
+ENCODED: Final = 12
+TERM: Final = 13
+SOUND: Final = 14
+LINES: Final = 15
 _LONGEST: Final = 60
+
+
+class Steps:
+    """Makes columns one step after the other, each from those before, so that what several rules need is made once."""
+
+    def __init__(self) -> None:
+        self._steps: list[dict[Hashable, tuple[str, Column]]] = [{} for _ in range(LINES + 1)]
+
+    def put(self, step: int, key: Hashable, column: Column) -> Column:
+        """The column of that key, which is this one if there is none yet."""
+        known = self._steps[step]
+        if key not in known:
+            known[key] = (f"_{step}_{len(known)}", column)
+        return F.col(known[key][0])
+
+    def on(self, frame: DataFrame) -> DataFrame:
+        """The frame with all columns; Spark leaves out those that nothing uses."""
+        for step in self._steps:
+            if step:
+                frame = frame.select("*", *[column.alias(name) for name, column in step.values()])
+        return frame
 
 
 def explained(reference: Reference, value: Column, type_: T.DataType, expected: str) -> Column:

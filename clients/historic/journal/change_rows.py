@@ -24,6 +24,7 @@ SCHEMA: Final = (
     "sequence bigint, time timestamp, client string, added boolean, "
     "graph string, subject string, predicate string, object string"
 )
+QUAD: Final = ("graph", "subject", "predicate", "object")
 _ARROW: Final = pa.schema(
     [
         ("sequence", pa.int64()),

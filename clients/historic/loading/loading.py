@@ -1,21 +1,29 @@
-"""Parts into a running broker, going on where a load before came to (`offline.py` has the other way)."""
+"""Loads parts into a broker: a running one, going on where a load before came to, or the directory of a stopped one."""
 
 from __future__ import annotations
 
 import os
+import time
 from typing import TYPE_CHECKING
 
-from triplewire.clients.historic.part_files import PartFiles, is_local
+from pyoxigraph import RdfFormat
+
+from triplewire.clients.historic.part_files import PartFiles, PartsError, is_local
 
 from .online import Loaded, OnlineLoad, OnlineSettings
-from .progress_file import START, progress_file
+from .resume import START, progress_file
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from pathlib import Path
 
     from pyspark.sql import SparkSession
 
+    from triplewire.clients.historic.part_files import Fetch
     from triplewire.clients.sparql import SparqlClient
+
+
+_MISSING = "java.io.FileNotFoundException"
 
 
 def open_parts(directory: str, spark: Callable[[], SparkSession] | None = None) -> PartFiles:
@@ -26,8 +34,6 @@ def open_parts(directory: str, spark: Callable[[], SparkSession] | None = None) 
     """
     if is_local(directory) or spark is None:
         return PartFiles(directory)
-    from .remote_files import fetch_with  # noqa: PLC0415 - parts in a folder are loaded without Spark
-
     return PartFiles(directory, fetch_with(spark(), directory))
 
 
@@ -50,3 +56,63 @@ def load_into_broker(  # noqa: PLR0913 - three are what and where, three have de
     if anew:
         progress.keep(START)
     return OnlineLoad(client, files, progress, settings, told=told).run()
+
+
+def load_offline(
+    files: PartFiles,
+    data: Path,
+    *,
+    engine: str | None = None,
+    graph: str | None = None,
+    told: Callable[[int], None] = lambda _: None,
+) -> float:
+    """Load all parts into the directory of a stopped broker, at the speed of Oxigraph's bulk loader.
+
+    That makes one snapshot where the directory is new, else changes, and of what is new only.
+    `told` hears of the bytes read, all in all.  Returns the seconds that it took.  A load that was interrupted is
+    started again from its beginning, and comes to the same.
+
+    Raises:
+        StoreError: a broker has the directory, or it can't be written.
+        JournalDamaged: what is kept there can't be trusted.
+        PartsError: the parts can't be read; nothing of them is there.
+    """
+    # Here, so that loading into a running broker loads no engine.
+    from triplewire.broker.dataset.offline import OfflineLoad  # noqa: PLC0415
+
+    began, read = time.monotonic(), 0
+
+    def heard(size: int) -> None:
+        nonlocal read
+        read += size
+        told(read)
+
+    with OfflineLoad(data, engine) as into:
+        try:
+            into.load(files.stream(heard), RdfFormat.N_QUADS, files.directory, graph)
+        except SyntaxError as error:
+            raise PartsError(f"{files.directory}: {error}") from error
+    return time.monotonic() - began
+
+
+def fetch_with(spark: SparkSession, directory: str) -> Fetch:
+    """Copies files of that directory (HDFS, S3, ...) to this machine; one that is not there is a FileNotFoundError."""
+    from py4j.protocol import Py4JJavaError  # noqa: PLC0415 - parts in a folder are loaded without Spark
+
+    def fetch(name: str, to: Path) -> None:
+        # No public way leads to Hadoop's file systems
+        java = spark._jvm  # noqa: SLF001
+        assert java is not None
+        there = java.org.apache.hadoop.fs.Path(directory.rstrip("/"), name)
+        here = java.org.apache.hadoop.fs.Path(to.resolve().as_uri())
+        try:
+            system = there.getFileSystem(spark._jsc.hadoopConfiguration())  # noqa: SLF001
+            # The raw local file system: no .crc file beside the copy
+            system.copyToLocalFile(False, there, here, True)
+        except Py4JJavaError as error:
+            cause = error.java_exception
+            if cause.getClass().getName() == _MISSING:
+                raise FileNotFoundError(f"{directory}/{name}") from error
+            raise PartsError(f"{directory}/{name} can't be read: {cause.getMessage()!s:.300}") from error
+
+    return fetch

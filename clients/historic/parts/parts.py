@@ -1,4 +1,4 @@
-"""Quads as parts: files of N-Quads, sorted and without duplicates, and a manifest that names them in order.
+"""Writes quads as parts: files of N-Quads, sorted and without duplicates, and a manifest that says what they hold.
 
 Spark's own writer makes them, so `out` may be any path that Spark knows, and a task that is done twice leaves one file.  Below `out`:
 
@@ -16,22 +16,30 @@ from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Final
 from uuid import uuid4
 
+from pyspark.sql import Observation
+from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.execution.records import QUADS
+from triplewire.clients.historic.execution.records import QUADS, SENSOR, SUBJECT, TIME, TYPED
 from triplewire.clients.historic.spark.hadoop import Folder
 
-from .shares import PART_BYTES, Sample, shares_of
-from .subjects import put_together
+from .report import Coverage
+from .sorting import CONFLICT, MOST_PARTS, NUMBERS, PART_BYTES, TOLD, Sample, put_together, shares_of, told_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from pyspark.sql import DataFrame, SparkSession
+    from pyspark.sql import Column, DataFrame, SparkSession
 
 MANIFEST: Final = "manifest.json"
 COMPRESSIONS: Final = ("gzip", "none")
 _RECORDS: Final = "records-"
 _NUMBER: Final = re.compile(r"part-([0-9]+)-[^/]*$")
+MOST_SENSORS: Final = 1000
+# The numbers that Spark gives to sets of (file, sensor): a bit for each that it is not of.
+_FILES: Final = 0b01
+_SENSORS: Final = 0b10
+_ALL: Final = 0b11
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +106,7 @@ class Written:
 
     def parts(self, counted: Mapping[int, tuple[int, int]]) -> tuple[Part, ...]:
         """The parts by their names; `counted` are lines and bytes by the number that each has in its name."""
-        names = Folder(self.folder.spark, self.of(QUADS)).names("part-")
+        names = self.folder.names(f"{self.name}/kind={QUADS}", "part-")
         numbered = sorted((number_of(name), name) for name in names)
         return tuple(Part(f"{self.name}/kind={QUADS}/{name}", *counted[number]) for number, name in numbered)
 
@@ -118,7 +126,7 @@ def number_of(name: str) -> int:
 def write_records(records: DataFrame, out: str, settings: PartSettings, sample: Sample | None) -> Written:
     """Quads and rejected rows, sorted, each once; without a sample as one part.
 
-    Beside the quads of each subject goes a row that tells of them (`quality.py`).
+    Beside the quads of each subject goes a row that tells of them (`summary`).
     """
     spark = records.sparkSession
     folder = Folder(spark, out)
@@ -129,7 +137,7 @@ def write_records(records: DataFrame, out: str, settings: PartSettings, sample: 
             )
         folder.remove(MANIFEST)
     # What a run left that was cut off, or is overwritten now.
-    for left in folder.names(_RECORDS):
+    for left in folder.names(start=_RECORDS):
         folder.remove(left)
     # A name of its own: tasks of a run that was cut off may still be at work.
     name = f"{_RECORDS}{uuid4().hex[:12]}"
@@ -167,3 +175,98 @@ def finish(written: Written, manifest: Manifest) -> None:
 def mapping_hash(mapping: Any) -> str:
     """Tells one plan from another: dataclasses write themselves in full."""
     return hashlib.sha256(repr(mapping).encode()).hexdigest()
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """See `Report` for the fields; `rows` are those that were not rejected."""
+
+    rows: int = 0
+    duplicates: int = 0
+    parts: tuple[Part, ...] = ()
+    observations: int = 0
+    first: str | None = None
+    last: str | None = None
+    sensor_count: int = 0
+    sensors: tuple[Coverage, ...] = ()
+    notes: tuple[str, ...] = ()
+
+
+def summary(spark: SparkSession, written: Written) -> Summary:
+    """What the parts hold: what there is of each file, of each sensor, and of all, in one query.
+
+    It is read from what was told of each subject while its quads were written, a tenth of them in size; that is removed.
+    """
+    if not written.has(TOLD):
+        return Summary()
+    sensors = Observation("sensors")
+    told = (
+        _by_file_and_sensor(_subjects(spark.read.text(written.of(TOLD)), has_large=written.has_large))
+        .groupingSets([["file"], ["sensor"], []], "file", "sensor")
+        .agg(
+            F.grouping_id().alias("set"),
+            *[F.sum(name).alias(name) for name in (*NUMBERS, "observations", "made", "conflicts")],
+            F.min(CONFLICT).alias(CONFLICT),
+            _written(F.min("first")).alias("first"),
+            _written(F.max("last")).alias("last"),
+        )
+        .where((F.col("set") != _SENSORS) | F.col("sensor").isNotNull())
+        .observe(sensors, F.count_if(F.col("set") == _SENSORS).alias("count"))
+        .orderBy(F.col("set") == _SENSORS, F.desc("made"), "sensor")
+        .limit(MOST_PARTS + 2 + MOST_SENSORS)
+    )
+    rows = told.collect()
+    files = {number_of(row["file"]): (row["lines"], row["bytes"]) for row in rows if row["set"] == _FILES}
+    (all_,) = (row for row in rows if row["set"] == _ALL)
+    found = [row for row in rows if row["set"] == _SENSORS][:MOST_SENSORS]
+    written.drop(TOLD)
+    return Summary(
+        all_["rows"],
+        all_["again"],
+        written.parts(files),
+        observations=all_["observations"] or 0,
+        first=all_["first"],
+        last=all_["last"],
+        sensor_count=sensors.get["count"],
+        sensors=tuple(Coverage(row["sensor"], row["made"], row["first"], row["last"]) for row in found),
+        notes=(_conflicts(all_["conflicts"], all_[CONFLICT]),) if all_["conflicts"] else (),
+    )
+
+
+def _conflicts(count: int, example: str) -> str:
+    return (
+        f"observations with more than one value: {count:,}, as {example}.  Rows have the same sensor, property and"
+        " time: name the column that tells them apart, or the `zone` if it is the hour that comes twice in autumn"
+    )
+
+
+def _by_file_and_sensor(subjects: DataFrame) -> DataFrame:
+    return subjects.groupBy("file", SENSOR).agg(
+        *[F.sum(name).alias(name) for name in NUMBERS],
+        F.count_if(TYPED).alias("observations"),
+        F.count(SENSOR).alias("made"),
+        F.count(CONFLICT).alias("conflicts"),
+        F.min(CONFLICT).alias(CONFLICT),
+        F.min(TIME).alias("first"),
+        F.max(TIME).alias("last"),
+    )
+
+
+def _subjects(texts: DataFrame, *, has_large: bool) -> DataFrame:
+    """One row for each subject: the very large ones were told of line by line."""
+    told = told_of(texts)
+    if not has_large:
+        return told
+    large = (
+        told.where(F.col(SUBJECT).isNotNull())
+        .groupBy("file", SUBJECT)
+        .agg(
+            *[F.sum(name).alias(name) for name in NUMBERS],
+            *[F.max(name).alias(name) for name in (TYPED, TIME, SENSOR, CONFLICT)],
+        )
+    )
+    return told.where(F.col(SUBJECT).isNull()).unionByName(large)
+
+
+def _written(time: Column) -> Column:
+    return F.concat(F.replace(time.cast("string"), F.lit(" "), F.lit("T")), F.lit("Z"))

@@ -10,14 +10,14 @@ import json
 from functools import reduce
 from typing import TYPE_CHECKING, Any, Final
 
+from pyspark.sql import Window
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.sources.files import shown, start_of
-from triplewire.clients.historic.sources.table import BLOCK, FILE, PLACE, RAW
+from triplewire.clients.historic.sources.table import BLOCK, FILE, HEIGHT, PLACE, RAW
 from triplewire.clients.historic.spark.hadoop import Folder
 
-from .lines import numbered
-from .subjects import REJECTED
+from .sorting import REJECTED
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -68,7 +68,7 @@ class Quarantine:
         """For each reason the first row that was written there, in words."""
         found: dict[str, str] = {}
         folder = Folder(self._spark, path)
-        for name in folder.names("part-"):
+        for name in folder.names(start="part-"):
             for line in start_of(self._spark, f"{folder.uri}/{name}").splitlines():
                 row = json.loads(line)
                 for reason in row["reasons"]:
@@ -91,3 +91,30 @@ def _counted(rows: DataFrame) -> dict[str | None, int]:
     reasons = F.array_append(F.col("reasons"), F.lit(None).cast("string"))
     counted = rows.select(F.explode(reasons).alias("reason")).groupBy("reason").count().toLocalIterator()
     return {row["reason"]: row["count"] for row in counted}
+
+
+def numbered(rows: DataFrame, table: Table) -> DataFrame:
+    """The rows (with `file`, `block` and `place`) with a column `line`, from 1; null where it can't be told any more.
+
+    Counting lines while they are read would bind each file to one task.  So a row only has the byte at which its split begins and
+    a number that grows by one from row to row; here the lines of the splits before are counted, in files that have such rows.
+    """
+    files = rows.select(FILE).distinct()
+    lines = table.lines.join(F.broadcast(files), FILE, "left_semi")
+    if HEIGHT in lines.columns:
+        return _by_height(rows, lines)
+    splits = lines.groupBy(FILE, BLOCK).agg(F.min(PLACE).alias("_first"), F.count("*").alias("_count"))
+    before = Window.partitionBy(FILE).orderBy(BLOCK).rowsBetween(Window.unboundedPreceding, -1)
+    starts = splits.withColumn("_before", F.coalesce(F.sum("_count").over(before), F.lit(0)))
+    # Rows of a JSON document and of Parquet are numbered from the start; what is not read there is no row.
+    found = rows.join(F.broadcast(starts), [FILE, BLOCK], "left")
+    line = F.col("_before") + F.col(PLACE) - F.col("_first") + 1
+    return found.withColumn("line", line).drop("_first", "_count", "_before")
+
+
+def _by_height(rows: DataFrame, lines: DataFrame) -> DataFrame:
+    """Rows that take several lines: the heights of all rows before them are added up."""
+    before = Window.partitionBy(FILE).orderBy(PLACE).rowsBetween(Window.unboundedPreceding, -1)
+    starts = lines.select(FILE, PLACE, F.coalesce(F.sum(HEIGHT).over(before), F.lit(0)).alias("_before"))
+    found = rows.join(starts, [FILE, PLACE], "left")
+    return found.withColumn("line", F.col("_before") + 1).drop("_before")

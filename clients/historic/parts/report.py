@@ -1,15 +1,19 @@
-"""What a run made of its sources, as JSON and as a text."""
+"""What a run made of its sources, as JSON and as a text, and how many rows it may reject."""
 
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import asdict, dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Self
+
+from triplewire.clients.historic.errors import HistoryError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
 _MOST_SHOWN: Final = 20
+_WRITTEN = re.compile(r"(?P<number>[0-9]+(?:\.[0-9]+)?)\s*(?P<percent>%)?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +32,7 @@ class Report:
 
     `rejected` are rows, `reasons` how many rows have each (a row may have several); `duplicates` are quads that were made
     more than once; `observations` are subjects of type sosa:Observation.  `sensors` are those with most observations, at most
-    `quality.MOST_SENSORS`; `sensor_count` is how many there are.  `notes` say what was
+    `parts.MOST_SENSORS`; `sensor_count` is how many there are.  `notes` say what was
     taken to be so and may be otherwise; `examples` has a row for each reason.
     """
 
@@ -84,3 +88,41 @@ class Report:
                 lines.append(f"  and {self.sensor_count - _MOST_SHOWN:,} more")
         lines += [f"note           {note}" for note in self.notes]
         return "\n".join(lines)
+
+
+@dataclass(frozen=True, slots=True)
+class Limit:
+    """At most `count` rows, or at most a `share` (0 to 1) of all; what is None sets none."""
+
+    count: int | None = None
+    share: float | None = None
+
+    @classmethod
+    def of(cls, text: str) -> Self:
+        """`100` is a number of rows, `1%` and `0.5 %` are shares.
+
+        Raises:
+            HistoryError: it is neither.
+        """
+        found = _WRITTEN.fullmatch(text.strip())
+        if found is None or (found["percent"] is None and "." in found["number"]):
+            raise HistoryError(
+                f"{text!r} is no limit: it must be a number of rows, as 100, or a share, as 1%"
+            )
+        if found["percent"] is None:
+            return cls(count=int(found["number"]))
+        share = float(found["number"]) / 100
+        if share > 1:
+            raise HistoryError(f"{text!r} is no limit: a share is at most 100%")
+        return cls(share=share)
+
+    def allows(self, rejected: int, rows: int) -> bool:
+        """Whether so many of so many rows are within it."""
+        if self.count is not None and rejected > self.count:
+            return False
+        return self.share is None or rejected <= self.share * rows
+
+    def __str__(self) -> str:
+        if self.count is not None:
+            return f"{self.count} rows"
+        return f"{self.share:.6%}".rstrip("0%").rstrip(".") + "%" if self.share is not None else "no limit"

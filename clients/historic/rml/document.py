@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, parse
 
 from triplewire.broker.wire.marked_text import decoded
-from triplewire.clients.historic.mapping_problems import MappingError, Problem, near
+from triplewire.clients.historic.errors import MappingError, Problem, near
 
 from .vocabulary import IGNORED, PROPERTIES, UNSUPPORTED, word
 from .yarrrml import SUFFIXES, triples_of

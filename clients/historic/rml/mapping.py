@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from pyoxigraph import BlankNode, NamedNode
 
-from triplewire.clients.historic.mapping_problems import Problem, Problems
+from triplewire.clients.historic.errors import Problem, Problems
 from triplewire.clients.historic.plan import Constant, Join, Mapping, Rule, TermMap, TermType
 
 from .document import Document

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 
 from pyoxigraph import Literal
 
-from triplewire.clients.historic.mapping_problems import Problem, near
+from triplewire.clients.historic.errors import Problem, near
 from triplewire.clients.historic.plan import Source
-from triplewire.clients.historic.sources.json_paths import json_path
+from triplewire.clients.historic.references import json_path
 
 from .vocabulary import word
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from pyoxigraph import BlankNode, NamedNode
 
+from triplewire.clients.historic.errors import Problem, near
 from triplewire.clients.historic.lexical import IRI, LANGUAGE_TAG
-from triplewire.clients.historic.mapping_problems import Problem, near
 from triplewire.clients.historic.plan import (
     Constant,
     Encoding,
@@ -22,8 +22,7 @@ from triplewire.clients.historic.plan import (
     TermMap,
     TermType,
 )
-from triplewire.clients.historic.sources.json_paths import json_path
-from triplewire.clients.historic.templates import template
+from triplewire.clients.historic.references import json_path, template
 
 from .sources import unquoted
 from .vocabulary import word

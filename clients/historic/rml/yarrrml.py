@@ -14,8 +14,8 @@ from urllib.parse import quote
 import yaml
 from pyoxigraph import BlankNode, Literal, NamedNode
 
+from triplewire.clients.historic.errors import MappingError, Problem, Problems
 from triplewire.clients.historic.lexical import SCHEME
-from triplewire.clients.historic.mapping_problems import MappingError, Problem, Problems
 from triplewire.clients.historic.short_mapping.names import (
     PREFIXES,
     whole_iri,

@@ -18,8 +18,8 @@ from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 from urllib.parse import quote
 
+from triplewire.clients.historic.errors import Problem, near
 from triplewire.clients.historic.lexical import IRI
-from triplewire.clients.historic.mapping_problems import Problem, near
 from triplewire.clients.historic.plan import (
     Constant,
     Expression,
@@ -29,8 +29,7 @@ from triplewire.clients.historic.plan import (
     TermMap,
     TermType,
 )
-from triplewire.clients.historic.sources.json_paths import json_path
-from triplewire.clients.historic.templates import template
+from triplewire.clients.historic.references import json_path, template
 
 from .units import UNIT
 

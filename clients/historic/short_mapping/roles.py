@@ -8,9 +8,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
-from triplewire.clients.historic.sources.missing import number_of, pattern_of
+from triplewire.clients.historic.sources.missing import NO_NUMBERS, number_of, pattern_of
 
-from .readings import NO_NUMBERS
 from .sheet import NUMBER
 
 if TYPE_CHECKING:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from triplewire.clients.historic.mapping_problems import Problem, Problems, near
+from triplewire.clients.historic.errors import Problem, Problems, near
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -18,12 +18,11 @@ from pyspark.sql import functions as F  # noqa: N812 - the name by which all kno
 
 from triplewire.broker.wire.marked_text import encoding_of
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.reasons import Reason
+from triplewire.clients.historic.plan import Reason
 
 from .charsets import LOST, UTF_8, charset_of
 from .csv_layout import WHITESPACE, Layout, Wanted, layout_of
-from .files import files_at, paths_of, shown, size_of, start_of
-from .line_sample import sampled_lines
+from .files import files_at, paths_of, sampled_lines, shown, size_of, start_of
 from .table import BLOCK, FAULT, FILE, HEIGHT, PLACE, RAW, ROW, Table
 
 if TYPE_CHECKING:

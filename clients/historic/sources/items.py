@@ -14,12 +14,11 @@ from pyspark.sql import functions as F  # noqa: N812 - the name by which all kno
 
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import ItemError
-from triplewire.clients.historic.reasons import Reason
-from triplewire.clients.historic.spark.arrow import in_arrow
+from triplewire.clients.historic.plan import Reason
+from triplewire.clients.historic.spark.session import in_arrow
 
 from .files import files_at, paths_of, size_of
-from .json_values import unwrapped, wrapped
-from .table import BLOCK, FAULT, FILE, PLACE, RAW, ROW, Table
+from .table import BLOCK, FAULT, FILE, PLACE, RAW, ROW, Table, unwrapped, wrapped
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -12,14 +12,27 @@ from typing import TYPE_CHECKING, Final
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 from pyspark.sql import types as T  # noqa: N812 - likewise
 
-from triplewire.clients.historic.reasons import Reason
+from triplewire.clients.historic.plan import Reason
+from triplewire.clients.historic.references import json_path
 
 from .charsets import UTF_8, charset_of
-from .files import files_at, paths_of, size_of
-from .json_paths import json_path
-from .json_values import END, all_of, at_each, json_at, unwrapped, wrapped
-from .line_sample import sampled_lines
-from .table import BLOCK, FAULT, FILE, PLACE, RAW, ROW, Table, before_all
+from .files import files_at, paths_of, sampled_lines, size_of
+from .table import (
+    BLOCK,
+    END,
+    FAULT,
+    FILE,
+    PLACE,
+    RAW,
+    ROW,
+    Table,
+    all_of,
+    at_each,
+    before_all,
+    json_at,
+    unwrapped,
+    wrapped,
+)
 
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame, SparkSession

@@ -13,6 +13,13 @@ if TYPE_CHECKING:
     from pyspark.sql.types import DataType
 
 
+NO_NUMBERS = (
+    *("", "-", "--", "---", "?", "NaN", "NA", "N/A", "#N/A", "<NA>", "null", "(null)", "none", "nil"),
+    *("unknown", "unavailable", "missing", "no data"),
+)
+"""What loggers and spreadsheets write where there is no number."""
+
+
 def measured(value: Column, type_: DataType, missing: Sequence[str]) -> Column:
     """The value; null where it is one of these."""
     from pyspark.sql import functions as F  # noqa: N812, PLC0415 - the other functions serve without Spark

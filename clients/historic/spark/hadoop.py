@@ -1,4 +1,4 @@
-"""Small things that only Hadoop's file systems can do: write a file at once, tell whether there is one, remove."""
+"""Lists, reads, writes and removes small files in a folder of Hadoop's file systems: a local one, hdfs://, s3a://, ..."""
 
 from __future__ import annotations
 
@@ -21,7 +21,6 @@ class Folder:
     def __init__(self, spark: SparkSession, path: str) -> None:
         # No public way leads to Hadoop's file systems.
         self._java = cast("Any", spark._jvm)  # noqa: SLF001
-        self.spark = spark
         self.path = path.rstrip("/") or "/"
         with self._told("opened"):
             self._folder: Any = self._java.org.apache.hadoop.fs.Path(self.path)
@@ -39,12 +38,14 @@ class Folder:
         with self._told("read"):
             return bool(self._system.exists(self._path(name)))
 
-    def names(self, start: str) -> list[str]:
-        """The files and directories in it whose names begin like this, in order."""
+    def names(self, folder: str = ".", start: str = "") -> list[str]:
+        """What is in it, or in a folder below it, and begins like this, in order; nothing where that is not there."""
+        if not self.has(folder):
+            return []
         with self._told("read"):
-            if not self._system.exists(self._folder):
-                return []
-            found = [str(status.getPath().getName()) for status in self._system.listStatus(self._folder)]
+            found = [
+                str(status.getPath().getName()) for status in self._system.listStatus(self._path(folder))
+            ]
         return sorted(name for name in found if name.startswith(start))
 
     def remove(self, name: str) -> None:
@@ -64,6 +65,40 @@ class Folder:
             self._system.delete(self._path(name), False)
             if not self._system.rename(half, self._path(name)):
                 raise HistoryError(f"{self.path}/{name} can't be written: the file system refused the name")
+
+    def at(self, name: str) -> str:
+        """Where a file or folder is, for Spark."""
+        return f"{self.path}/{name}"
+
+    def read(self, name: str) -> str:
+        """The whole of a file.
+
+        Raises:
+            HistoryError: it can't be read.
+        """
+        with self._told("read"):
+            stream = self._system.open(self._path(name))
+            try:
+                return str(self._java.org.apache.commons.io.IOUtils.toString(stream, "UTF-8"))
+            finally:
+                stream.close()
+
+    def write_new(self, name: str, text: str) -> bool:
+        """A new file, in one step; False where one of that name is there, which stays.
+
+        Raises:
+            HistoryError: it can't be written.
+        """
+        with self._told("written"):
+            path, draft = self._path(name), self._path(f"{name}.draft")
+            stream = self._system.create(draft, True)
+            try:
+                stream.write(bytearray(text.encode()))
+                stream.hsync()
+            finally:
+                stream.close()
+            # Hadoop's rename does not replace, but a local folder's does.
+            return not self._system.exists(path) and bool(self._system.rename(draft, path))
 
     def _path(self, name: str) -> Any:
         return self._java.org.apache.hadoop.fs.Path(self._folder, name)

@@ -18,8 +18,10 @@ from pyspark.sql import SparkSession
 from .java import java_home
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
+    import pyarrow as pa
+    from pyspark.sql import DataFrame
 
 Session: TypeAlias = SparkSession  # for those who must not name pyspark
 
@@ -172,3 +174,13 @@ def _quiet() -> list[str]:
     if not isinstance(place, Path) or not place.is_file() or " " in str(place):
         return []
     return [f"-Dlog4j2.configurationFile={place.as_uri()}"]
+
+
+def in_arrow(
+    frame: DataFrame, made: Callable[[Iterator[pa.RecordBatch]], Iterator[pa.RecordBatch]], schema: str
+) -> DataFrame:
+    """What a function makes of the batches of a frame; the schema is of what it makes, as in SQL."""
+    with warnings.catch_warnings():
+        # PySpark warns of pandas 3, which is not asked for anything here.
+        warnings.simplefilter("ignore", FutureWarning)
+        return frame.mapInArrow(made, schema)

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.mapping_problems import MappingError, Problems, near
+from triplewire.clients.historic.errors import MappingError, Problems, near
 
 
 def test_no_problem_raises_nothing():

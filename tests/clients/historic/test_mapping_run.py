@@ -10,7 +10,7 @@ from pyoxigraph import RdfFormat, parse
 
 from triplewire.clients.historic.errors import HistoryError, SourceError, TooManyRejected
 from triplewire.clients.historic.mapping_run import RunSettings, run
-from triplewire.clients.historic.parts.limits import Limit
+from triplewire.clients.historic.parts.report import Limit
 from triplewire.clients.historic.plan import (
     Constant,
     Lookup,

@@ -8,7 +8,7 @@ import pytest
 from support.plain_mapping import plain_mapping
 
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.reasons import Reason
+from triplewire.clients.historic.plan import Reason
 
 EXAMPLES = Path(__file__).parents[3] / "conf" / "historic"
 WEATHER = """date,precipitation,temp_max,temp_min,wind,weather

@@ -13,7 +13,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, Triple, parse, 
 from support.examples import examples
 from support.rml_case import cases
 
-from triplewire.clients.historic.mapping_problems import MappingError, Problems
+from triplewire.clients.historic.errors import MappingError, Problems
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.plan import Mapping
 from triplewire.clients.historic.short_mapping.table import Table

@@ -20,6 +20,7 @@ from triplewire.clients.historic.plan import (
     Mapping,
     Moment,
     Number,
+    Reason,
     Reference,
     Rule,
     Source,
@@ -27,7 +28,6 @@ from triplewire.clients.historic.plan import (
     TermMap,
     TermType,
 )
-from triplewire.clients.historic.reasons import Reason
 
 SOURCE = Source("a.csv", "a.csv", "csv")
 SUBJECT = TermMap(Constant("urn:s"), TermType.IRI)

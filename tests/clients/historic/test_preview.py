@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from importlib import resources
 
+from triplewire.clients.historic.mapping_run import preview
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.preview import preview
 
 
 def test_each_says_why(spark, tmp_path):

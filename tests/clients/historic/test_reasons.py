@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from triplewire.clients.historic.reasons import Reason
+from triplewire.clients.historic.plan import Reason
 
 
 def test_a_reason_is_its_own_text():

@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.clients.historic.mapping_problems import Problem
+from triplewire.clients.historic.errors import Problem
 from triplewire.clients.historic.plan import Constant, Reference, Template
-from triplewire.clients.historic.templates import template
+from triplewire.clients.historic.references import template
 
 
 @pytest.mark.parametrize(

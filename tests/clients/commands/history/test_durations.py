@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import click
 import pytest
 
-from triplewire.clients.commands.history.durations import Duration, Time
+from triplewire.clients.commands.history.options import Duration, Time
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ FOLDER = "live/00000001/changes"
 
 
 class Files:
-    """A folder's names and texts, as `ArchiveFiles` has them."""
+    """A folder's names and texts, as `Folder` has them."""
 
     def __init__(self, path):
         self.path = path

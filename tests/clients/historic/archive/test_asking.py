@@ -10,8 +10,7 @@ import pytest
 
 from triplewire.clients.historic.archive.archive import Archive
 from triplewire.clients.historic.archive.archiving import ArchiveSettings, Archiving
-from triplewire.clients.historic.archive.asking import ask
-from triplewire.clients.historic.archive.slices import Slice
+from triplewire.clients.historic.archive.slices import Slice, ask
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.options import JournalOptions
 

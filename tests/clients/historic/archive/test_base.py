@@ -15,7 +15,7 @@ from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.segment import first_sequences
 from triplewire.broker.journal.snapshot_writer import write_draft
 from triplewire.broker.model import QuadDelta
-from triplewire.clients.historic.archive.base import dataset_before
+from triplewire.clients.historic.archive.archiving import dataset_before
 from triplewire.clients.historic.journal.options import JournalOptions
 from triplewire.clients.historic.journal.source import register
 

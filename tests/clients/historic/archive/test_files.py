@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.archive.files import ArchiveFiles
 from triplewire.clients.historic.errors import HistoryError
+from triplewire.clients.historic.spark.hadoop import Folder
 
 
 def test_a_file_is_new_or_it_is_not_written(spark, tmp_path):
     """Its text comes back; another one of its name is refused; what a crash left of one does not matter."""
-    files = ArchiveFiles(spark, str(tmp_path / "out"))
+    files = Folder(spark, str(tmp_path / "out"))
     assert files.names("manifest") == []
     assert files.write_new("manifest/1.json", "é\n")
     assert not files.write_new("manifest/1.json", "other")
@@ -29,4 +29,4 @@ def test_a_file_is_new_or_it_is_not_written(spark, tmp_path):
 def test_a_file_system_that_nobody_knows(spark):
     """Its path is in the error."""
     with pytest.raises(HistoryError, match="nofs://x/y"):
-        ArchiveFiles(spark, "nofs://x/y")
+        Folder(spark, "nofs://x/y")

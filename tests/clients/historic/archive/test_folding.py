@@ -9,8 +9,7 @@ import pytest
 from support.archives import archived, told
 
 from triplewire.clients.historic.archive.archive import Archive
-from triplewire.clients.historic.archive.archiving import ArchiveSettings, Archiving
-from triplewire.clients.historic.archive.folding import fold, write_generation
+from triplewire.clients.historic.archive.archiving import ArchiveSettings, Archiving, fold, write_generation
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.options import JournalOptions
 

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 from pyspark.sql import functions as F  # noqa: N812
 
-from triplewire.clients.historic.archive.ntriples_columns import iri_term, moment_of, number_of
+from triplewire.clients.historic.archive.slices import iri_term, moment_of, number_of
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 NUMBERS = {

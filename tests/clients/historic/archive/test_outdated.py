@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad, Store
 
-from triplewire.clients.historic.archive.outdated import outdated_updates, take_away
+from triplewire.clients.historic.archive.rollups import outdated_updates, take_away
 from triplewire.clients.historic.archive.slices import SOSA
 
 RESULT = NamedNode(f"{SOSA}hasSimpleResult")

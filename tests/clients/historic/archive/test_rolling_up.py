@@ -12,8 +12,7 @@ from triplewire.broker.journal.journal import Journal
 from triplewire.broker.model import QuadDelta
 from triplewire.clients.historic.archive.archive import Archive
 from triplewire.clients.historic.archive.archiving import ArchiveSettings, Archiving
-from triplewire.clients.historic.archive.rolling_up import last_change, rolled_up
-from triplewire.clients.historic.archive.rollups import Rollup
+from triplewire.clients.historic.archive.rollups import Rollup, last_change, rolled_up
 from triplewire.clients.historic.archive.slices import SOSA, Slice
 from triplewire.clients.historic.journal.options import JournalOptions
 

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.execution.blank_nodes import genid
+from triplewire.clients.historic.lexical import genid
 
 
 @pytest.mark.parametrize(

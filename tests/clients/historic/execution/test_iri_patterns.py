@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from triplewire.clients.historic.execution.iri_patterns import (
+from triplewire.clients.historic.execution.terms import (
     BAD_BRACKETS,
     SHAPE,
     STRAY_PERCENT,

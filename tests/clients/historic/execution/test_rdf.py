@@ -11,7 +11,7 @@ from support.record_lines import lines_in
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.execution.rdf import rdf_records, rdf_table
 from triplewire.clients.historic.mapping_run import run
-from triplewire.clients.historic.parts.lines import numbered
+from triplewire.clients.historic.parts.quarantine import numbered
 from triplewire.clients.historic.plan import Mapping, Source
 
 LINES = (

@@ -7,8 +7,8 @@ from pyspark.sql import functions as F  # noqa: N812 - the name by which all kno
 from support.record_lines import lines_of
 
 from triplewire.clients.historic.execution.statements import Said, statements
-from triplewire.clients.historic.execution.steps import Steps
 from triplewire.clients.historic.execution.term_maps import Made
+from triplewire.clients.historic.execution.texts import Steps
 
 SOSA = "http://www.w3.org/ns/sosa/"
 TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
-from triplewire.clients.historic.execution.steps import TERM, Steps
+from triplewire.clients.historic.execution.texts import TERM, Steps
 
 
 def test_a_later_step_uses_an_earlier_one_and_equal_keys_are_one_column(spark):

@@ -11,8 +11,7 @@ from support.plain_mapping import plain_mapping
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.short_mapping.drafting import draft
-from triplewire.clients.historic.sources.csv_layout import layout_of, reader_of
-from triplewire.clients.historic.sources.wanted import wanted_of
+from triplewire.clients.historic.sources.csv_layout import layout_of, reader_of, wanted_of
 
 NEW_YEAR = "2024-01-01T00:00:00Z"
 

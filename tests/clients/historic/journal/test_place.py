@@ -6,7 +6,7 @@ import pytest
 from pyspark.errors import PySparkException
 
 from triplewire.broker.errors import ClientError
-from triplewire.clients.historic.archive.archiving import reason, told
+from triplewire.clients.historic.archive.archive import reason, told
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.place import JournalGap, OriginAway, OriginError, Place
 

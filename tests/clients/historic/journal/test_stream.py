@@ -10,7 +10,7 @@ from pyspark.sql.streaming.datasource import ReadAllAvailable, ReadMaxBytes
 
 from triplewire.clients.historic.journal.options import JournalOptions
 from triplewire.clients.historic.journal.place import OriginError, Place
-from triplewire.clients.historic.journal.stream import JournalStream, Piece, first_place, number, rows_between
+from triplewire.clients.historic.journal.source import JournalStream, Piece, first_place, number, rows_between
 
 from ..histories import append
 

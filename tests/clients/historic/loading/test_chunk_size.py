@@ -1,6 +1,6 @@
 import pytest
 
-from triplewire.clients.historic.loading.chunk_size import ChunkSettings, ChunkSize
+from triplewire.clients.historic.loading.online import ChunkSettings, ChunkSize
 
 SETTINGS = ChunkSettings(target_s=0.02, least_lines=50, most_lines=10_000, first_lines=500)
 

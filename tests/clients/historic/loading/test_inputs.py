@@ -2,7 +2,7 @@ import os
 
 import pytest
 
-from triplewire.clients.historic.loading.inputs import Inputs, bytes_of, fingerprint
+from triplewire.clients.historic.loading.resume import Inputs, bytes_of, fingerprint
 
 
 @pytest.fixture

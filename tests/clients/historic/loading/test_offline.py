@@ -6,7 +6,7 @@ from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.inspection import dump
-from triplewire.clients.historic.loading.offline import load_offline
+from triplewire.clients.historic.loading.loading import load_offline
 from triplewire.clients.historic.part_files import PartsError
 
 LINES = observations(200)

@@ -9,9 +9,13 @@ from support.hand_made_parts import observations, write_parts
 from support.running import RunningBroker
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
-from triplewire.clients.historic.loading.chunk_size import ChunkSettings
-from triplewire.clients.historic.loading.online import LoadInterrupted, OnlineLoad, OnlineSettings
-from triplewire.clients.historic.loading.progress_file import START, Position, progress_file
+from triplewire.clients.historic.loading.online import (
+    ChunkSettings,
+    LoadInterrupted,
+    OnlineLoad,
+    OnlineSettings,
+)
+from triplewire.clients.historic.loading.resume import START, Position, progress_file
 from triplewire.clients.historic.part_files import PartsError
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient

@@ -3,7 +3,7 @@ import os
 import pytest
 
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.loading.progress_file import START, Position, ProgressFile, progress_file
+from triplewire.clients.historic.loading.resume import START, Position, ProgressFile, progress_file
 
 
 def at(path, manifest="m", destination="d"):

@@ -1,7 +1,7 @@
 import pytest
 from support.hand_made_parts import observations, write_parts
 
-from triplewire.clients.historic.loading.remote_files import fetch_with
+from triplewire.clients.historic.loading.loading import fetch_with
 from triplewire.clients.historic.part_files import PartFiles, PartsError
 
 LINES = observations(50)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.parts.limits import Limit
+from triplewire.clients.historic.parts.report import Limit
 
 
 def test_a_number_is_rows_and_a_percentage_a_share():

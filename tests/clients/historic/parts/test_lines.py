@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from triplewire.clients.historic.parts.lines import numbered
+from triplewire.clients.historic.parts.quarantine import numbered
 from triplewire.clients.historic.plan import Source
 from triplewire.clients.historic.sources.table import Table
 

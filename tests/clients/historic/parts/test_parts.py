@@ -8,22 +8,21 @@ import random
 
 import pytest
 
-from triplewire.clients.historic.archive.rolling_up import write_parts
+from triplewire.clients.historic.archive.rollups import write_parts
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.execution.records import records_of
 from triplewire.clients.historic.part_files import PartFiles
-from triplewire.clients.historic.parts import shares
+from triplewire.clients.historic.parts import sorting
 from triplewire.clients.historic.parts.parts import (
     Manifest,
     Part,
     PartSettings,
     mapping_hash,
     number_of,
+    summary,
     write_records,
 )
-from triplewire.clients.historic.parts.quality import summary
-from triplewire.clients.historic.parts.shares import Sample
-from triplewire.clients.historic.parts.subjects import REJECTED, TOLD
+from triplewire.clients.historic.parts.sorting import REJECTED, TOLD, Sample
 
 LINES = [
     f'<http://e/{number:03}> <urn:p> "{text}" .'
@@ -56,7 +55,7 @@ def read(out):
 @pytest.mark.parametrize("compression", ["gzip", "none"])
 def test_sorted_globally_each_line_once(spark, tmp_path, compression, monkeypatch):
     """In the order of their bytes, all lines of a subject in one part, and rejected rows beside them."""
-    monkeypatch.setattr(shares, "_SMALL", 1)
+    monkeypatch.setattr(sorting, "_SMALL", 1)
     frame = records_of(frame_of(spark, shuffled(LINES + LINES[:50] + BROKEN)), rows=1)
     settings = PartSettings(compression, part_bytes=2000)
     written = write_records(frame, str(tmp_path), settings, Sample(frame, 1.0))

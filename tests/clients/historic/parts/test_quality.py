@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from triplewire.clients.historic.execution.records import records_of
-from triplewire.clients.historic.parts.parts import PartSettings, write_records
-from triplewire.clients.historic.parts.quality import Summary, summary
+from triplewire.clients.historic.parts.parts import PartSettings, Summary, summary, write_records
 from triplewire.clients.historic.parts.report import Coverage
 
 SOSA = "http://www.w3.org/ns/sosa/"

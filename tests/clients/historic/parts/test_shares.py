@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from triplewire.clients.historic.execution.records import records_of
-from triplewire.clients.historic.parts.shares import (
+from triplewire.clients.historic.parts.sorting import (
     Sample,
     Shares,
     _quantiles,

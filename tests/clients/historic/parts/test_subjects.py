@@ -17,10 +17,8 @@ from triplewire.clients.historic.execution.records import (
     micros,
     records_of,
 )
-from triplewire.clients.historic.parts.parts import PartSettings, write_records
-from triplewire.clients.historic.parts.quality import summary
-from triplewire.clients.historic.parts.shares import Sample
-from triplewire.clients.historic.parts.subjects import REJECTED
+from triplewire.clients.historic.parts.parts import PartSettings, summary, write_records
+from triplewire.clients.historic.parts.sorting import REJECTED, Sample
 
 SOSA = "http://www.w3.org/ns/sosa/"
 TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
@@ -56,7 +54,7 @@ def records(rng, subjects, rows):
 def test_as_sets_of_lines(spark, tmp_path, monkeypatch, how):
     """Also where subjects are too large to be put together."""
     subjects, rows, large = how
-    monkeypatch.setattr("triplewire.clients.historic.parts.shares._LARGE", large)
+    monkeypatch.setattr("triplewire.clients.historic.parts.sorting._LARGE", large)
     rng = random.Random(subjects)
     given = records(rng, subjects, rows)
     frame = spark.createDataFrame(given, SCHEMA)

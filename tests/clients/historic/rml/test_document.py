@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.mapping_problems import MappingError, Problem
+from triplewire.clients.historic.errors import MappingError, Problem
 from triplewire.clients.historic.rml.document import Document
 
 RML = "@prefix rml: <http://w3id.org/rml/> . @prefix rr: <http://www.w3.org/ns/r2rml#> . @prefix ex: <http://example.com/> .\n"

@@ -4,9 +4,8 @@ import pytest
 from support.mapping_files import CSV, JSON, rml
 from support.plain_mapping import plain_mapping, plain_mapping_of
 
-from triplewire.clients.historic.mapping_problems import MappingError
-from triplewire.clients.historic.plan import Constant, Join, Reference, Template, TermMap, TermType
-from triplewire.clients.historic.reasons import Reason
+from triplewire.clients.historic.errors import MappingError
+from triplewire.clients.historic.plan import Constant, Join, Reason, Reference, Template, TermMap, TermType
 
 TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
 

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 from support.mapping_files import rml
 
-from triplewire.clients.historic.mapping_problems import MappingError
+from triplewire.clients.historic.errors import MappingError
 
 
 def source(directory, text: str):

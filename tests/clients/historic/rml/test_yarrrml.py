@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from support.plain_mapping import plain_mapping, plain_mapping_of
 
-from triplewire.clients.historic.mapping_problems import MappingError
+from triplewire.clients.historic.errors import MappingError
 from triplewire.clients.historic.mappings import read_mapping
 
 TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"

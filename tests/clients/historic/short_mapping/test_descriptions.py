@@ -4,7 +4,7 @@ import pytest
 from support.mapping_files import form
 from support.plain_mapping import plain_mapping_of
 
-from triplewire.clients.historic.mapping_problems import MappingError
+from triplewire.clients.historic.errors import MappingError
 
 HEAD = """
 base = "https://example.org/"

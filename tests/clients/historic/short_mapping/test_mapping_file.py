@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 from support.mapping_files import form
 
-from triplewire.clients.historic.mapping_problems import MappingError
+from triplewire.clients.historic.errors import MappingError
 from triplewire.clients.historic.short_mapping.mapping_file import read_observation_form
 
 FORM = """

@@ -4,8 +4,8 @@ import pytest
 from support.mapping_files import form
 from support.plain_mapping import plain_mapping
 
-from triplewire.clients.historic.mapping_problems import MappingError
-from triplewire.clients.historic.reasons import Reason
+from triplewire.clients.historic.errors import MappingError
+from triplewire.clients.historic.plan import Reason
 
 HEAD = """
 base = "https://example.org/"

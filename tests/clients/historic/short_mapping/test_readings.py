@@ -2,9 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.mapping_problems import MappingError, Problems
+from triplewire.clients.historic.errors import MappingError, Problems
 from triplewire.clients.historic.plan import Moment, Number
-from triplewire.clients.historic.short_mapping.readings import (
+from triplewire.clients.historic.short_mapping.observations import (
     read_moment,
     read_value,
 )

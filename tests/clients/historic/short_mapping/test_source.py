@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from triplewire.clients.historic.mapping_problems import MappingError, Problems
+from triplewire.clients.historic.errors import MappingError, Problems
 from triplewire.clients.historic.plan import Source
-from triplewire.clients.historic.short_mapping.source import read_source
+from triplewire.clients.historic.short_mapping.mapping_file import read_source
 from triplewire.clients.historic.short_mapping.table import Table
 
 

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.clients.historic.mapping_problems import MappingError, Problem, Problems
+from triplewire.clients.historic.errors import MappingError, Problem, Problems
 from triplewire.clients.historic.short_mapping.table import Table
 
 

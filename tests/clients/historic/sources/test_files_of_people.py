@@ -8,11 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from triplewire.clients.historic.mapping_run import RunSettings, run
+from triplewire.clients.historic.mapping_run import RunSettings, preview, run
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import PartFiles
-from triplewire.clients.historic.parts.limits import Limit
-from triplewire.clients.historic.preview import preview
+from triplewire.clients.historic.parts.report import Limit
 
 KEYS = ("resultTime", "hasSimpleResult")
 BERLIN = 'zone = "Europe/Berlin"\n'

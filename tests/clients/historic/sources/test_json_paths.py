@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.clients.historic.mapping_problems import Problem
-from triplewire.clients.historic.sources.json_paths import json_path
+from triplewire.clients.historic.errors import Problem
+from triplewire.clients.historic.references import json_path
 
 
 @pytest.mark.parametrize(

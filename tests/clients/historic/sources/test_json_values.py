@@ -8,7 +8,7 @@ import pytest
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.sources.json_values import (
+from triplewire.clients.historic.sources.table import (
     _member,
     all_of,
     at_each,

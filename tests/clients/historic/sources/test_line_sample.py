@@ -6,7 +6,7 @@ import gzip
 
 import pytest
 
-from triplewire.clients.historic.sources.line_sample import sampled_lines
+from triplewire.clients.historic.sources.files import sampled_lines
 
 
 def lines_of(frame):
