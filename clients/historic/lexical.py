@@ -1,9 +1,13 @@
-"""What IRIs and language tags look like, as regular expressions that Python and Java (Spark's `rlike`) read alike.
+"""How terms are spelled: the usual namespaces, and regular expressions for IRIs and language tags.
 
-Characters beyond ASCII stand in them as themselves, since the two spell escapes of them differently.
+Python and Java (Spark's `rlike`) read them alike; characters beyond ASCII stand as themselves, as the two escape them differently.
 """
 
 from __future__ import annotations
+
+RDF = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"
+SOSA = "http://www.w3.org/ns/sosa/"
+XSD = "http://www.w3.org/2001/XMLSchema#"
 
 UCSCHAR = "\u00a0-\ud7ff\uf900-\ufdcf\ufdf0-\uffef" + "".join(
     f"{chr(plane << 16 if plane < 0xE else 0xE1000)}-{chr((plane << 16) + 0xFFFD)}" for plane in range(1, 0xF)

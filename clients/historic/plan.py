@@ -1,7 +1,8 @@
 r"""What a mapping says, whatever language it was written in: rows of sources become quads.
 
 RML, R2RML and the short form for observations are read into this; Spark carries it out (`clients/historic/execution/execution.py`).  A plan is data:
-it has no behaviour and knows no engine, so that it can be carried out by another, row by row, and compared.
+it has no behaviour and knows no engine, so that it can be carried out by another, row by row, and compared: the
+reference evaluator is tests/support/plain_mapping.py, RML's test cases tests/support/rml_case.py.
 
 What comes out are lines in the canonical form of N-Quads (RDF 1.2 N-Quads, section 3): in literals `\b \t \n \f \r \" \\`,
 other controls, U+007F, U+FFFE and U+FFFF as `\u00XX` in capitals, all else as it is; no datatype where it is xsd:string.
@@ -77,6 +78,13 @@ class Lookup:
 
 
 Expression: TypeAlias = Constant | Reference | Template | Lookup
+
+
+def references_in(expression: Expression | str | None) -> list[Reference]:
+    """The references that an expression reads, in order."""
+    parts = expression.parts if isinstance(expression, Template) else (expression,)
+    read = [part for part in parts if isinstance(part, Reference | Lookup)]
+    return [part.of if isinstance(part, Lookup) else part for part in read]
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,9 +203,6 @@ class Rule:
     given: tuple[Reference, ...] = ()
 
 
-# Added since the first version, all with defaults: Reference.missing and Source.trimmed (the newest), Reference.joined, .path and .reading, Lookup, Encoding and TermMap.encoding,
-# TermMap.base, Rule.given, Moment.zone = ""; datatype and language from the row; expressions in Join.on.
-# The reference evaluator is tests/support/plain_mapping.py, RML's test cases tests/support/rml_case.py.
 @dataclass(frozen=True, slots=True)
 class Mapping:
     """Sources by name, and rules.  A row that breaks one rule makes no quad at all, and goes into the quarantine."""

@@ -12,6 +12,7 @@ from typing import IO, TYPE_CHECKING, Any
 import pyoxigraph
 from pyoxigraph import Literal, NamedNode, RdfFormat
 
+from triplewire.clients.historic.lexical import XSD
 from triplewire.clients.prefixes import escaped
 
 if TYPE_CHECKING:
@@ -48,8 +49,7 @@ def _term(text: str, *, numbers: bool) -> Any:
     return _number(literal) if numbers and literal.datatype in _NUMBERS else literal.value
 
 
-_XSD = "http://www.w3.org/2001/XMLSchema#"
-_NUMBERS = {NamedNode(f"{_XSD}{name}") for name in ("integer", "decimal", "double", "float")}
+_NUMBERS = {NamedNode(f"{XSD}{name}") for name in ("integer", "decimal", "double", "float")}
 
 
 def _number(literal: Literal) -> Any:

@@ -19,9 +19,10 @@ from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.execution.records import records_of
+from triplewire.clients.historic.lexical import SOSA, XSD
 from triplewire.clients.historic.parts.parts import Manifest, PartSettings, finish, summary, write_records
 
-from .slices import SOSA, downsampled, iri_term, values
+from .slices import downsampled, iri_term, values
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -36,7 +37,6 @@ if TYPE_CHECKING:
 Statistic: TypeAlias = Literal["min", "max", "mean", "count", "last"]
 STATISTICS: Final[tuple[Statistic, ...]] = ("min", "max", "mean", "count", "last")
 Period: TypeAlias = Literal["hour", "day"]
-_XSD: Final = "http://www.w3.org/2001/XMLSchema#"
 _PROV: Final = "http://www.w3.org/ns/prov#"
 _TIME: Final = "http://www.w3.org/2006/time#"
 _TYPE: Final = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
@@ -202,7 +202,7 @@ def _observation(terms: _Terms, rollup: Rollup, statistic: Statistic) -> list[_Q
     it = terms.named("rollup", *terms.of, F.lit(statistic))
     procedure = terms.procedure(rollup.every, statistic)
     datatype = "integer" if statistic == "count" else "double"
-    result = F.concat(F.lit('"'), F.col(statistic).cast("string"), F.lit(f'"^^<{_XSD}{datatype}>'))
+    result = F.concat(F.lit('"'), F.col(statistic).cast("string"), F.lit(f'"^^<{XSD}{datatype}>'))
     return [
         (it, _TYPE, F.lit(f"<{SOSA}Observation>")),
         (it, f"<{SOSA}madeBySensor>", F.col("sensor")),
@@ -237,7 +237,7 @@ def _period(terms: _Terms) -> list[_Quad]:
             (
                 at,
                 f"<{_TIME}inXSDDateTimeStamp>",
-                F.concat(F.lit('"'), text, F.lit(f'"^^<{_XSD}dateTimeStamp>')),
+                F.concat(F.lit('"'), text, F.lit(f'"^^<{XSD}dateTimeStamp>')),
             ),
         ]
     return quads

@@ -24,6 +24,7 @@ from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.change_rows import QUAD
+from triplewire.clients.historic.lexical import SOSA, XSD
 
 from .archive import told
 
@@ -35,18 +36,16 @@ if TYPE_CHECKING:
 
     from .archive import Archive
 
-SOSA: Final = "http://www.w3.org/ns/sosa/"
 _SENSOR, _PROPERTY, _TIME, _VALUE = (
     f"<{SOSA}{name}>" for name in ("madeBySensor", "observedProperty", "resultTime", "hasSimpleResult")
 )
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 Every: TypeAlias = Literal["minute", "hour", "day"]
-_XSD: Final = "http://www.w3.org/2001/XMLSchema#"
 _NUMBER: Final = r'^"([+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)"(?:\^\^<[^>]*>)?$'
 # XSD 1.1 dateTime without what Spark has no moments for: years of more than four digits, or before the first.
 _MOMENT: Final = (
     r'^"([0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]+)?(?:Z|[+-][0-9]{2}:[0-9]{2})?)"'
-    rf"\^\^<{_XSD}dateTime(?:Stamp)?>$"
+    rf"\^\^<{XSD}dateTime(?:Stamp)?>$"
 )
 _MICROSECONDS: Final = r"(\.[0-9]{6})[0-9]+"
 _BAD_IN_IRI: Final = re.compile(r'[\x00-\x20<>"{}|^`\\]')

@@ -13,16 +13,17 @@ from typing import TYPE_CHECKING, Final
 
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
-from triplewire.clients.historic.plan import Reason
+from triplewire.clients.historic.plan import Encoding, Reason
 from triplewire.clients.historic.sources.table import BLOCK, FAULT, FILE, PLACE, RAW
 
-from .records import LINE, no_record, record_of, records_of, rejected_record
+from .cells import any_of
+from .records import LINE, record_of, records_of, rejected_record
 from .statements import Said, as_line, statements
 from .term_maps import Made, TermMaps
 from .texts import SOUND, Texts
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Hashable, Sequence
 
     from pyspark.sql import Column, DataFrame
 
@@ -50,7 +51,7 @@ class Rows:
     frame: DataFrame
     reasons: Column
     why: Column
-    joins: tuple[Rule, ...]
+    joins: tuple[tuple[Rule, Join], ...]
     said: tuple[Record, ...]
     loose: tuple[Column, ...]
     is_whole: bool = True
@@ -65,12 +66,12 @@ def carried_out(table: Table, mapping: Mapping) -> Rows:
     maps = TermMaps(Texts(table), mapping.base_iri)
     rules = [rule for rule in mapping.rules if rule.source == table.source.name]
     steps = maps.texts.steps
-    flags: dict[tuple[object, ...], Flag] = {}
+    flags: dict[Hashable, Flag] = {}
     told_why: dict[int, tuple[list[Column], Column]] = {}
     groups: dict[tuple[Reference, ...], list[Column]] = {rule.given: [] for rule in rules}
     for rule in rules:
         given = _given(maps, rule)
-        for key, (reason, flag) in _flags(maps, rule, *_parts(maps, rule)):
+        for key, (reason, flag) in _flags(maps, rule):
             if key not in flags:
                 flags[key] = (reason, flag if given is None else given & flag)
                 groups[rule.given].append(flags[key][1])
@@ -84,9 +85,9 @@ def carried_out(table: Table, mapping: Mapping) -> Rows:
             continue
         given = _given(maps, rule)
         if not is_whole:
-            sound = F.col(FAULT).isNull() & ~_any(groups[rule.given])
+            sound = F.col(FAULT).isNull() & ~any_of(groups[rule.given])
             given = steps.put(SOUND, rule.given, sound if given is None else given & sound)
-        one = Said(tuple(_parts(maps, rule)[0]), given)
+        one = Said(tuple(_parts(maps, rule)), given)
         if one.terms[0].many:
             loose.append(one.line())
         else:
@@ -95,7 +96,7 @@ def carried_out(table: Table, mapping: Mapping) -> Rows:
     why = _why(table, [F.when(reduce(or_, some), text) for some, text in told_why.values()])
     told = tuple(statements(maps.made(subject).term, each, steps, subject) for subject, each in said.items())
     frame = steps.on(table.frame).withColumn(_OK, ok)
-    joins = tuple(rule for rule in rules if rule.join is not None)
+    joins = tuple((rule, rule.join) for rule in rules if rule.join is not None)
     return Rows(table, frame, reasons, why, joins, told, tuple(loose), is_whole)
 
 
@@ -112,7 +113,9 @@ def records(rows: Rows) -> DataFrame:
     broken = rejected_record(rejected(rows.table.source.name, rows.reasons, rows.why))
     if len(rows.said) == 1 and not rows.loose and rows.is_whole:
         return frame.select(*rows.said[0].when(ok).otherwise(broken).columns(F.lit(1)))
-    first, *others = rows.said or [no_record()]
+    first, *others = rows.said or [
+        rejected_record(F.lit(None))
+    ]  # a row counts even where nothing is said of it
     said = [first.columns(ok.cast("int")), *[one.columns(F.lit(0)) for one in others]]
     arrays = [F.array(*[F.struct(*columns) for columns in said])]
     for lines in rows.loose:
@@ -128,44 +131,33 @@ def rejected(source: str, reasons: Column, why: Column | None = None) -> Column:
     """A row that makes no quads: a JSON object of where it stands, why, and its text."""
     if why is None:
         why = F.array().cast("array<string>")
-    return F.to_json(
-        F.struct(
-            F.lit(source).alias("source"), FILE, BLOCK, PLACE, reasons.alias("reasons"), why.alias("why"), RAW
-        )
-    )
+    place = (F.lit(source).alias("source"), FILE, BLOCK, PLACE)
+    return F.to_json(F.struct(*place, reasons.alias("reasons"), why.alias("why"), RAW))
 
 
 def joined(rows: Rows, parents: dict[str, Table], base_iri: str) -> list[DataFrame]:
     """The quads of the rules with a join, each by a join of its own: good rows with the parent's rows."""
-    return [
-        _joined(rows, rule, rule.join, parents[rule.join.parent], base_iri)
-        for rule in rows.joins
-        if rule.join
-    ]
+    return [_joined(rows, rule, join, parents[join.parent], base_iri) for rule, join in rows.joins]
 
 
-def _parts(maps: TermMaps, rule: Rule) -> tuple[list[Made], list[Flag]]:
+def _parts(maps: TermMaps, rule: Rule) -> list[Made]:
     """What the row itself has of a quad: with a join the object is the other row's."""
-    terms = [rule.subject, rule.predicate]
-    if rule.join is None:
-        terms.append(rule.object)
-    if rule.graph is not None:
-        terms.append(rule.graph)
-    made = [maps.made(term) for term in terms]
-    return made, [flag for one in made for flag in one.broken]
+    terms = (rule.subject, rule.predicate, None if rule.join else rule.object, rule.graph)
+    return [maps.made(term) for term in terms if term is not None]
 
 
 def _given(maps: TermMaps, rule: Rule) -> Column | None:
-    return maps.texts.once(
-        ("given", rule.given), lambda: _all([maps.is_given(reference) for reference in rule.given])
-    )
+    """Whether a row has all that the rule is `given`; None where it asks for nothing."""
+    if not rule.given:
+        return None
+    return maps.texts.once(("given", rule.given), lambda: reduce(and_, map(maps.is_given, rule.given)))
 
 
-def _flags(
-    maps: TermMaps, rule: Rule, made: Sequence[Made], broken: Sequence[Flag]
-) -> list[tuple[tuple[object, ...], Flag]]:
+def _flags(maps: TermMaps, rule: Rule) -> list[tuple[Hashable, Flag]]:
     """What breaks a row by this rule, each with a key: rules share their columns, and so their flags."""
-    found: list[tuple[tuple[object, ...], Flag]] = [
+    made = _parts(maps, rule)
+    broken = [flag for one in made for flag in one.broken]
+    found: list[tuple[Hashable, Flag]] = [
         ((rule.given, reason, id(flag)), (reason, flag)) for reason, flag in broken
     ]
     if rule.required and (parts := [one for one in made if one.constant is None]):
@@ -182,15 +174,15 @@ def _judged(flags: list[Flag]) -> tuple[Column, Column]:
         return fault.isNull(), F.array(fault)
     told = F.array_compact(F.array(*[F.when(flag, reason.value) for reason, flag in flags]))
     reasons = F.when(fault.isNotNull(), F.array(fault)).otherwise(F.array_sort(F.array_distinct(told)))
-    return fault.isNull() & ~_any([flag for _, flag in flags]), reasons
+    return fault.isNull() & ~any_of([flag for _, flag in flags]), reasons
 
 
 def _joined(rows: Rows, rule: Rule, join: Join, parent: Table, base_iri: str) -> DataFrame:
     """Keys and terms of the children, keys and objects of the parents, and where they agree a line."""
     own = TermMaps(Texts(rows.table), base_iri)
-    terms, _ = _parts(own, rule)
+    terms = _parts(own, rule)
     given = _given(own, rule)
-    keys = [own.text(child)[0] for child, _ in join.on]
+    keys = [own.texts.of(child, Encoding.NONE).text for child, _ in join.on]
     wanted = [*[_array(one).alias(f"term{n}") for n, one in enumerate(terms)], *_named("key", keys)]
     # The steps are made once more: their names are those of the rows' own, for other terms.
     good = rows.frame.where(F.col(_OK)).select(*rows.table.frame.columns)
@@ -208,8 +200,8 @@ def _joined(rows: Rows, rule: Rule, join: Join, parent: Table, base_iri: str) ->
 def _objects(others: TermMaps, rule: Rule, join: Join) -> DataFrame:
     """Keys and objects of the parent's rows; a broken subject is passed over."""
     made = others.made(rule.object)
-    keys = _named("key", [others.text(key)[0] for _, key in join.on])
-    sound = F.col(FAULT).isNull() & ~_any([flag for _, flag in made.broken])
+    keys = _named("key", [others.texts.of(key, Encoding.NONE).text for _, key in join.on])
+    sound = F.col(FAULT).isNull() & ~any_of([flag for _, flag in made.broken])
     frame = others.texts.steps.on(others.texts.table.frame).where(sound)
     return frame.select(_array(made).alias("object"), *keys)
 
@@ -225,13 +217,4 @@ def _array(made: Made) -> Column:
 def _is_missing(made: Sequence[Made], broken: Sequence[Flag]) -> Column:
     """Whether a part is null that nothing has broken."""
     missing = reduce(or_, [F.size(one.term) == 0 if one.many else one.term.isNull() for one in made])
-    return missing & ~_any([flag for _, flag in broken])
-
-
-def _any(flags: Sequence[Column]) -> Column:
-    false = F.lit(False)
-    return reduce(or_, [F.coalesce(flag, false) for flag in flags], false)
-
-
-def _all(conditions: Sequence[Column]) -> Column | None:
-    return reduce(and_, conditions) if conditions else None
+    return missing & ~any_of([flag for _, flag in broken])

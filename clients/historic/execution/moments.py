@@ -76,9 +76,8 @@ def moment(text: Column, reading: Moment, keep: Keep, later: Column | None = Non
     name = f"{reading} "
     shown = []
     for number, clock in enumerate(clocks(text, reading)):
-        if not reading.formats:
-            clock = Clock(F.when(~text.rlike(_CANONICAL), clock.shown), clock.is_utc)  # noqa: PLW2901
-        at = keep(3, f"{name}clock {number}", clock.shown)
+        read = clock.shown if reading.formats else F.when(~text.rlike(_CANONICAL), clock.shown)
+        at = keep(3, f"{name}clock {number}", read)
         shown.append(keep(4, f"{name}{number}", _placed(at, clock.is_utc, reading.zone, later)))
     found = _written(F.coalesce(*shown) if len(shown) > 1 else shown[0])
     return found if reading.formats else F.when(text.rlike(_CANONICAL), text).otherwise(found)
@@ -101,13 +100,13 @@ def second_of(shown: Column, zone: str) -> Column:
 
 def _placed(shown: Column, is_utc: bool | Column, zone: str, later: Column | None) -> Column:
     """The text of a moment in UTC, with a Z; without where there is no zone."""
-    if is_utc is True or _is_utc(zone):
+    if is_utc is True or not zone or zone in _UTC:
         mark = F.lit("Z") if zone or is_utc is True else F.when(F.lit(is_utc), "Z").otherwise("")
         return F.concat(shown.cast("string"), mark)
     at = _at(shown, zone, later)
-    return F.concat(
-        (F.when(is_utc, shown).otherwise(at) if is_utc is not False else at).cast("string"), F.lit("Z")
-    )
+    if is_utc is not False:
+        at = F.when(is_utc, shown).otherwise(at)
+    return F.concat(at.cast("string"), F.lit("Z"))
 
 
 def _clock(text: Column) -> Column:
@@ -142,10 +141,6 @@ def _since_1970(text: Column, thousands: int) -> Column:
         found = F.when(fits, micros) if found is None else found.when(fits, micros)
     assert found is not None
     return F.timestamp_micros(found.cast("bigint"))
-
-
-def _is_utc(zone: str) -> bool:
-    return zone in _UTC or not zone
 
 
 def _at(shown: Column, zone: str, later: Column | None) -> Column:

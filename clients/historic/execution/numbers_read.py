@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
+from triplewire.clients.historic.lexical import XSD
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -18,7 +20,6 @@ if TYPE_CHECKING:
 
     from triplewire.clients.historic.plan import Number
 
-XSD: Final = "http://www.w3.org/2001/XMLSchema#"
 DOUBLES: Final = frozenset((f"{XSD}double", f"{XSD}float"))
 DECIMAL: Final = f"{XSD}decimal"
 _INTEGER: Final = r"^[+-]?[0-9]+(?:\.0*)?\z"
@@ -54,11 +55,6 @@ def multiplied(text: Column, factor: str) -> Column:
     digits = F.regexp_replace(made.cast("string"), r"\.?0+\z", "")
     written = F.when(made.cast("string").contains("."), digits).otherwise(made.cast("string"))
     return F.coalesce(written, text)
-
-
-def canonical(text: Column, datatype: str) -> Column:
-    """A plain number in the canonical form of xsd:decimal, or of integers for any other; null where it is none."""
-    return decimal(text) if datatype == DECIMAL else integer(text)
 
 
 def kind(text: Column, as_double: Column) -> Column:
@@ -117,14 +113,12 @@ def _shown(text: Column) -> Column:
     return F.when(value <= _LARGEST, shown.otherwise(value.cast("string")))
 
 
-def let(value: Column, body: Callable[[Column], Column]) -> Column:
-    """A body that uses a value often: Spark would make it anew at each place, and the text of it all grow without end."""
-    return F.get(F.transform(F.array(value), body), F.lit(0))
-
-
 def inline_double(text: Column) -> Column:
-    """`double` where no columns can be made: within lambdas."""
-    return double(text, lambda shown: shown)
+    """`double` within lambdas, where no columns can be made.
+
+    The text is bound by a lambda of its own: Spark would make it anew at each place, and the plan grow without end.
+    """
+    return F.get(F.transform(F.array(text), lambda bound: double(bound, lambda shown: shown)), F.lit(0))
 
 
 def _scientific(text: Column) -> Column:

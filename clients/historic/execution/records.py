@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Final
 
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
+from triplewire.clients.historic.lexical import RDF, SOSA
+
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame
 
@@ -29,8 +31,7 @@ TIME: Final = "time"
 ROWS: Final = "rows"
 """How many rows of a source it stands for: of the records of one row one has 1, the others 0."""
 
-SOSA: Final = "http://www.w3.org/ns/sosa/"
-TYPE: Final = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
+TYPE: Final = f"<{RDF}type>"
 OBSERVATION: Final = f"<{SOSA}Observation>"
 MADE_BY: Final = f"<{SOSA}madeBySensor>"
 RESULT_TIME: Final = f"<{SOSA}resultTime>"
@@ -78,11 +79,6 @@ def rejected_record(told: Column) -> Record:
     """Of a row that makes no quads: `told` is a JSON object."""
     nothing = F.lit(None)
     return Record(told, nothing, F.lit(0), nothing, nothing, nothing)
-
-
-def no_record() -> Record:
-    """Of a row of which nothing is said."""
-    return rejected_record(F.lit(None))
 
 
 def record_of(line: Column) -> Record:

@@ -20,10 +20,11 @@ from pyspark.sql import functions as F  # noqa: N812 - the name by which all kno
 from pyspark.sql import types as T  # noqa: N812 - likewise
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import Lookup, Moment, Reference, Template
+from triplewire.clients.historic.plan import Moment, Reference, Template, references_in
 from triplewire.clients.historic.sources.files import shown
 from triplewire.clients.historic.sources.table import BLOCK, FILE, PLACE
 
+from .cells import text_of
 from .moments import clocks, repeated, spelled
 from .texts import Texts
 from .time_patterns import EPOCHS
@@ -103,11 +104,7 @@ def spans(rows: Iterable[Row], second: set[Row]) -> dict[str, list[tuple[int, in
     for row in sorted(rows, key=lambda row: (row.file, row.block, row.place)):
         if row in second:
             place = row.place
-            if (
-                before in second
-                and before is not None
-                and (before.file, before.block) == (row.file, row.block)
-            ):
+            if before in second and (before.file, before.block) == (row.file, row.block):
                 place = found[row.file].pop()[1]
             found[row.file].append((row.block, place, row.place))
         before = row
@@ -151,8 +148,7 @@ def _times(mapping: Mapping, source: str) -> list[tuple[Reference, Moment, tuple
     for rule in mapping.rules:
         if rule.source != source or not isinstance(rule.subject.expression, Template):
             continue
-        parts = [part for part in rule.subject.expression.parts if not isinstance(part, str)]
-        references = [part.of if isinstance(part, Lookup) else part for part in parts]
+        references = references_in(rule.subject.expression)
         for time in references:
             if isinstance(time.reading, Moment) and may_repeat(time.reading):
                 others = [reference for reference in references if not isinstance(reference.reading, Moment)]
@@ -189,7 +185,7 @@ def _rows(table: Table, time: Reference, reading: Moment, series: tuple[Referenc
     if isinstance(type_, T.TimestampType):
         return []
     clock = _clock(value, type_, reading)
-    names = [_text(*texts.cell(reference)[:2]) for reference in series]
+    names = [text_of(*texts.cell(reference)[:2]) for reference in series]
     frame = texts.steps.on(table.frame).select(
         FILE, BLOCK, PLACE, clock.alias("clock"), F.concat_ws("\t", *names, F.lit("")).alias("series")
     )
@@ -210,14 +206,8 @@ def _rows(table: Table, time: Reference, reading: Moment, series: tuple[Referenc
 def _clock(value: Column, type_: T.DataType, reading: Moment) -> Column:
     if not isinstance(type_, T.StringType | T.VariantType):
         return value.cast("timestamp")
-    found = clocks(spelled(_text(value, type_), reading), reading)
+    found = clocks(spelled(text_of(value, type_), reading), reading)
     return F.coalesce(*[F.when(~F.lit(clock.is_utc), clock.shown) for clock in found])
-
-
-def _text(value: Column, type_: T.DataType) -> Column:
-    return (
-        F.try_variant_get(value, "$", "string") if isinstance(type_, T.VariantType) else value.cast("string")
-    )
 
 
 def _later(places: dict[str, list[tuple[int, int, int]]]) -> Column:

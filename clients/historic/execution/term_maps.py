@@ -14,20 +14,20 @@ from urllib.parse import quote
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 from pyspark.sql import types as T  # noqa: N812 - likewise
 
-from triplewire.clients.historic.lexical import IRI, LANGUAGE_TAG, SCHEME, genid
+from triplewire.clients.historic.lexical import IRI, LANGUAGE_TAG, SCHEME, XSD, genid
 from triplewire.clients.historic.plan import (
     Constant,
     Encoding,
     Expression,
-    Lookup,
     Reason,
     Reference,
     Template,
     TermMap,
     TermType,
+    references_in,
 )
 
-from .numbers_read import XSD
+from .cells import any_of
 from .terms import encoded, escaped, escaped_text, is_bad_iri, is_bad_language, is_safe_start, resolved
 from .texts import TERM
 
@@ -36,10 +36,8 @@ if TYPE_CHECKING:
 
     from pyspark.sql import Column
 
-    from triplewire.clients.historic.plan import TermMap
-
     from .cells import Flag
-    from .texts import Text, Texts
+    from .texts import Texts
 
 
 _IRI = re.compile(IRI)
@@ -106,21 +104,18 @@ class TermMaps:
             constant = self._constant(term)
             if constant is not None:
                 return Made(F.lit(constant), constant=constant)
-            term_column, broken = self.one(term)
-            term_column = self.texts.steps.put(TERM, ("term", term), term_column)
-            return Made(term_column, broken)
+            one = self.one(term)
+            return Made(self.texts.steps.put(TERM, ("term", term), one.term), one.broken)
         # One lambda for the terms and one for each reason: rare, and never the same work twice for other rows.
-        terms = self.product(many, lambda maps: maps.one(term)[0])
+        terms = self.product(many, lambda maps: maps.one(term).term)
         flags: dict[Reason, Column] = {}
-        for reason in {reason for reason, _ in self._probe(many).one(term)[1]}:
+        probe = self  # only asked for reasons: its values are never looked at
+        for reference in many:
+            probe = probe._with(reference, F.lit(None))
+        for reason in {reason for reason, _ in probe.one(term).broken}:
             found = self.product(many, partial(_broken_by, term, reason))
             flags[reason] = F.exists(found, lambda flag: flag)
         return Made(F.array_compact(terms), tuple(flags.items()), many=True)
-
-    def text(self, expression: Expression) -> tuple[Column, tuple[Flag, ...]]:
-        """The text of an expression without percent-encoding: what joins compare."""
-        found = self.texts.of(expression, Encoding.NONE)
-        return found.text, found.broken
 
     def is_given(self, reference: Reference) -> Column:
         """Whether the row has a value there."""
@@ -138,79 +133,56 @@ class TermMaps:
             return None
         return constant_term(term, self.base_iri)
 
-    def one(self, term: TermMap) -> tuple[Column, tuple[Flag, ...]]:
+    def one(self, term: TermMap) -> Made:
         """The term for one value of each reference, and what breaks it."""
         if term.type is TermType.LITERAL:
             return self._literal(term)
         if term.type is TermType.BLANK:
             label = self.texts.of(term.expression, Encoding.NONE, term)
             name = encoded(label.text, Encoding.IRI)
-            return F.concat(F.lit(f"<{genid(self.base_iri)}"), name, F.lit(">")), label.broken
+            return Made(F.concat(F.lit(f"<{genid(self.base_iri)}"), name, F.lit(">")), label.broken)
         return self._iri(term.expression, term.encoding, term)
 
-    def _iri(
-        self, expression: Expression, encoding: Encoding, term: TermMap
-    ) -> tuple[Column, tuple[Flag, ...]]:
+    def _iri(self, expression: Expression, encoding: Encoding, term: TermMap) -> Made:
         found = self.texts.of(expression, encoding, term if expression is term.expression else None)
-        base = term.base or self.base_iri
         if encoding is not Encoding.NONE and is_safe_start(found.start):
-            return F.concat(F.lit("<"), found.text, F.lit(">")), found.broken
-        iri = resolved(found.text, base)
-        bad = is_bad_iri(iri)
-        flag = (Reason.BAD_IRI, F.coalesce(bad, F.lit(False)))
-        return F.concat(F.lit("<"), iri, F.lit(">")), (*found.broken, flag)
+            return Made(F.concat(F.lit("<"), found.text, F.lit(">")), found.broken)
+        iri = resolved(found.text, term.base or self.base_iri)
+        flag = (Reason.BAD_IRI, F.coalesce(is_bad_iri(iri), F.lit(False)))
+        return Made(F.concat(F.lit("<"), iri, F.lit(">")), (*found.broken, flag))
 
-    def _literal(self, term: TermMap) -> tuple[Column, tuple[Flag, ...]]:
+    def _literal(self, term: TermMap) -> Made:
         found = self.texts.of(term.expression, Encoding.NONE, term)
-        own_form = isinstance(term.expression, Reference) and found.datatype is not None
-        inside = found.text if own_form and isinstance(found.datatype, str) else escaped(found.text)
-        quoted = F.concat(F.lit('"'), inside, F.lit('"'))
+        own_form = isinstance(term.expression, Reference) and isinstance(found.datatype, str)
+        quoted = F.concat(F.lit('"'), found.text if own_form else escaped(found.text), F.lit('"'))
         there = found.text.isNotNull()
         if term.language is not None:
             tag = self.texts.of(term.language, Encoding.NONE)
             flags = [(reason, there & flag) for reason, flag in tag.broken]
-            bad = F.coalesce(there & is_bad_language(tag.text), F.lit(False))
-            return F.concat(quoted, F.lit("@"), tag.text), (
-                *found.broken,
-                *flags,
-                (Reason.BAD_LANGUAGE_TAG, bad),
+            flags.append(
+                (Reason.BAD_LANGUAGE_TAG, F.coalesce(there & is_bad_language(tag.text), F.lit(False)))
             )
-        if isinstance(term.datatype, str):
-            return self._typed(quoted, term, term.datatype, found)
+            return Made(F.concat(quoted, F.lit("@"), tag.text), (*found.broken, *flags))
+        if isinstance(term.datatype, Reference | Template):
+            iri = self._iri(term.datatype, Encoding.IRI, term)
+            flags = [(reason, there & flag) for reason, flag in iri.broken]
+            typed = F.when(iri.term == f"<{XSD}string>", quoted).otherwise(
+                F.concat(quoted, F.lit("^^"), iri.term)
+            )
+            return Made(typed, (*found.broken, *flags))
+        datatype = found.datatype
         if term.datatype is not None:
-            datatype, broken = self._iri(term.datatype, Encoding.IRI, term)
-            flags = [(reason, there & flag) for reason, flag in broken]
-            plain = datatype == f"<{XSD}string>"
-            return (
-                F.when(plain, quoted).otherwise(F.concat(quoted, F.lit("^^"), datatype)),
-                (*found.broken, *flags),
-            )
-        if found.datatype is None:
-            return quoted, found.broken
-        if isinstance(found.datatype, str):
-            return F.concat(quoted, F.lit(f"^^<{found.datatype}>")), found.broken
-        suffix = F.coalesce(F.concat(F.lit("^^<"), found.datatype, F.lit(">")), F.lit(""))
-        return F.concat(quoted, suffix), found.broken
-
-    def _typed(
-        self, quoted: Column, term: TermMap, datatype: str, found: Text
-    ) -> tuple[Column, tuple[Flag, ...]]:
-        iri = absolute(datatype, term.base or self.base_iri)
-        if not is_iri(iri):
-            return quoted, (*found.broken, (Reason.BAD_IRI, found.text.isNotNull()))
-        if iri == f"{XSD}string":
-            return quoted, found.broken
-        return F.concat(quoted, F.lit(f"^^<{iri}>")), found.broken
+            datatype = absolute(term.datatype, term.base or self.base_iri)
+            if not is_iri(datatype):
+                return Made(quoted, (*found.broken, (Reason.BAD_IRI, there)))
+        if isinstance(datatype, str | None):
+            is_plain = datatype in {None, f"{XSD}string"}
+            return Made(quoted if is_plain else F.concat(quoted, F.lit(f"^^<{datatype}>")), found.broken)
+        suffix = F.coalesce(F.concat(F.lit("^^<"), datatype, F.lit(">")), F.lit(""))
+        return Made(F.concat(quoted, suffix), found.broken)
 
     def _with(self, reference: Reference, value: Column) -> TermMaps:
         return TermMaps(self.texts.binding(reference, value), self.base_iri)
-
-    def _probe(self, many: list[Reference]) -> TermMaps:
-        """Something to ask for reasons: the values are never looked at."""
-        maps = self
-        for reference in many:
-            maps = maps._with(reference, F.lit(None))
-        return maps
 
     def product(self, many: list[Reference], make: Callable[[TermMaps], Column]) -> Column:
         """What is made for each combination of the values of such references, as an array."""
@@ -223,27 +195,10 @@ class TermMaps:
 
 
 def _broken_by(term: TermMap, reason: Reason, maps: TermMaps) -> Column:
-    return _any(maps.one(term)[1], reason)
-
-
-def _any(flags: tuple[Flag, ...], reason: Reason) -> Column:
-    found = F.lit(False)
-    for name, flag in flags:
-        if name is reason:
-            found = found | F.coalesce(flag, F.lit(False))
-    return found
+    return any_of(flag for found, flag in maps.one(term).broken if found is reason)
 
 
 def _many(term: TermMap) -> set[Reference]:
     """The references with `[*]` in a term map."""
-    found: set[Reference] = set()
-    for expression in (term.expression, term.language, term.datatype):
-        if isinstance(expression, Template):
-            parts = [part for part in expression.parts if not isinstance(part, str)]
-        elif isinstance(expression, Reference | Lookup):
-            parts = [expression]
-        else:
-            parts = []
-        references = [part.of if isinstance(part, Lookup) else part for part in parts]
-        found |= {reference for reference in references if None in reference.path}
-    return found
+    expressions = (term.expression, term.language, term.datatype)
+    return {reference for one in expressions for reference in references_in(one) if None in reference.path}

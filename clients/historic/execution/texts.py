@@ -5,7 +5,7 @@ A reference with `[*]` has many values: within a lambda it is `bound` to one of 
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from pyspark.sql import Column
@@ -23,10 +23,11 @@ from triplewire.clients.historic.plan import (
     Reference,
     Template,
     TermMap,
+    references_in,
 )
 from triplewire.clients.historic.sources.table import all_of, at_each
 
-from .cells import Flag, Read, read
+from .cells import Flag, Reader, Text, text_of
 from .terms import encoded
 
 if TYPE_CHECKING:
@@ -71,10 +72,8 @@ class Steps:
 
 def explained(reference: Reference, value: Column, type_: T.DataType, expected: str) -> Column:
     """`t: '12,5' is no number with a decimal point`."""
-    text = (
-        F.try_variant_get(value, "$", "string") if isinstance(type_, T.VariantType) else value.cast("string")
-    )
-    return F.concat(F.lit(f"{reference.name}: '"), F.substring(text, 1, _LONGEST), F.lit(f"' {expected}"))
+    text = F.substring(text_of(value, type_), 1, _LONGEST)
+    return F.concat(F.lit(f"{reference.name}: '"), text, F.lit(f"' {expected}"))
 
 
 def expected(reading: Reading | None) -> str:
@@ -89,16 +88,6 @@ def expected(reading: Reading | None) -> str:
 
 
 Kept = TypeVar("Kept")
-
-
-@dataclass(frozen=True, slots=True)
-class Text:
-    """An expression's text; `start` is what it surely begins with."""
-
-    text: Column
-    broken: tuple[Flag, ...] = ()
-    datatype: str | Column | None = None
-    start: str = ""
 
 
 @dataclass(frozen=True)
@@ -120,8 +109,10 @@ class Texts:
             return self.once(("template", expression, encoding), lambda: self._filled(expression, encoding))
         reading = (term.reading if term is not None else None) or expression.reading
         datatype = term.datatype if term is not None and isinstance(term.datatype, str) else None
-        found = self._read(expression, reading, datatype)
-        return Text(found.text, found.broken, found.datatype)
+        if expression in self.bound:
+            return Reader(datatype, self.table.later).read(self.bound[expression], T.VariantType(), reading)
+        key = ("read", replace(expression, reading=reading), datatype)
+        return self.once(key, lambda: self._columns(expression, reading, datatype))
 
     def once(self, key: Hashable, make: Callable[[], Kept]) -> Kept:
         """What is known by that key; made where nothing is yet."""
@@ -134,13 +125,8 @@ class Texts:
         """What a reference names; of one that is joined the texts of its parts."""
         if not reference.joined:
             return (*self.table.cell(reference), ())
-        pieces: list[Column] = []
-        broken: list[Flag] = []
-        for part in reference.joined:
-            found = Text(F.lit(part)) if isinstance(part, str) else self.of(part, Encoding.NONE)
-            pieces.append(found.text)
-            broken += found.broken
-        return F.concat(*pieces), T.StringType(), tuple(broken)
+        found = self._filled(Template(reference.joined), Encoding.NONE)
+        return found.text, T.StringType(), found.broken
 
     def values(self, reference: Reference) -> Column:
         """All values of a reference with `[*]`, without nulls."""
@@ -168,7 +154,7 @@ class Texts:
             pieces.append(self._encoded(part, found.text, encoding))
             broken += found.broken
         start = template.parts[0] if template.parts and isinstance(template.parts[0], str) else ""
-        return Text(F.concat(*pieces) if pieces else F.lit(""), tuple(broken), start=start)
+        return Text(F.concat(*pieces) if pieces else F.lit(""), broken=tuple(broken), start=start)
 
     def _encoded(self, part: Reference | Lookup, text: Column, encoding: Encoding) -> Column:
         reading = part.reading if isinstance(part, Reference) else None
@@ -176,7 +162,7 @@ class Texts:
             return text  # a number's canonical form needs nothing
         if isinstance(reading, Moment):
             return F.replace(text, F.lit(":"), F.lit("%3A"))  # and a moment's no more than this
-        if self._is_bound(part):
+        if references_in(part)[0] in self.bound:
             return encoded(text, encoding)
         key = ("encoded", part, encoding)
         return self.once(key, lambda: self.steps.put(ENCODED, key, encoded(text, encoding)))
@@ -188,16 +174,9 @@ class Texts:
         flag = (Reason.UNKNOWN_NAME, found.text.isNotNull() & text.isNull())
         why = explained(lookup.of, found.text, T.StringType(), "is none of the names that the mapping has")
         self.known["why", id(flag[1])] = why
-        return Text(text, (*found.broken, flag))
+        return Text(text, broken=(*found.broken, flag))
 
-    def _read(self, reference: Reference, reading: Any, datatype: str | None) -> Read:
-        if reference in self.bound:
-            return read(self.bound[reference], T.VariantType(), reading, datatype, later=self.table.later)
-        place = (reference.name, reference.path, reference.joined, reference.missing)
-        key = (*place, reading, datatype)
-        return self.once(("read", *key), lambda: self._columns(reference, reading, datatype))
-
-    def _columns(self, reference: Reference, reading: Any, datatype: str | None) -> Read:
+    def _columns(self, reference: Reference, reading: Reading | None, datatype: str | None) -> Text:
         """A value read, with columns of its own for all that is used often."""
         value, type_, broken = self.cell(reference)
         place = (reference.name, reference.path, reference.joined, reference.missing)
@@ -209,7 +188,7 @@ class Texts:
         def keep(step: int, name: str, column: Column) -> Column:
             return self.steps.put(step + later, (name, *place), column)
 
-        made = read(value, type_, reading, datatype, keep, self.table.later)
+        made = Reader(datatype, self.table.later, keep).read(value, type_, reading)
         text = self.steps.put(TEXT + later, ("text", *key), made.text)
         own = made.datatype
         if isinstance(own, Column):
@@ -217,7 +196,4 @@ class Texts:
         flags = [(reason, self.steps.put(TEXT + later, (reason, *key), flag)) for reason, flag in made.broken]
         why = explained(reference, value, type_, expected(reading))
         self.known.update({("why", id(flag)): why for _, flag in flags})
-        return Read(text, own, (*broken, *flags))
-
-    def _is_bound(self, part: Reference | Lookup) -> bool:
-        return (part.of if isinstance(part, Lookup) else part) in self.bound
+        return Text(text, own, (*broken, *flags))

@@ -4,22 +4,12 @@ from __future__ import annotations
 
 import re
 from functools import cache
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+from typing import Final
 
 _RUNS: Final = re.compile(r"'(?:[^']|'')*'|([A-Za-z])\1*|[^A-Za-z']")
 # Of these one letter reads one digit or two, if no digits follow at once.
 _PADDED: Final = frozenset(("dd", "MM", "HH", "hh", "kk"))
-_DIGITS: Final = {
-    "y": "[0-9]{%s}",
-    "u": "[0-9]{%s}",
-    "d": "[0-9]{%s}",
-    "M": "[0-9]{%s}",
-    "m": "0{%s}",
-    "s": "0{%s}",
-}
+_DIGITS: Final = dict.fromkeys("yudM", "[0-9]{%s}") | dict.fromkeys("ms", "0{%s}")
 EPOCHS: Final = {"epoch_s": 0, "epoch_ms": 1, "epoch_us": 2, "epoch_ns": 3}
 """Counts from 1970, and by how many thousands each is divided for seconds."""
 
@@ -44,7 +34,7 @@ ISO_SPELLINGS: Final = (
 
 def relaxed(pattern: str) -> str:
     """The pattern that reads numbers with and without a zero before them; `k`, the hour from 1 to 24, is `H` then."""
-    runs = list(_runs(pattern))
+    runs = _runs(pattern)
     found = []
     for place, run in enumerate(runs):
         alone = not any(
@@ -58,7 +48,7 @@ def relaxed(pattern: str) -> str:
 @cache
 def end_of_day(pattern: str) -> str | None:
     """What matches a text of this pattern whose hour is 24 and all behind it 0, in two groups around the hour."""
-    runs = list(_runs(pattern))
+    runs = _runs(pattern)
     hours = [run for run in runs if run[0] in "Hk"]
     if len(hours) != 1 or any(run[0] in "ha" for run in runs):
         return None
@@ -80,6 +70,5 @@ def _matching(run: str) -> str:
     return ".+?"
 
 
-def _runs(pattern: str) -> Iterator[str]:
-    for found in _RUNS.finditer(pattern):
-        yield found.group()
+def _runs(pattern: str) -> list[str]:
+    return [found.group() for found in _RUNS.finditer(pattern)]

@@ -20,12 +20,12 @@ from triplewire.clients.historic.execution.records import (
     QUADS,
     ROWS,
     SENSOR,
-    SOSA,
     SUBJECT,
     TIME,
     TYPED,
     record_of,
 )
+from triplewire.clients.historic.lexical import SOSA
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -8,6 +8,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, parse
 
 from triplewire.broker.wire.marked_text import decoded
 from triplewire.clients.historic.errors import MappingError, Problem, near
+from triplewire.clients.historic.lexical import RDF
 
 from .vocabulary import IGNORED, PROPERTIES, UNSUPPORTED, word
 from .yarrrml import SUFFIXES, triples_of
@@ -15,7 +16,6 @@ from .yarrrml import SUFFIXES, triples_of
 if TYPE_CHECKING:
     from pathlib import Path
 
-_TYPE = "http://www.w3.org/1999/02/22-rdf-syntax-ns#type"
 
 Term: TypeAlias = NamedNode | BlankNode | Literal
 
@@ -34,11 +34,8 @@ class Document:
         self._typed: set[Term] = set()
         for subject, predicate, value in _triples(path, base_iri):
             name = word(predicate.value)
-            if (
-                predicate.value == _TYPE
-                and isinstance(value, NamedNode)
-                and word(value.value) == "TriplesMap"
-            ):
+            is_type = predicate.value == f"{RDF}type"
+            if is_type and isinstance(value, NamedNode) and word(value.value) == "TriplesMap":
                 self._said.setdefault(subject, {})
                 self._typed.add(subject)
             if name is not None:

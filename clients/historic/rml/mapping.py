@@ -13,11 +13,12 @@ from typing import TYPE_CHECKING
 from pyoxigraph import BlankNode, NamedNode
 
 from triplewire.clients.historic.errors import Problem, Problems
+from triplewire.clients.historic.lexical import RDF
 from triplewire.clients.historic.plan import Constant, Join, Mapping, Rule, TermMap, TermType
 
 from .document import Document
 from .sources import Sources
-from .terms import RDF, terms_of
+from .terms import terms_of
 from .vocabulary import word
 
 if TYPE_CHECKING:

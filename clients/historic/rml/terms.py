@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from pyoxigraph import BlankNode, NamedNode
 
 from triplewire.clients.historic.errors import Problem, near
-from triplewire.clients.historic.lexical import IRI, LANGUAGE_TAG
+from triplewire.clients.historic.lexical import IRI, LANGUAGE_TAG, RDF, XSD
 from triplewire.clients.historic.plan import (
     Constant,
     Encoding,
@@ -32,8 +32,6 @@ if TYPE_CHECKING:
 
     from .document import Node, Term
 
-XSD = "http://www.w3.org/2001/XMLSchema#"
-RDF = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"
 
 _EXPRESSIONS = ("reference", "column", "template", "constant")
 _TYPES: dict[str, tuple[TermType, Encoding]] = {

@@ -16,10 +16,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.clients.historic.errors import MappingError, Problem, Problems
 from triplewire.clients.historic.lexical import SCHEME
-from triplewire.clients.historic.short_mapping.names import (
-    PREFIXES,
-    whole_iri,
-)
+from triplewire.clients.historic.short_mapping.names import PREFIXES, whole_iri
 from triplewire.clients.historic.short_mapping.table import Table
 from triplewire.clients.prefixes import KNOWN
 

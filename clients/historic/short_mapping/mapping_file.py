@@ -31,7 +31,7 @@ from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.wire.syntax_hints import toml_of
 from triplewire.clients.historic.errors import MappingError, Problems
-from triplewire.clients.historic.lexical import IRI, LANGUAGE_TAG
+from triplewire.clients.historic.lexical import IRI, LANGUAGE_TAG, RDF, XSD
 from triplewire.clients.historic.plan import (
     Constant,
     Mapping,
@@ -45,7 +45,7 @@ from triplewire.clients.historic.plan import (
 from triplewire.clients.historic.references import json_path
 from triplewire.clients.historic.sources.csv_layout import WHITESPACE
 
-from .names import GEO, NOTHING, PREFIXES, RDF, RDFS, XSD, Names
+from .names import GEO, NOTHING, PREFIXES, RDFS, Names
 from .observations import read_all
 from .table import Table
 

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from urllib.parse import quote
 
 from triplewire.clients.historic.errors import Problem, near
-from triplewire.clients.historic.lexical import IRI
+from triplewire.clients.historic.lexical import IRI, RDF, SOSA, XSD
 from triplewire.clients.historic.plan import (
     Constant,
     Expression,
@@ -40,11 +40,8 @@ if TYPE_CHECKING:
 
     from .table import Table
 
-SOSA = "http://www.w3.org/ns/sosa/"
 QUDT = "http://qudt.org/schema/qudt/"
 RDFS = "http://www.w3.org/2000/01/rdf-schema#"
-RDF = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"
-XSD = "http://www.w3.org/2001/XMLSchema#"
 TIME = "http://www.w3.org/2006/time#"
 GEO = "http://www.w3.org/2003/01/geo/wgs84_pos#"
 

@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 from triplewire.clients.historic.errors import Problem
 from triplewire.clients.historic.execution.time_patterns import EPOCHS
+from triplewire.clients.historic.lexical import RDF, SOSA, XSD
 from triplewire.clients.historic.plan import (
     Constant,
     Lookup,
@@ -26,7 +27,7 @@ from triplewire.clients.historic.plan import (
 from triplewire.clients.historic.references import template
 from triplewire.clients.historic.sources.missing import NO_NUMBERS
 
-from .names import NOTHING, QUDT, RDF, SOSA, TIME, XSD, Name
+from .names import NOTHING, QUDT, TIME, Name
 from .units import SYMBOLS
 
 if TYPE_CHECKING:

@@ -13,15 +13,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
-from triplewire.clients.historic.plan import (
-    Constant,
-    Expression,
-    Lookup,
-    Moment,
-    Reference,
-    Template,
-    TermMap,
-)
+from triplewire.clients.historic.plan import Expression, Moment, Reference, TermMap, references_in
 
 if TYPE_CHECKING:
     from _csv import Reader
@@ -165,53 +157,30 @@ def wanted_of(mapping: Mapping, source: str) -> Wanted:
     """Which columns of a source a mapping names, and in which of them it expects times."""
     names: set[str] = set()
     times: set[str] = set()
-    for reference, reading in _references(mapping, source):
-        for part in _parts(reference):
-            names.add(part)
-            if isinstance(reading, Moment):
-                times.add(part)
+    for expression, reading in _expressions(mapping, source):
+        for reference in references_in(expression):
+            names.update(_columns(reference))
+            of_term = reading if reference is expression else None
+            if isinstance(of_term or reference.reading, Moment):
+                times.update(_columns(reference))
     return Wanted(frozenset(names), frozenset(times))
 
 
-def _references(mapping: Mapping, source: str) -> Iterator[tuple[Reference, Reading | None]]:
+def _expressions(mapping: Mapping, source: str) -> Iterator[tuple[Expression | str | None, Reading | None]]:
+    """All that the rules evaluate on the rows of a source, each with the reading of its term map."""
+    terms: list[TermMap | None] = []
     for rule in mapping.rules:
         if rule.source == source:
-            for term in (rule.subject, rule.predicate, rule.graph, None if rule.join else rule.object):
-                yield from _of_term(term)
-            for child, _ in rule.join.on if rule.join else ():
-                yield from _of(child, None)
+            terms += [rule.subject, rule.predicate, rule.graph, None if rule.join else rule.object]
+            yield from ((child, None) for child, _ in (rule.join.on if rule.join else ()))
         if rule.join is not None and rule.join.parent == source:
-            yield from _of_term(rule.object)
-            for _, parent in rule.join.on:
-                yield from _of(parent, None)
+            terms.append(rule.object)
+            yield from ((parent, None) for _, parent in rule.join.on)
+    for term in filter(None, terms):
+        yield from ((term.expression, term.reading), (term.language, None), (term.datatype, None))
 
 
-def _of_term(term: TermMap | None) -> Iterator[tuple[Reference, Reading | None]]:
-    if term is None:
-        return
-    yield from _of(term.expression, term.reading)
-    if term.language is not None:
-        yield from _of(term.language, None)
-    if isinstance(term.datatype, Reference | Template):
-        yield from _of(term.datatype, None)
-
-
-def _of(expression: Expression, reading: Reading | None) -> Iterator[tuple[Reference, Reading | None]]:
-    if isinstance(expression, Reference):
-        yield expression, reading or expression.reading
-    elif isinstance(expression, Lookup):
-        yield from _of(expression.of, None)
-    elif isinstance(expression, Template):
-        for part in expression.parts:
-            if not isinstance(part, str):
-                yield from _of(part, None)
-    else:
-        assert isinstance(expression, Constant)
-
-
-def _parts(reference: Reference) -> Iterator[str]:
+def _columns(reference: Reference) -> list[str]:
     if not reference.joined:
-        yield reference.name
-    for part in reference.joined:
-        if isinstance(part, Reference):
-            yield from _parts(part)
+        return [reference.name]
+    return [name for part in reference.joined if isinstance(part, Reference) for name in _columns(part)]

@@ -6,7 +6,7 @@ import pytest
 from pyoxigraph import Literal, NamedNode, Quad, Store
 
 from triplewire.clients.historic.archive.rollups import outdated_updates, take_away
-from triplewire.clients.historic.archive.slices import SOSA
+from triplewire.clients.historic.lexical import SOSA
 
 RESULT = NamedNode(f"{SOSA}hasSimpleResult")
 

@@ -13,8 +13,9 @@ from triplewire.broker.model import QuadDelta
 from triplewire.clients.historic.archive.archive import Archive
 from triplewire.clients.historic.archive.archiving import ArchiveSettings, Archiving
 from triplewire.clients.historic.archive.rollups import Rollup, last_change, rolled_up
-from triplewire.clients.historic.archive.slices import SOSA, Slice
+from triplewire.clients.historic.archive.slices import Slice
 from triplewire.clients.historic.journal.options import JournalOptions
+from triplewire.clients.historic.lexical import SOSA
 
 NOON = datetime(2026, 5, 4, 12, tzinfo=UTC)
 DATE_TIME = NamedNode("http://www.w3.org/2001/XMLSchema#dateTime")

@@ -10,7 +10,7 @@ import pytest
 from pyoxigraph import Literal, NamedNode, RdfFormat
 
 from triplewire.clients.historic.archive.rollups import STATISTICS, Rollup, results, rollup_lines
-from triplewire.clients.historic.archive.slices import SOSA
+from triplewire.clients.historic.lexical import SOSA
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 PROV = "http://www.w3.org/ns/prov#"
