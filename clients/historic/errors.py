@@ -1,14 +1,15 @@
-"""What can go wrong with years of observations, as classes; each message says what and where."""
+"""The errors of imports and archives, and a collector of what is wrong with a mapping; each message says what and where."""
 
 from __future__ import annotations
 
 import difflib
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ClientError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
 
     from triplewire.clients.historic.parts.report import Report
 
@@ -53,6 +54,14 @@ class Problems:
         line = f"{part}: {problem}" if part else str(problem)
         if line not in self._found:
             self._found.append(line)
+
+    @contextmanager
+    def within(self, part: str) -> Iterator[None]:
+        """A Problem ends the block, and is kept as one of this part."""
+        try:
+            yield
+        except Problem as problem:
+            self.add(part, problem)
 
     def raise_if_any(self) -> None:
         """Raise all that was found as one MappingError."""

@@ -7,14 +7,13 @@ from dataclasses import dataclass, field, replace
 from functools import reduce
 from typing import TYPE_CHECKING, Any, Final
 
-from triplewire.clients.historic.execution.execution import carried_out, joined, records
+from triplewire.clients.historic.execution.execution import apply_rules, joined, records
 from triplewire.clients.historic.execution.rdf import RDF_FORMATS, rdf_records, rdf_table
 from triplewire.clients.historic.execution.records import QUADS, SUBJECT
-from triplewire.clients.historic.execution.repeated_hours import told_apart
+from triplewire.clients.historic.execution.repeated_hours import with_repeated_hours
 from triplewire.clients.historic.parts.parts import (
     Manifest,
     PartSettings,
-    Summary,
     finish,
     mapping_hash,
     summary,
@@ -31,11 +30,9 @@ from .errors import SourceError, TooManyRejected
 
 if TYPE_CHECKING:
     from collections.abc import Mapping as Mappings
-    from collections.abc import Sequence
 
     from pyspark.sql import DataFrame, SparkSession
 
-    from triplewire.clients.historic.parts.parts import Written
     from triplewire.clients.historic.sources.table import Table
 
     from .plan import Mapping
@@ -69,52 +66,31 @@ def run(
             quarantine is there, and the error's `report` tells the rest.
         HistoryError: `out` has parts already, or can't be written.
     """
-    mapping = with_paths(mapping, paths)
-    with unpacked(mapping) as ready:
-        written, found, report = _written(spark, ready, out, settings or RunSettings())
-    sources = tuple(source.path for source in mapping.sources)
-    finish(written, Manifest(found.parts, mapping_hash(mapping), sources))
-    return report
-
-
-def _written(
-    spark: SparkSession, mapping: Mapping, out: str, settings: RunSettings
-) -> tuple[Written, Summary, Report]:
-    """All but the manifest."""
-    tables = tables_of(spark, mapping)
-    sample = _sample(tables, mapping)
-    written = write_records(_union(_frames(tables, tables, mapping)), out, settings.parts, sample)
-    quarantine = Quarantine(spark, written, list(tables.values()))
-    rejected, reasons = quarantine.counts()
+    settings = settings or RunSettings()
+    mapping = _with_paths(mapping, paths)
     place = settings.quarantine or f"{out.rstrip('/')}/{QUARANTINE}"
-    examples: dict[str, str] = {}
-    if rejected:
-        quarantine.write(place)
-        examples = quarantine.examples(place)
-    # They are in the quarantine now.
-    written.drop(REJECTED)
-    found = summary(spark, written)
-    rows = found.rows + rejected
+    with unpacked(mapping) as ready:
+        tables = _tables_of(spark, ready)
+        sample = _sample(tables, ready)
+        written = write_records(_records(tables, tables, ready), out, settings.parts, sample)
+        quarantine = Quarantine(spark, written, list(tables.values()))
+        rejected, reasons = quarantine.counts()
+        broken: dict[str, Any] = {"rejected": rejected, "reasons": reasons}
+        if rejected:
+            quarantine.write(place)
+            broken |= {"quarantine": place, "examples": quarantine.examples(place)}
+    written.drop(REJECTED)  # they are in the quarantine now
+    parts, report = summary(spark, written)
+    rows = report.rows + rejected
     notes = tuple(note for table in tables.values() for note in table.notes)
-    told = Report(
-        rows,
-        0,
-        0,
-        rejected,
-        0,
-        reasons,
-        quarantine=place if rejected else None,
-        notes=notes,
-        examples=examples,
-    )
     if not settings.max_rejected.allows(rejected, rows):
-        raise TooManyRejected(
-            f"{rejected} of {rows} rows broke, over the limit of {settings.max_rejected}", told
-        )
-    return written, found, _report(told, found)
+        why = f"{rejected} of {rows} rows broke, over the limit of {settings.max_rejected}"
+        raise TooManyRejected(why, Report(rows=rows, notes=notes, **broken))
+    finish(written, Manifest(parts, mapping_hash(mapping), tuple(source.path for source in mapping.sources)))
+    return replace(report, rows=rows, notes=(*notes, *report.notes), **broken)
 
 
-def with_paths(mapping: Mapping, paths: Mappings[str, str]) -> Mapping:
+def _with_paths(mapping: Mapping, paths: Mappings[str, str]) -> Mapping:
     """The mapping with other paths for some of its sources.
 
     Raises:
@@ -127,7 +103,7 @@ def with_paths(mapping: Mapping, paths: Mappings[str, str]) -> Mapping:
     return replace(mapping, sources=sources)
 
 
-def tables_of(spark: SparkSession, mapping: Mapping) -> dict[str, Table]:
+def _tables_of(spark: SparkSession, mapping: Mapping) -> dict[str, Table]:
     """The sources that are used: those with rules or asked for by joins, and those that are RDF already."""
     used = {rule.source for rule in mapping.rules} | {rule.join.parent for rule in mapping.rules if rule.join}
     tables = {}
@@ -135,24 +111,23 @@ def tables_of(spark: SparkSession, mapping: Mapping) -> dict[str, Table]:
         if source.format in RDF_FORMATS:
             tables[source.name] = rdf_table(spark, source)
         elif source.name in used:
-            tables[source.name] = told_apart(
-                table_of(spark, source, wanted_of(mapping, source.name)), mapping
-            )
+            table = table_of(spark, source, wanted_of(mapping, source.name))
+            tables[source.name] = with_repeated_hours(table, mapping)
     if not tables:
         raise SourceError("the mapping has no rule, so there is nothing to do")
     return tables
 
 
-def _frames(tables: Mappings[str, Table], parents: Mappings[str, Table], mapping: Mapping) -> list[DataFrame]:
+def _records(tables: Mappings[str, Table], parents: Mappings[str, Table], mapping: Mapping) -> DataFrame:
     """The records of each table, and those of its joins with the `parents`."""
     frames = []
     for table in tables.values():
         if table.source.format in RDF_FORMATS:
             frames.append(rdf_records(table, mapping.base_iri))
             continue
-        rows = carried_out(table, mapping)
+        rows = apply_rules(table, mapping)
         frames += [records(rows), *joined(rows, dict(parents), mapping.base_iri)]
-    return frames
+    return reduce(lambda one, other: one.unionByName(other), frames)
 
 
 def _sample(tables: Mappings[str, Table], mapping: Mapping) -> Sample | None:
@@ -161,27 +136,7 @@ def _sample(tables: Mappings[str, Table], mapping: Mapping) -> Sample | None:
     if not fraction:
         return None
     sampled = {name: table.sampled(fraction) for name, table in tables.items()}
-    return Sample(_union(_frames(sampled, tables, mapping)), fraction)
-
-
-def _union(frames: Sequence[DataFrame]) -> DataFrame:
-    return reduce(lambda one, other: one.unionByName(other), frames)
-
-
-def _report(told: Report, found: Summary) -> Report:
-    return replace(
-        told,
-        quads=sum(part.lines for part in found.parts),
-        bytes=sum(part.bytes for part in found.parts),
-        parts=len(found.parts),
-        observations=found.observations,
-        duplicates=found.duplicates,
-        first=found.first,
-        last=found.last,
-        sensor_count=found.sensor_count,
-        sensors=found.sensors,
-        notes=(*told.notes, *found.notes),
-    )
+    return Sample(_records(sampled, tables, mapping), fraction)
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,27 +163,21 @@ def preview(spark: SparkSession, mapping: Mapping, paths: Mappings[str, str], su
     Raises:
         SourceError: a source is not there or not as the mapping says.
     """
-    with unpacked(with_paths(mapping, paths)) as ready:
-        return _preview(spark, ready, subjects)
-
-
-def _preview(spark: SparkSession, mapping: Mapping, subjects: int) -> Preview:
     quads: list[str] = []
     rejected: list[dict[str, Any]] = []
     notes: list[str] = []
-    for table in tables_of(spark, mapping).values():
-        is_rdf = table.source.format in RDF_FORMATS
-        made = (
-            rdf_records(table, mapping.base_iri)
-            if is_rdf
-            else records(carried_out(table.first(_PREVIEW_ROWS), mapping))
-        )
-        notes += table.notes
-        found: dict[str, list[str]] = {}
-        for subject, lines in made.select(SUBJECT, QUADS).limit(50 * _PREVIEW_ROWS).collect():
-            if subject is not None and subject.startswith("{"):
-                rejected.append(json.loads(subject))
-            elif lines and (subject in found or len(found) < subjects):
-                found.setdefault(subject, []).extend(lines.split("\n"))
-        quads += [line for one in found.values() for line in dict.fromkeys(one)]
+    with unpacked(_with_paths(mapping, paths)) as ready:
+        for table in _tables_of(spark, ready).values():
+            if table.source.format in RDF_FORMATS:
+                made = rdf_records(table, mapping.base_iri)
+            else:
+                made = records(apply_rules(table.first(_PREVIEW_ROWS), ready))
+            notes += table.notes
+            found: dict[str, list[str]] = {}
+            for subject, lines in made.select(SUBJECT, QUADS).limit(50 * _PREVIEW_ROWS).collect():
+                if subject is not None and subject.startswith("{"):
+                    rejected.append(json.loads(subject))
+                elif lines and (subject in found or len(found) < subjects):
+                    found.setdefault(subject, []).extend(lines.split("\n"))
+            quads += [line for one in found.values() for line in dict.fromkeys(one)]
     return Preview(tuple(quads), tuple(rejected), tuple(notes))

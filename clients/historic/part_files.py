@@ -12,46 +12,36 @@ import tempfile
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, Protocol, Self, cast
+from typing import IO, TYPE_CHECKING, Any, TypeAlias, cast
 from urllib.parse import unquote, urlsplit
 
 from .errors import HistoryError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
-    from types import TracebackType
 
 MANIFEST = "manifest.json"
 # A name and a few numbers for each part: what is larger is no manifest.
 _LARGEST_MANIFEST = 256 * 1024 * 1024
+Fetch: TypeAlias = "Callable[[str, Path], None]"
+"""Copies the directory's file of a name to a path here; raises OSError or HistoryError."""
 
 
 class PartsError(HistoryError):
     """A directory has no parts, or they are not what its manifest says."""
 
 
-class Fetch(Protocol):
-    """Makes a copy of one file of the directory; raises OSError or HistoryError."""
-
-    def __call__(self, name: str, to: Path) -> None:
-        """Copy the file of that name to a path here."""
-        ...
-
-
 @dataclass(frozen=True, slots=True)
 class Part:
-    """One file: its name, and how many lines and bytes of N-Quads it has before compression."""
+    """One file: its path below the directory, and how many lines and bytes of N-Quads it has before compression."""
 
     name: str
     lines: int
-    size: int
+    bytes: int
 
 
 class PartFiles:
-    """The parts in a directory; a context manager, as fetched copies are removed in the end.
-
-    `hash` tells this manifest from any other.
-    """
+    """The parts in a directory; `hash` tells this manifest from any other."""
 
     def __init__(self, directory: str, fetch: Fetch | None = None) -> None:
         """Reads the manifest; `fetch` is for directories that are not here (`is_local`).
@@ -61,18 +51,13 @@ class PartFiles:
         """
         self.directory = directory
         self._fetch = fetch
-        self._copies = tempfile.TemporaryDirectory(prefix="triplewire-parts-") if fetch is not None else None
         try:
             with self._file(MANIFEST) as path, path.open("rb") as file:
                 data = file.read(_LARGEST_MANIFEST)
         except FileNotFoundError as error:
-            self.close()
             raise PartsError(
                 f"{directory}: there is no {MANIFEST}, which is written last: its parts were never finished"
             ) from error
-        except BaseException:
-            self.close()
-            raise
         self.hash = hashlib.sha256(data).hexdigest()
         self.parts = _parts(data, f"{directory}/{MANIFEST}")
 
@@ -84,7 +69,7 @@ class PartFiles:
     @property
     def size(self) -> int:
         """The bytes of all parts together, before compression."""
-        return sum(part.size for part in self.parts)
+        return sum(part.bytes for part in self.parts)
 
     @contextmanager
     def open(self, part: Part) -> Iterator[IO[bytes]]:
@@ -105,28 +90,13 @@ class PartFiles:
 
     @contextmanager
     def _file(self, name: str) -> Iterator[Path]:
-        if self._fetch is None or self._copies is None:
+        if self._fetch is None:
             yield local_path(self.directory) / name
             return
-        copy = Path(self._copies.name) / Path(name).name
-        self._fetch(name, copy)
-        try:
+        with tempfile.TemporaryDirectory(prefix="triplewire-parts-") as folder:
+            copy = Path(folder) / Path(name).name
+            self._fetch(name, copy)
             yield copy
-        finally:
-            copy.unlink(missing_ok=True)
-
-    def close(self) -> None:
-        """Remove what was fetched."""
-        if self._copies is not None:
-            self._copies.cleanup()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
 
 
 class _Stream:
@@ -138,14 +108,11 @@ class _Stream:
         self._rest = b""
 
     def read(self, size: int = -1) -> bytes:
-        while not self._rest:
-            chunk = next(self._chunks, None)
-            if chunk is None:
-                return b""
-            self._rest = chunk
+        self._rest = self._rest or next(self._chunks, b"")
         size = len(self._rest) if size < 0 else size
         data, self._rest = self._rest[:size], self._rest[size:]
-        self._told(len(data))
+        if data:
+            self._told(len(data))
         return data
 
     @staticmethod
@@ -186,11 +153,5 @@ def _part(entry: dict[str, Any]) -> Part:
     return Part(name, lines, size)
 
 
-@contextmanager
-def _decompressed(path: Path) -> Iterator[IO[bytes]]:
-    if path.suffix == ".gz":
-        with gzip.open(path) as lines:
-            yield cast("IO[bytes]", lines)
-    else:
-        with path.open("rb") as lines:
-            yield lines
+def _decompressed(path: Path) -> IO[bytes]:
+    return cast("IO[bytes]", gzip.open(path)) if path.suffix == ".gz" else path.open("rb")

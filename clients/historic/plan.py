@@ -151,6 +151,11 @@ class TermMap:
     encoding: Encoding = Encoding.IRI
 
 
+def constant_iri(iri: str) -> TermMap:
+    """The same IRI for each row."""
+    return TermMap(Constant(iri), TermType.IRI)
+
+
 @dataclass(frozen=True, slots=True)
 class Join:
     """The object is made of rows of another source that agree in all of these (child, parent); none: of all rows.

@@ -53,8 +53,7 @@ def lines_of(row):
 def files(tmp_path_factory):
     made = csv.reader(islice(rows(ROWS), 1, None))
     lines = sorted(line.encode() for row in made for line in lines_of(row))
-    with write_parts(tmp_path_factory.mktemp("parts"), lines, 8) as files:
-        yield files
+    return write_parts(tmp_path_factory.mktemp("parts"), lines, 8)
 
 
 @pytest.mark.timeout(1800)

@@ -16,9 +16,6 @@ from triplewire.broker.config.connectors import MECHANISMS
 from triplewire.clients.commands.common import access_options, url_option
 from triplewire.clients.commands.help import example
 from triplewire.clients.historic.part_files import is_local
-from triplewire.clients.protocol.addresses import Addresses
-from triplewire.clients.settings import ClientSettings
-from triplewire.clients.sparql import SparqlClient
 
 from .archive_rows import FORMATS, write_rows
 from .options import Destination, Duration, Time, pace_options, spark_options
@@ -28,11 +25,9 @@ if TYPE_CHECKING:
     from datetime import timedelta
 
     from triplewire.clients.commands.common import Access
-    from triplewire.clients.historic.archive.rollups import RolledUp
 
     from .options import Pace, SparkChoice
 
-_URGENCY = 6  # others' updates go first
 _archive_option = click.option(
     "--archive",
     "path",
@@ -99,12 +94,10 @@ def archive(  # noqa: PLR0913, PLR0917 - one for each option
     """
     if data is not None and kafka is not None:
         raise click.UsageError("give --data or --kafka, one of the two")
-    # Here, so that other commands need no Spark.
-    from triplewire.clients.historic.journal.options import JournalOptions  # noqa: PLC0415
-
     session = spark.session()
-    from triplewire.clients.historic.archive.archive import Archive  # noqa: PLC0415
-    from triplewire.clients.historic.archive.archiving import ArchiveSettings, Archiving  # noqa: PLC0415
+    from triplewire.clients.historic.archive import archiving  # noqa: PLC0415 - it needs Spark
+    from triplewire.clients.historic.archive.archive import Archive  # noqa: PLC0415 - likewise
+    from triplewire.clients.historic.journal.options import JournalOptions  # noqa: PLC0415 - slow to import
 
     if data is not None:
         options = JournalOptions(data=str(data.resolve()))
@@ -119,9 +112,9 @@ def archive(  # noqa: PLR0913, PLR0917 - one for each option
             ca=access.ca_file or "",
             insecure=access.insecure,
         )
-    settings = ArchiveSettings(None if once else every.total_seconds(), compact, batch_bytes)
+    settings = archiving.ArchiveSettings(None if once else every.total_seconds(), compact, batch_bytes)
     with _until_interrupted() as stopped:
-        Archiving(Archive(session, _absolute(out)), options, settings).run(stopped)
+        archiving.Archiving(Archive(session, _absolute(out)), options, settings).run(stopped)
 
 
 @contextmanager
@@ -257,12 +250,12 @@ def rollup(  # noqa: PLR0913, PLR0917 - one for each option
     """
     session = spark.session()
     from triplewire.clients.historic.archive import rollups, slices  # noqa: PLC0415 - it needs Spark
-    from triplewire.clients.historic.archive.archive import Archive, told  # noqa: PLC0415 - likewise
+    from triplewire.clients.historic.archive.archive import Archive, spark_errors  # noqa: PLC0415 - likewise
 
     one = Archive(session, _absolute(path))
     wanted = rollups.Rollup(every, "", base, statistics or rollups.STATISTICS)  # type: ignore[arg-type]  # click has checked both
     try:
-        with told():
+        with spark_errors():
             if graph is not None:
                 slices.iri_term(graph)
             done = rollups.rolled_up(one, slices.Slice(**asked), wanted, grace)
@@ -272,19 +265,10 @@ def rollup(  # noqa: PLR0913, PLR0917 - one for each option
     if out is not None:
         print(f"{out}: {manifest.lines:,} quads", file=sys.stderr)
     else:
-        _load(done, one.files.at("rollups"), Destination(url, None, None, graph, access), pace, spark)
+        destination = Destination(url, None, None, graph, access)
+        # First what is not true any more goes, then all comes: in between there is no result, rather than two.
+        with destination.client() as client, spark_errors():
+            rollups.take_away(client, done.results(), graph)
+        # The broker may have lost what it was sent before: it knows itself what it has.
+        destination.load(one.files.at("rollups"), replace(pace, anew=True), spark)
     done.close()
-
-
-def _load(done: RolledUp, parts: str, destination: Destination, pace: Pace, spark: SparkChoice) -> None:
-    """First what is not true any more goes, then all comes: in between there is no result, rather than two."""
-    from triplewire.clients.historic.archive.archive import told  # noqa: PLC0415
-    from triplewire.clients.historic.archive.rollups import take_away  # noqa: PLC0415
-
-    access = destination.access
-    settings = access.settings(ClientSettings(urgency=_URGENCY))
-    authorization = access.authorization(Addresses.of(destination.url))
-    with told(), SparqlClient(destination.url, settings=settings, authorization=authorization) as client:
-        take_away(client, done.results(), destination.graph)
-    # The broker may have lost what it was sent before: it knows itself what it has.
-    destination.load(parts, replace(pace, anew=True), spark)

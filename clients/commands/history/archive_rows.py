@@ -16,18 +16,24 @@ from triplewire.clients.historic.lexical import XSD
 from triplewire.clients.prefixes import escaped
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
 FORMATS = ("table", "csv", "json")
 _MEASURED = 500  # so many rows say how wide a table is
+_NUMBERS = {NamedNode(f"{XSD}{name}") for name in ("integer", "decimal", "double", "float")}
 
 
 def write_rows(rows: Iterable[Sequence[Any]], columns: Sequence[str], format_: str, out: IO[str]) -> None:
     """Write them as they come; `value`, `sensor`, `property` and `observation` are terms of N-Triples."""
-    writers: dict[str, Callable[..., None]] = {"table": _table, "csv": _csv, "json": _json}
-    numbers = format_ == "json"
-    cells = ([_cell(value, numbers=numbers) for value in row] for row in rows)
-    writers[format_](cells, columns, out)
+    cells = ([_cell(value, numbers=format_ == "json") for value in row] for row in rows)
+    if format_ == "csv":
+        csv.writer(out).writerows(chain([columns], cells))
+    elif format_ == "json":
+        for row in cells:
+            there = {name: cell for name, cell in zip(columns, row, strict=True) if cell is not None}
+            out.write(json.dumps(there, ensure_ascii=False) + "\n")
+    else:
+        _table(cells, columns, out)
 
 
 def _cell(value: Any, *, numbers: bool) -> Any:
@@ -49,9 +55,6 @@ def _term(text: str, *, numbers: bool) -> Any:
     return _number(literal) if numbers and literal.datatype in _NUMBERS else literal.value
 
 
-_NUMBERS = {NamedNode(f"{XSD}{name}") for name in ("integer", "decimal", "double", "float")}
-
-
 def _number(literal: Literal) -> Any:
     """JSON has no number for what is not finite, and a decimal of many digits stays a text."""
     try:
@@ -64,24 +67,8 @@ def _number(literal: Literal) -> Any:
     return number if math.isfinite(number) and is_exact else literal.value
 
 
-def _text(cell: Any) -> str:
-    return "" if cell is None else str(cell)
-
-
-def _csv(rows: Iterator[list[Any]], columns: Sequence[str], out: IO[str]) -> None:
-    writer = csv.writer(out)
-    writer.writerow(columns)
-    writer.writerows(map(_text, row) for row in rows)
-
-
-def _json(rows: Iterator[list[Any]], columns: Sequence[str], out: IO[str]) -> None:
-    for row in rows:
-        there = {name: cell for name, cell in zip(columns, row, strict=True) if cell is not None}
-        out.write(json.dumps(there, ensure_ascii=False) + "\n")
-
-
 def _table(rows: Iterator[list[Any]], columns: Sequence[str], out: IO[str]) -> None:
-    texts = ([escaped(_text(cell)) for cell in row] for row in rows)
+    texts = (["" if cell is None else escaped(str(cell)) for cell in row] for row in rows)
     first = list(islice(texts, _MEASURED))
     widths = [max(map(len, column)) for column in zip(columns, *first, strict=True)]
     for row in chain([columns], first, texts):

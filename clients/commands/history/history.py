@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -19,8 +20,6 @@ from .options import Destination, Pace, Share, destination_options, pace_options
 from .progress import progress_bar
 
 if TYPE_CHECKING:
-    from typing import TextIO
-
     from .options import SparkChoice
 
 _AT_ONCE = 1000
@@ -99,15 +98,10 @@ def draft(file: Path, out: Path | None, spark: SparkChoice) -> None:
 @click.argument("out", type=click.Path(dir_okay=False, writable=True, allow_dash=True, path_type=Path))
 def generate(count: int, seed: int, broken: float, out: Path) -> None:
     """Write synthetic sensor data as CSV: station, property, value, unit, time.  - is standard output."""
-    if str(out) == "-":
-        _write(sys.stdout, count, seed, broken)
-        return
-    with out.open("w", encoding="utf-8", newline="") as file:
-        _write(file, count, seed, broken)
-
-
-def _write(file: TextIO, count: int, seed: int, broken: float) -> None:
-    with progress_bar("writing", count, "rows") as told:
+    with (
+        nullcontext(sys.stdout) if str(out) == "-" else out.open("w", encoding="utf-8", newline="") as file,
+        progress_bar("writing", count, "rows") as told,
+    ):
         for number, row in enumerate(rows(count, seed, broken)):
             file.write(row)
             if number % _AT_ONCE == 0:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 import shutil
 import sys
@@ -16,7 +15,7 @@ from click.core import ParameterSource
 from triplewire.clients.commands.help import example
 from triplewire.clients.historic.errors import HistoryError, MappingError, TooManyRejected
 from triplewire.clients.historic.loading.loading import open_parts
-from triplewire.clients.historic.loading.resume import Inputs, bytes_of, fingerprint, state_folder
+from triplewire.clients.historic.loading.resume import Inputs, bytes_of, fingerprint, short_hash, state_folder
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import PartsError, is_local
 from triplewire.clients.historic.parts.report import Limit
@@ -50,6 +49,10 @@ class _Job:
     quarantine: str | None
     report: Path | None
     max_rejected: Limit
+
+    @property
+    def files(self) -> list[str]:
+        return [self.paths.get(source.name, source.path) for source in self.mapping.sources]
 
 
 @click.command(
@@ -154,8 +157,7 @@ def show(mapping: Mapping, paths: Named[str, str], spark: SparkChoice) -> None:
 def _mapped(job: _Job, pace: Pace, spark: SparkChoice) -> None:
     """Have the parts made, unless they are there of the same inputs."""
     inputs = Inputs(job.out, os.environ)
-    files = [job.paths.get(source.name, source.path) for source in job.mapping.sources]
-    known = fingerprint(job.mapping_file, files, job.mapping.base_iri, str(job.max_rejected))
+    known = fingerprint(job.mapping_file, job.files, job.mapping.base_iri, str(job.max_rejected))
     if not pace.anew and inputs.made(known, _hash(job.out, spark)):
         print(f"mapped before: goes on with the parts in {job.out}", file=sys.stderr)
         return
@@ -166,15 +168,13 @@ def _mapped(job: _Job, pace: Pace, spark: SparkChoice) -> None:
 def _hash(out: str, spark: SparkChoice) -> str:
     """Of the parts there; empty where there are none."""
     try:
-        with open_parts(out, spark.session) as files:
-            return files.hash
+        return open_parts(out, spark.session).hash
     except PartsError:
         return ""
 
 
 def _map(job: _Job, spark: SparkChoice, *, anew: bool) -> None:
-    files = [job.paths.get(source.name, source.path) for source in job.mapping.sources]
-    session = spark.session(is_short=bytes_of(files) < _LITTLE)
+    session = spark.session(is_short=bytes_of(job.files) < _LITTLE)
     # Here, so that commands that need no Spark, and errors before it starts, need none.
     from triplewire.clients.historic.mapping_run import RunSettings, run  # noqa: PLC0415
     from triplewire.clients.historic.parts.parts import PartSettings  # noqa: PLC0415
@@ -264,7 +264,7 @@ def _together(paths: list[str]) -> str:
 def _folder(mapping_file: Path, paths: Named[str, str], destination: Destination) -> Path:
     """Where the parts of this command are until they are loaded: the same command finds them again."""
     told = (str(mapping_file.resolve()), *sorted(paths.items()), destination.name, destination.graph)
-    return state_folder(os.environ) / f"load-{hashlib.sha256(repr(told).encode()).hexdigest()[:16]}"
+    return state_folder(os.environ) / f"load-{short_hash(repr(told))}"
 
 
 def _limit(text: str) -> Limit:

@@ -1,15 +1,16 @@
-"""Options of the `history` commands, each group of them as one argument."""
+"""Options of the `history` commands: their types, and each group of them as one argument."""
 
 from __future__ import annotations
 
 import functools
+import inspect
 import os
 import re
 import sys
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
 from pyoxigraph import NamedNode
@@ -58,7 +59,7 @@ class Duration(click.ParamType):  # type: ignore[type-arg]  # generic from click
             self.fail(f"{value!r} is too long", param, ctx)
 
 
-class Time(click.ParamType):  # type: ignore[type-arg]
+class Time(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
     """`2026-05-04T10:00:00Z`, or `now`; local where it has no zone."""
 
     name = "time"
@@ -159,20 +160,22 @@ class Destination:
         Raises:
             ClientError, BrokerError, JournalDamaged, OSError: it can't be done; the message says what to do.
         """
-        with open_parts(directory, spark.session) as files:
-            if self.data is None:
-                self._online(files, pace)
-            else:
-                self._offline(files, self.data)
+        files = open_parts(directory, spark.session)
+        if self.data is None:
+            self._online(files, pace)
+        else:
+            self._offline(files, self.data)
+
+    def client(self) -> SparqlClient:
+        """A client of the running broker, whose updates let all others go first."""
+        settings = self.access.settings(ClientSettings(urgency=_URGENCY))
+        return SparqlClient(
+            self.url, settings=settings, authorization=self.access.authorization(Addresses.of(self.url))
+        )
 
     def _online(self, files: PartFiles, pace: Pace) -> None:
-        settings = self.access.settings(ClientSettings(urgency=_URGENCY))
-        authorization = self.access.authorization(Addresses.of(self.url))
         online = OnlineSettings(chunks=pace.chunks, give_up_s=pace.give_up_s, graph=self.graph)
-        with (
-            SparqlClient(self.url, settings=settings, authorization=authorization) as client,
-            progress_bar("loading", files.lines, "quads") as told,
-        ):
+        with self.client() as client, progress_bar("loading", files.lines, "quads") as told:
             loaded = load_into_broker(files, client, self.url, online, anew=pace.anew, told=told)
         if loaded.anew:
             _say("the broker had lost what it had been sent: everything was sent again")
@@ -185,119 +188,41 @@ class Destination:
         _say(f"{files.lines:,} quads loaded into {data} in {_took(files.lines, seconds)}")
 
 
-def destination_options(command: C) -> C:
-    """`--url` or `--data`, `--engine`, `--graph` and the access options, as one argument `destination`."""
-
-    @functools.wraps(command)
-    def with_destination(*args: Any, access: Access, **given: Any) -> object:
-        chosen = {name: given.pop(name) for name in ("url", "data", "engine", "graph")}
-        return command(*args, destination=Destination(**chosen, access=access), **given)
-
-    options = (
-        url_option,
-        access_options,
-        click.option(
-            "--data",
-            type=click.Path(file_okay=False, path_type=Path),
-            help="Load into the data directory of a broker that is not running, instead of --url.",
-        ),
-        click.option(
-            "--engine",
-            type=click.Choice(["memory", "disk"]),
-            help="With --data: store.engine of the broker.  [as the directory is; memory for a new one]",
-        ),
-        click.option(
-            "--graph",
-            metavar="IRI",
-            callback=_iri,
-            help="Put triples that name no graph into this one, not the default graph.",
-        ),
-    )
-    made: C = _with(options, with_destination)
-    return made
+def _took(lines: int, seconds: float) -> str:
+    return f"{seconds:.1f} s ({lines / max(seconds, 1e-9):,.0f}/s)"
 
 
-def pace_options(command: C) -> C:
-    """`--chunk-ms`, `--chunk-least`, `--chunk-most`, `--give-up` and `--anew`, as one argument `pace`."""
-
-    @functools.wraps(command)
-    def with_pace(*args: Any, chunk_ms: float, chunk_least: int, chunk_most: int, **given: Any) -> object:
-        if chunk_least > chunk_most:
-            raise click.UsageError("--chunk-min is larger than --chunk-max")
-        chunks = ChunkSettings(target_s=chunk_ms / 1000, least_lines=chunk_least, most_lines=chunk_most)
-        pace = Pace(chunks, given.pop("give_up"), given.pop("anew"))
-        return command(*args, pace=pace, **given)
-
-    options = (
-        click.option(
-            "--chunk-ms",
-            metavar="MS",
-            type=click.FloatRange(min=1),
-            default=_DEFAULTS.target_s * 1000,
-            show_default=True,
-            help="Longest time that one chunk may take the broker, while other updates wait.",
-        ),
-        click.option(
-            "--chunk-min",
-            "--chunk-least",
-            "chunk_least",
-            metavar="N",
-            type=click.IntRange(min=1),
-            default=_DEFAULTS.least_lines,
-            show_default=True,
-            help="Smallest chunk, in quads.",
-        ),
-        click.option(
-            "--chunk-max",
-            "--chunk-most",
-            "chunk_most",
-            metavar="N",
-            type=click.IntRange(min=1),
-            default=_DEFAULTS.most_lines,
-            show_default=True,
-            help="Largest chunk, in quads.",
-        ),
-        click.option(
-            "--give-up",
-            type=click.FloatRange(min=0),
-            default=OnlineSettings().give_up_s,
-            show_default=True,
-            metavar="SECONDS",
-            help="How long to wait for a broker that is unreachable.",
-        ),
-        click.option(
-            "--restart/--resume",
-            "--anew/--resume",
-            "anew",
-            default=False,
-            help="Start from the beginning, or continue an interrupted load.  [--resume]",
-        ),
-    )
-    made: C = _with(options, with_pace)
-    return made
+def _say(text: str) -> None:
+    print(text, file=sys.stderr)
 
 
-def spark_options(command: C) -> C:
-    """`--master` and `--spark-conf`, as one argument `spark`."""
+def _grouped(name: str, make: Callable[..., object], *options: Callable[..., Any]) -> Callable[[C], C]:
+    """A decorator that gives a command these options as one argument `name`, which `make` makes of their values."""
 
-    @functools.wraps(command)
-    def with_spark(*args: Any, master: str | None, spark_conf: tuple[str, ...], **given: Any) -> object:
-        if master is None:
-            master = "" if _SUBMITTED in os.environ else "local[*]"
-        return command(*args, spark=SparkChoice(master, tuple(map(_setting, spark_conf))), **given)
+    def decorate(command: C) -> C:
+        @functools.wraps(command)
+        def with_group(*args: Any, **given: Any) -> object:
+            values = {key: given.pop(key) for key in inspect.signature(make).parameters}
+            return command(*args, **given, **{name: make(**values)})
 
-    options = (
-        click.option("--master", metavar="URL", help="Spark master.  [local[*]; with spark-submit: its own]"),
-        click.option("--spark-conf", metavar="KEY=VALUE", multiple=True, help="Set one Spark setting."),
-    )
-    made: C = _with(options, with_spark)
-    return made
+        for option in reversed(options):
+            with_group = option(with_group)
+        return cast("C", with_group)
+
+    return decorate
 
 
-def _with(options: tuple[Callable[..., Any], ...], command: Any) -> Any:
-    for option in reversed(options):
-        command = option(command)
-    return command
+def _pace(chunk_ms: float, chunk_least: int, chunk_most: int, give_up: float, anew: bool) -> Pace:
+    if chunk_least > chunk_most:
+        raise click.UsageError("--chunk-min is larger than --chunk-max")
+    chunks = ChunkSettings(target_s=chunk_ms / 1000, least_lines=chunk_least, most_lines=chunk_most)
+    return Pace(chunks, give_up, anew)
+
+
+def _spark(master: str | None, spark_conf: tuple[str, ...]) -> SparkChoice:
+    if master is None:
+        master = "" if _SUBMITTED in os.environ else "local[*]"
+    return SparkChoice(master, tuple(map(_setting, spark_conf)))
 
 
 def _setting(text: str) -> tuple[str, str]:
@@ -316,9 +241,78 @@ def _iri(_: click.Context, __: click.Parameter, value: str | None) -> str | None
     return value
 
 
-def _took(lines: int, seconds: float) -> str:
-    return f"{seconds:.1f} s ({lines / max(seconds, 1e-9):,.0f}/s)"
-
-
-def _say(text: str) -> None:
-    print(text, file=sys.stderr)
+destination_options = _grouped(
+    "destination",
+    Destination,
+    url_option,
+    access_options,
+    click.option(
+        "--data",
+        type=click.Path(file_okay=False, path_type=Path),
+        help="Load into the data directory of a broker that is not running, instead of --url.",
+    ),
+    click.option(
+        "--engine",
+        type=click.Choice(["memory", "disk"]),
+        help="With --data: store.engine of the broker.  [as the directory is; memory for a new one]",
+    ),
+    click.option(
+        "--graph",
+        metavar="IRI",
+        callback=_iri,
+        help="Put triples that name no graph into this one, not the default graph.",
+    ),
+)
+pace_options = _grouped(
+    "pace",
+    _pace,
+    click.option(
+        "--chunk-ms",
+        metavar="MS",
+        type=click.FloatRange(min=1),
+        default=_DEFAULTS.target_s * 1000,
+        show_default=True,
+        help="Longest time that one chunk may take the broker, while other updates wait.",
+    ),
+    click.option(
+        "--chunk-min",
+        "--chunk-least",
+        "chunk_least",
+        metavar="N",
+        type=click.IntRange(min=1),
+        default=_DEFAULTS.least_lines,
+        show_default=True,
+        help="Smallest chunk, in quads.",
+    ),
+    click.option(
+        "--chunk-max",
+        "--chunk-most",
+        "chunk_most",
+        metavar="N",
+        type=click.IntRange(min=1),
+        default=_DEFAULTS.most_lines,
+        show_default=True,
+        help="Largest chunk, in quads.",
+    ),
+    click.option(
+        "--give-up",
+        type=click.FloatRange(min=0),
+        default=OnlineSettings().give_up_s,
+        show_default=True,
+        metavar="SECONDS",
+        help="How long to wait for a broker that is unreachable.",
+    ),
+    click.option(
+        "--restart/--resume",
+        "--anew/--resume",
+        "anew",
+        default=False,
+        help="Start from the beginning, or continue an interrupted load.  [--resume]",
+    ),
+)
+spark_options = _grouped(
+    "spark",
+    _spark,
+    click.option("--master", metavar="URL", help="Spark master.  [local[*]; with spark-submit: its own]"),
+    click.option("--spark-conf", metavar="KEY=VALUE", multiple=True, help="Set one Spark setting."),
+)

@@ -117,7 +117,7 @@ class Archive:
         Raises:
             HistoryError: it can't be read.
         """
-        numbers = self._manifests()
+        numbers = self.numbers(_MANIFESTS, ".json")
         if not numbers:
             return None
         name = f"{_MANIFESTS}/{numbers[-1]:08}.json"
@@ -140,10 +140,9 @@ class Archive:
         else:
             self.files.write_new(_BEGUN, f"An archive of a journal by Triplewire, format {FORMAT}.\n")
 
-    def _manifests(self) -> list[int]:
-        names = [
-            name.removesuffix(".json") for name in self.files.names(_MANIFESTS) if name.endswith(".json")
-        ]
+    def numbers(self, folder: str, suffix: str = "") -> list[int]:
+        """The numbers that files in one of its folders have for names, in order."""
+        names = [name.removesuffix(suffix) for name in self.files.names(folder) if name.endswith(suffix)]
         return sorted(int(name) for name in names if name.isdigit())
 
     def publish(self, manifest: Manifest) -> None:
@@ -152,7 +151,7 @@ class Archive:
         Raises:
             HistoryError: another process has written one meanwhile.
         """
-        numbers = self._manifests()
+        numbers = self.numbers(_MANIFESTS, ".json")
         name = f"{_MANIFESTS}/{manifest.generation:08}.json"
         if not self.files.write_new(name, manifest.encode()):
             raise HistoryError(f"{self.path}: another process writes into this archive")
@@ -244,8 +243,8 @@ def _entries(files: Folder, log: str) -> list[str]:
 
 
 @contextmanager
-def told() -> Iterator[None]:
-    """Around what Spark is asked to do: its errors are ours.
+def spark_errors() -> Iterator[None]:
+    """Turns the errors of what Spark is asked to do into ours.
 
     Raises:
         HistoryError: it failed.

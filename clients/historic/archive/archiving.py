@@ -14,11 +14,11 @@ from pyspark.errors import PySparkException
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.journal.change_rows import QUAD, SCHEMA
+from triplewire.clients.historic.journal.change_rows import QUAD
 from triplewire.clients.historic.journal.place import JournalGap, OriginAway, Place
 from triplewire.clients.historic.journal.source import BATCH_BYTES, JOURNAL, SNAPSHOT, register
 
-from .archive import DAYS, Archive, Manifest, live_folder, reason, told
+from .archive import DAYS, Archive, Manifest, live_folder, reason, spark_errors
 
 if TYPE_CHECKING:
     import datetime as dt
@@ -39,7 +39,6 @@ _AWAY_S: Final = (1.0, 30.0)  # the first and the longest wait for a broker that
 _ORDER: Final = ("day", "predicate", "object", "subject", "sequence")
 _FILE_ROWS: Final = 2_000_000
 _GROUP_BYTES: Final = 16 * 1024 * 1024
-_COLUMNS: Final = [column.split()[0] for column in SCHEMA.split(", ")]
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +68,7 @@ class Archiving:
             HistoryError: the journal or the archive can't be read or written; says what to do.
         """
         if self._settings.every_s is None:
-            with told():
+            with spark_errors():
                 self._begin()
                 self._once()
             return
@@ -77,7 +76,7 @@ class Archiving:
         while not stopped.is_set():
             began = time.monotonic()
             try:
-                with told():
+                with spark_errors():
                     self._begin()
                     self._once()
                     self._until_midnight(stopped, self._settings.every_s)
@@ -93,8 +92,8 @@ class Archiving:
         query = self._query(None)
         query.awaitTermination()
         if self._settings.compact:
-            manifest = self._manifest()
-            if holds_closed_day(self._archive, manifest, datetime.now(UTC).date()):
+            manifest = self._archive.whole()
+            if _holds_closed_day(self._archive, manifest, datetime.now(UTC).date()):
                 fold(self._archive, manifest)
 
     def _until_midnight(self, stopped: threading.Event, every_s: float) -> None:
@@ -111,7 +110,7 @@ class Archiving:
 
     def _query(self, every_s: float | None) -> StreamingQuery:
         """The stream into the live generation; what a crash left half done is done first."""
-        manifest = self._manifest()
+        manifest = self._archive.whole()
         told = self._options.texts() | {
             "after": str(manifest.place.sequence),
             "epoch": manifest.place.epoch,
@@ -120,17 +119,13 @@ class Archiving:
         folder = self._archive.files.at(live_folder(manifest.generation))
         rows = self._archive.spark.readStream.format(JOURNAL).options(**told).load()
         writer = rows.withColumn("day", F.to_date("time")).writeStream.format("parquet").partitionBy("day")
-        writer = writer.option("checkpointLocation", f"{folder}/checkpoint").queryName(_name(manifest))
+        writer = writer.option("checkpointLocation", f"{folder}/checkpoint")
+        writer = writer.queryName(f"archive {manifest.name} {manifest.generation}")
         if every_s is None:
             writer = writer.trigger(availableNow=True)
         else:
             writer = writer.trigger(processingTime=f"{every_s} seconds")
         return writer.start(f"{folder}/changes")
-
-    def _manifest(self) -> Manifest:
-        manifest = self._archive.manifest()
-        assert manifest is not None  # _begin made one
-        return manifest
 
     def _begin(self) -> None:
         """A new archive begins with what was there; where the journal goes on without us meanwhile, again."""
@@ -154,10 +149,6 @@ class Archiving:
         self._archive.publish(Manifest.first(beginning.place, beginning.time_ms))
 
 
-def _name(manifest: Manifest) -> str:
-    return f"archive {manifest.name} {manifest.generation}"
-
-
 def write_generation(archive: Archive, generation: int, rows: DataFrame) -> None:
     """Write `rows`, which have a `day`, as that generation; over what a try before this one left."""
     count = rows.count()
@@ -171,7 +162,7 @@ def write_generation(archive: Archive, generation: int, rows: DataFrame) -> None
     writer.partitionBy("day", "generation").parquet(archive.files.at(DAYS))
 
 
-def holds_closed_day(archive: Archive, manifest: Manifest, today: dt.date) -> bool:
+def _holds_closed_day(archive: Archive, manifest: Manifest, today: dt.date) -> bool:
     """Whether the live generation has a day that is over."""
     return not archive.live(manifest).filter(F.col("day") < F.lit(today)).isEmpty()
 
@@ -200,18 +191,14 @@ def fold(archive: Archive, manifest: Manifest) -> Manifest:
 def _place(archive: Archive, manifest: Manifest) -> Place | None:
     """Where the generation's stream is; None where it has written nothing."""
     checkpoint = f"{live_folder(manifest.generation)}/checkpoint"
-    begun = _batches(archive, f"{checkpoint}/offsets")
+    begun = archive.numbers(f"{checkpoint}/offsets")
     if not begun:
         return None
-    if begun[-1] not in _batches(archive, f"{checkpoint}/commits"):
+    if begun[-1] not in archive.numbers(f"{checkpoint}/commits"):
         raise HistoryError(f"{archive.path}: batch {begun[-1]} of the archive is not done")
     # Spark's log of offsets: a version, the batch's settings, then one line for each source.
     offset = json.loads(archive.files.read(f"{checkpoint}/offsets/{begun[-1]}").split("\n")[2])
-    return Place(int(offset["sequence"]), str(offset["epoch"]))
-
-
-def _batches(archive: Archive, folder: str) -> list[int]:
-    return sorted(int(name) for name in archive.files.names(folder) if name.isdigit())
+    return Place.of(offset)
 
 
 def dataset_before(spark: SparkSession, options: JournalOptions, beginning: Beginning) -> DataFrame | None:
@@ -235,12 +222,10 @@ def dataset_before(spark: SparkSession, options: JournalOptions, beginning: Begi
     # The snapshot's word comes last: after every number.
     order = F.coalesce("sequence", F.lit((1 << 63) - 1))
     first = words.groupBy(*QUAD).agg(F.min_by("there", order).alias("there")).filter("there")
-    time = F.timestamp_millis(F.lit(beginning.time_ms))
-    rows = first.select(
+    return first.select(
         F.lit(place.sequence).cast("bigint").alias("sequence"),
-        time.alias("time"),
+        F.timestamp_millis(F.lit(beginning.time_ms)).alias("time"),
         F.lit("").alias("client"),
         F.lit(True).alias("added"),
         *QUAD,
-    )
-    return rows.select(*_COLUMNS, F.to_date("time").alias("day"))
+    ).withColumn("day", F.to_date("time"))

@@ -12,17 +12,17 @@ All IRIs are made of what the observation is of, none of when it was made: the s
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from itertools import islice
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from pyspark.sql import functions as F  # noqa: N812
 
-from triplewire.clients.historic.execution.records import records_of
+from triplewire.clients.historic.execution.records import TYPE
 from triplewire.clients.historic.lexical import SOSA, XSD
-from triplewire.clients.historic.parts.parts import Manifest, PartSettings, finish, summary, write_records
+from triplewire.clients.historic.parts.parts import Manifest, PartSettings, write_parts
 
-from .slices import downsampled, iri_term, values
+from .slices import EPOCH, downsampled, iri_term, values
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -39,32 +39,19 @@ STATISTICS: Final[tuple[Statistic, ...]] = ("min", "max", "mean", "count", "last
 Period: TypeAlias = Literal["hour", "day"]
 _PROV: Final = "http://www.w3.org/ns/prov#"
 _TIME: Final = "http://www.w3.org/2006/time#"
-_TYPE: Final = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
 _LABEL: Final = "<http://www.w3.org/2000/01/rdf-schema#label>"
 _NAME_DIGITS: Final = 32
 _AT_ONCE: Final = 500
 
 
-def write_parts(
-    quads: DataFrame,
-    out: str,
-    settings: PartSettings | None = None,
-    *,
-    mapping: str = "",
-    sources: tuple[str, ...] = (),
-) -> Manifest:
-    """Lines of N-Quads (column `line`, without line ends, no blank nodes) as parts with their manifest.
+@dataclass(frozen=True, slots=True)
+class Rollup:
+    """Which statistics of which periods, the archive's name, and what the IRIs begin with."""
 
-    Raises:
-        HistoryError: there are parts already, and they shall not be overwritten, or it can't be written there.
-    """
-    written = write_records(records_of(quads), out, settings or PartSettings(), None)
-    manifest = Manifest(summary(quads.sparkSession, written).parts, mapping, sources)
-    finish(written, manifest)
-    return manifest
-
-
-GRACE: Final = timedelta(hours=1)
+    every: Period
+    archive: str
+    base: str
+    statistics: tuple[Statistic, ...] = STATISTICS
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,25 +112,12 @@ def last_change(archive: Archive) -> datetime:
     if day is None:
         return archive.since()
     (micros,) = changes.filter(F.col("day") == F.lit(day)).agg(F.max(F.unix_micros("time"))).first() or (0,)
-    return _EPOCH + timedelta(microseconds=int(micros))
-
-
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+    return EPOCH + timedelta(microseconds=int(micros))
 
 
 def _cut(moment: datetime, period: timedelta) -> datetime:
     """The beginning of the hour or day (UTC) that a moment is in."""
-    return moment - (moment - _EPOCH) % period
-
-
-@dataclass(frozen=True, slots=True)
-class Rollup:
-    """Which statistics of which periods, the archive's name, and what the IRIs begin with."""
-
-    every: Period
-    archive: str
-    base: str
-    statistics: tuple[Statistic, ...] = STATISTICS
+    return moment - (moment - EPOCH) % period
 
 
 def rollup_lines(samples: DataFrame, rollup: Rollup) -> DataFrame:
@@ -158,7 +132,11 @@ def rollup_lines(samples: DataFrame, rollup: Rollup) -> DataFrame:
     named = samples.filter(F.col("sensor").startswith("<"))
     quads = [quad for statistic in rollup.statistics for quad in _observation(terms, rollup, statistic)]
     quads += [*_activity(terms), *_period(terms)]
-    lines = F.explode(F.array(*[_line(quad) for quad in quads])).alias("line")
+    each = [
+        F.concat(subject, F.lit(f" {predicate} "), object_, F.lit(" ."))
+        for subject, predicate, object_ in quads
+    ]
+    lines = F.explode(F.array(*each)).alias("line")
     # A sensor without a property makes no line of it.
     return named.select(lines).filter(F.col("line").isNotNull())
 
@@ -173,11 +151,15 @@ class _Terms:
         start = F.col("start")
         stop = start + F.expr(f"INTERVAL 1 {rollup.every.upper()}")
         self.begin, self.end = _text(start), _text(stop)
-        self.of = (F.col("sensor"), F.coalesce("property", F.lit("")), self.begin, F.lit(rollup.every))
-        self.activity = self.named("activity", *self.of, F.lit(rollup.archive))
+        self._of = (F.col("sensor"), F.coalesce("property", F.lit("")), self.begin, F.lit(rollup.every))
+        self.activity = self._named("activity", *self._of, F.lit(rollup.archive))
         self.interval = self._iri(F.lit(f"interval/{rollup.every}/"), self.begin)
 
-    def named(self, kind: str, *of: Column) -> Column:
+    def observation(self, statistic: Statistic) -> Column:
+        """The IRI of one statistic of the sample."""
+        return self._named("rollup", *self._of, F.lit(statistic))
+
+    def _named(self, kind: str, *of: Column) -> Column:
         """An IRI that stands for all of `of` together."""
         # A line's end parts them: no term has one.
         digest = F.substring(F.sha2(F.concat_ws("\n", *of), 256), 1, _NAME_DIGITS)
@@ -199,12 +181,11 @@ _Quad: TypeAlias = "tuple[Column, str, Column]"
 
 
 def _observation(terms: _Terms, rollup: Rollup, statistic: Statistic) -> list[_Quad]:
-    it = terms.named("rollup", *terms.of, F.lit(statistic))
+    it = terms.observation(statistic)
     procedure = terms.procedure(rollup.every, statistic)
-    datatype = "integer" if statistic == "count" else "double"
-    result = F.concat(F.lit('"'), F.col(statistic).cast("string"), F.lit(f'"^^<{XSD}{datatype}>'))
+    result = _literal(F.col(statistic).cast("string"), "integer" if statistic == "count" else "double")
     return [
-        (it, _TYPE, F.lit(f"<{SOSA}Observation>")),
+        (it, TYPE, F.lit(f"<{SOSA}Observation>")),
         (it, f"<{SOSA}madeBySensor>", F.col("sensor")),
         (it, f"<{SOSA}observedProperty>", F.when(F.col("property").startswith("<"), F.col("property"))),
         (it, f"<{SOSA}phenomenonTime>", terms.interval),
@@ -212,40 +193,35 @@ def _observation(terms: _Terms, rollup: Rollup, statistic: Statistic) -> list[_Q
         (it, f"<{SOSA}hasSimpleResult>", result),
         (it, f"<{_PROV}wasDerivedFrom>", F.lit(terms.archive)),
         (it, f"<{_PROV}wasGeneratedBy>", terms.activity),
-        (F.lit(procedure), _TYPE, F.lit(f"<{SOSA}Procedure>")),
+        (F.lit(procedure), TYPE, F.lit(f"<{SOSA}Procedure>")),
         (F.lit(procedure), _LABEL, F.lit(f'"the {statistic} of one {rollup.every}"@en')),
     ]
 
 
 def _activity(terms: _Terms) -> list[_Quad]:
     return [
-        (terms.activity, _TYPE, F.lit(f"<{_PROV}Activity>")),
+        (terms.activity, TYPE, F.lit(f"<{_PROV}Activity>")),
         (terms.activity, f"<{_PROV}used>", F.lit(terms.archive)),
         (terms.activity, f"<{_PROV}used>", F.col("sensor")),
         (terms.activity, f"<{_TIME}hasTime>", terms.interval),
-        (F.lit(terms.archive), _TYPE, F.lit(f"<{_PROV}Entity>")),
+        (F.lit(terms.archive), TYPE, F.lit(f"<{_PROV}Entity>")),
     ]
 
 
 def _period(terms: _Terms) -> list[_Quad]:
-    quads = [(terms.interval, _TYPE, F.lit(f"<{_TIME}Interval>"))]
+    quads = [(terms.interval, TYPE, F.lit(f"<{_TIME}Interval>"))]
     for bound, text in (("hasBeginning", terms.begin), ("hasEnd", terms.end)):
         at = terms.instant(text)
         quads += [
             (terms.interval, f"<{_TIME}{bound}>", at),
-            (at, _TYPE, F.lit(f"<{_TIME}Instant>")),
-            (
-                at,
-                f"<{_TIME}inXSDDateTimeStamp>",
-                F.concat(F.lit('"'), text, F.lit(f'"^^<{XSD}dateTimeStamp>')),
-            ),
+            (at, TYPE, F.lit(f"<{_TIME}Instant>")),
+            (at, f"<{_TIME}inXSDDateTimeStamp>", _literal(text, "dateTimeStamp")),
         ]
     return quads
 
 
-def _line(quad: _Quad) -> Column:
-    subject, predicate, object_ = quad
-    return F.concat(subject, F.lit(f" {predicate} "), object_, F.lit(" ."))
+def _literal(text: Column, datatype: str) -> Column:
+    return F.concat(F.lit('"'), text, F.lit(f'"^^<{XSD}{datatype}>'))
 
 
 def _text(time: Column) -> Column:
@@ -255,20 +231,13 @@ def _text(time: Column) -> Column:
 def results(samples: DataFrame, rollup: Rollup) -> DataFrame:
     """The IRI and number of each observation, for taking away what a late arrival has made untrue."""
     terms = _Terms(rollup)
-    pairs = F.array(
-        *[
-            F.struct(
-                terms.named("rollup", *terms.of, F.lit(statistic)).alias("observation"),
-                F.col(statistic).cast("double").alias("number"),
-            )
-            for statistic in rollup.statistics
-        ]
-    )
-    return (
-        samples.filter(F.col("sensor").startswith("<"))
-        .select(F.explode(pairs).alias("pair"))
-        .select("pair.*")
-    )
+    pairs = [
+        F.struct(
+            terms.observation(statistic).alias("observation"), F.col(statistic).cast("double").alias("number")
+        )
+        for statistic in rollup.statistics
+    ]
+    return samples.filter(F.col("sensor").startswith("<")).select(F.inline(F.array(*pairs)))
 
 
 def outdated_updates(results: Iterable[tuple[str, float]], graph: str | None) -> Iterator[str]:

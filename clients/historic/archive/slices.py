@@ -26,7 +26,7 @@ from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.change_rows import QUAD
 from triplewire.clients.historic.lexical import SOSA, XSD
 
-from .archive import told
+from .archive import spark_errors
 
 if TYPE_CHECKING:
     import datetime as dt
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 _SENSOR, _PROPERTY, _TIME, _VALUE = (
     f"<{SOSA}{name}>" for name in ("madeBySensor", "observedProperty", "resultTime", "hasSimpleResult")
 )
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 Every: TypeAlias = Literal["minute", "hour", "day"]
 _NUMBER: Final = r'^"([+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)"(?:\^\^<[^>]*>)?$'
 # XSD 1.1 dateTime without what Spark has no moments for: years of more than four digits, or before the first.
@@ -49,37 +49,6 @@ _MOMENT: Final = (
 )
 _MICROSECONDS: Final = r"(\.[0-9]{6})[0-9]+"
 _BAD_IN_IRI: Final = re.compile(r'[\x00-\x20<>"{}|^`\\]')
-
-
-class Answer(NamedTuple):
-    """Names, and rows in order as they come: what is held of them is a partition of Spark's."""
-
-    columns: list[str]
-    rows: Iterator[Sequence[Any]]
-
-
-def ask(archive: Archive, wanted: Slice, every: Every | None = None) -> Answer:
-    """Values by time, or samples of each minute, hour or day.
-
-    Raises:
-        HistoryError: there is no archive, it can't be read, or does not reach back to `as_of`; also from the rows.
-        ValueError: an IRI is none.
-    """
-    since = archive.since()
-    if wanted.as_of is not None and wanted.as_of < since:
-        raise HistoryError(f"the archive begins at {since.isoformat()}: what was there before is not known")
-    with told():
-        found = values(archive.changes(), wanted, since.date())
-        if every is None:
-            found = found.orderBy("time", "sequence", "observation", "value")
-        else:
-            found = downsampled(found, every).orderBy("start", "sensor", "property")
-        return Answer(found.columns, _rows(found.toLocalIterator()))
-
-
-def _rows(rows: Iterator[Sequence[Any]]) -> Iterator[Sequence[Any]]:
-    with told():
-        yield from rows
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -99,6 +68,37 @@ class Slice:
     graph: str | None = None
     as_of: datetime | None = None
     within: timedelta | None = None
+
+
+class Answer(NamedTuple):
+    """Names, and rows in order as they come: what is held of them is a partition of Spark's."""
+
+    columns: list[str]
+    rows: Iterator[Sequence[Any]]
+
+
+def ask(archive: Archive, wanted: Slice, every: Every | None = None) -> Answer:
+    """Values by time, or samples of each minute, hour or day.
+
+    Raises:
+        HistoryError: there is no archive, it can't be read, or does not reach back to `as_of`; also from the rows.
+        ValueError: an IRI is none.
+    """
+    since = archive.since()
+    if wanted.as_of is not None and wanted.as_of < since:
+        raise HistoryError(f"the archive begins at {since.isoformat()}: what was there before is not known")
+    with spark_errors():
+        found = values(archive.changes(), wanted, since.date())
+        if every is None:
+            found = found.orderBy("time", "sequence", "observation", "value")
+        else:
+            found = downsampled(found, every).orderBy("start", "sensor", "property")
+        return Answer(found.columns, _rows(found.toLocalIterator()))
+
+
+def _rows(rows: Iterator[Sequence[Any]]) -> Iterator[Sequence[Any]]:
+    with spark_errors():
+        yield from rows
 
 
 def values(changes: DataFrame, wanted: Slice, since: dt.date) -> DataFrame:
@@ -179,20 +179,10 @@ def _of(facts: DataFrame, predicate: str, name: str, only: str | None = None) ->
 def _facts(changes: DataFrame, wanted: Slice) -> DataFrame:
     """Quads with the sequence and time of the change that they are there by."""
     if wanted.as_of is None:
-        return (
-            changes.filter("added")
-            .groupBy(*QUAD)
-            .agg(F.min("sequence").alias("sequence"), F.min("time").alias("time"))
-        )
-    return (
-        changes.groupBy(*QUAD)
-        .agg(
-            F.max_by("added", "sequence").alias("added"),
-            F.max("sequence").alias("sequence"),
-            F.max("time").alias("time"),
-        )
-        .filter("added")
-    )
+        first = [F.min(name).alias(name) for name in ("sequence", "time")]
+        return changes.filter("added").groupBy(*QUAD).agg(*first)
+    last = [F.max(name).alias(name) for name in ("sequence", "time")]
+    return changes.groupBy(*QUAD).agg(F.max_by("added", "sequence").alias("added"), *last).filter("added")
 
 
 def _replaced(changes: DataFrame, wanted: Slice) -> DataFrame:
@@ -225,7 +215,7 @@ def _between(time: Column, wanted: Slice) -> Column:
 
 def _moment(moment: datetime) -> Column:
     # By its number: pyspark takes times as those of the machine's zone.
-    return F.timestamp_micros(F.lit((moment - _EPOCH) // timedelta(microseconds=1)))
+    return F.timestamp_micros(F.lit((moment - EPOCH) // timedelta(microseconds=1)))
 
 
 def _day(moment: datetime) -> Column:

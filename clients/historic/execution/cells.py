@@ -1,4 +1,4 @@
-"""What a reference names in a row, as Spark has it: a text, a JSON value, or a typed column of Parquet and ORC."""
+"""Reads what a reference names in a row, as Spark has it: a text, a JSON value, or a typed column of Parquet and ORC."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A mapping carried out by Spark: all rules over one source in one pass, in Spark's own expressions.
+"""Applies a mapping in Spark: all rules over one source in one pass, in Spark's own expressions.
 
 Out come records (`records.py`), of good rows and of rejected ones.  Both go through the same shuffle, so that a row is read
 once, whether or not it is broken.
@@ -57,7 +57,7 @@ class Rows:
     is_whole: bool = True
 
 
-def carried_out(table: Table, mapping: Mapping) -> Rows:
+def apply_rules(table: Table, mapping: Mapping) -> Rows:
     """The rules of one source on its rows.
 
     Raises:

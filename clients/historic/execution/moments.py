@@ -1,4 +1,4 @@
-"""Texts as moments, written as xsd:dateTime in UTC, in Spark's own expressions.
+"""Parses texts as moments, and writes them as xsd:dateTime in UTC, in Spark's own expressions.
 
 The session's zone is UTC, so a text without an offset is cast to what its clock showed; the zone comes after that.
 """
@@ -90,10 +90,10 @@ def moment_of(value: Column, *, has_zone: bool, zone: str, later: Column | None 
 
 def repeated(shown: Column, zone: str) -> Column:
     """Whether the clocks of a zone showed this twice, an hour apart, as in the night when summer time ends."""
-    return second_of(shown, zone) > F.to_utc_timestamp(shown, zone)  # it is less in a skipped hour
+    return _second_of(shown, zone) > F.to_utc_timestamp(shown, zone)  # it is less in a skipped hour
 
 
-def second_of(shown: Column, zone: str) -> Column:
+def _second_of(shown: Column, zone: str) -> Column:
     """The last moment at which a clock of the zone showed this."""
     return F.to_utc_timestamp(shown + F.expr(_HOUR), zone) - F.expr(_HOUR)
 
@@ -147,7 +147,7 @@ def _at(shown: Column, zone: str, later: Column | None) -> Column:
     """The moment at which a clock of the zone showed this: of two the first unless the second is meant; null where it never did."""
     moment = F.to_utc_timestamp(shown, zone)
     if later is not None:
-        moment = F.when(later, second_of(shown, zone)).otherwise(moment)
+        moment = F.when(later, _second_of(shown, zone)).otherwise(moment)
     return F.when(F.from_utc_timestamp(moment, zone) == shown, moment)
 
 

@@ -1,4 +1,4 @@
-"""Texts as numbers in the canonical forms of their datatypes (XSD 1.1 part 2, E.1), in Spark's own expressions.
+"""Parses texts as numbers, and writes them in the canonical forms of their datatypes (XSD 1.1 part 2, E.1), in Spark's own expressions.
 
 All of it works on digits, not on binary numbers, so that a number may be of any length.
 """

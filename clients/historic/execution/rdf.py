@@ -9,12 +9,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
+import pyarrow as pa
 from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat, parse, serialize
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.lexical import genid
 from triplewire.clients.historic.plan import Reason
-from triplewire.clients.historic.sources.files import base_of, below, files_at, paths_of, size_of
+from triplewire.clients.historic.sources.files import base_of, below, files_at, size_of, text_lines
 from triplewire.clients.historic.sources.table import BLOCK, FAULT, FILE, PLACE, RAW, ROW, Table
 from triplewire.clients.historic.spark.session import in_arrow
 
@@ -24,7 +25,6 @@ from .records import LINE, records_of
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    import pyarrow as pa
     from pyspark.sql import DataFrame, SparkSession
 
     from triplewire.clients.historic.plan import Source
@@ -39,13 +39,8 @@ def rdf_table(spark: SparkSession, source: Source) -> Table:
         SourceError: there are none.
     """
     files = files_at(spark, source.path)
-    frame = spark.read.text(paths_of(files)).select(
-        F.col("_metadata.file_path").alias(FILE),
-        F.col("_metadata.file_block_start").alias(BLOCK),
-        F.monotonically_increasing_id().alias(PLACE),
-        F.make_valid_utf8("value").alias(RAW),
-        F.when(~F.is_valid_utf8("value"), Reason.BAD_ENCODING.value).alias(FAULT),
-    )
+    fault = F.when(~F.is_valid_utf8("value"), Reason.BAD_ENCODING.value)
+    frame = text_lines(spark, files, F.make_valid_utf8("value").alias(RAW), fault.alias(FAULT))
     text = F.btrim(F.col(RAW))
     rows = frame.where((text != "") & ~text.startswith("#"))
     rows = rows.withColumn(ROW, F.struct(RAW))
@@ -58,8 +53,6 @@ def rdf_records(table: Table, base_iri: str) -> DataFrame:
     base = base_of(table.frame.sparkSession, table.source.path)
 
     def read(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        import pyarrow as pa  # noqa: PLC0415 - on the executors
-
         for batch in batches:
             columns = (batch[name].to_pylist() for name in (FILE, RAW, FAULT))
             made = [

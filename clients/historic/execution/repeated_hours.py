@@ -56,7 +56,7 @@ class Row:
     series: str = ""
 
 
-def told_apart(table: Table, mapping: Mapping) -> Table:
+def with_repeated_hours(table: Table, mapping: Mapping) -> Table:
     """The table, which knows where a time is in the second of two hours.
 
     Raises:

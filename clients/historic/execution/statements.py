@@ -1,4 +1,4 @@
-"""What one row says of one subject: its quads, in the order of their bytes, each once.
+"""Puts together what one row says of one subject: its quads, in the order of their bytes, each once.
 
 Mostly the mapping tells that order beforehand, as each rule has a predicate of its own; else each row's are sorted.
 """
@@ -51,7 +51,7 @@ class Said:
 
 def statements(subject: Column, said: Sequence[Said], steps: Steps, key: Hashable) -> Record:
     """All that a row says of this subject."""
-    if any(is_many(one.terms) for one in said):
+    if any(_is_many(one.terms) for one in said):
         return _sorted(subject, said, steps, key)
     ordered = sorted(said, key=lambda one: one.start.encode())
     if any(later.start.startswith(one.start) for one, later in pairwise(ordered)):
@@ -61,12 +61,12 @@ def statements(subject: Column, said: Sequence[Said], steps: Steps, key: Hashabl
 
 def as_line(made: Sequence[Made]) -> Column:
     """A line of these terms, or an array of lines for each combination; null where one of them is."""
-    if not is_many(made):
+    if not _is_many(made):
         return F.concat(*[F.lit(piece) if isinstance(piece, str) else piece for piece in _pieces(made)])
     return _combined(list(made), [])
 
 
-def is_many(made: Sequence[Made]) -> bool:
+def _is_many(made: Sequence[Made]) -> bool:
     """Whether one of them is an array."""
     return any(one.many for one in made)
 
@@ -87,9 +87,9 @@ def _ordered(subject: Column, said: Sequence[Said], steps: Steps, key: Hashable)
 
 def _sorted(subject: Column, said: Sequence[Said], steps: Steps, key: Hashable) -> Record:
     none = F.array().cast("array<string>")
-    single = [one.line() for one in said if not is_many(one.terms)]
+    single = [one.line() for one in said if not _is_many(one.terms)]
     arrays = [F.array(*single)] if single else []
-    arrays += [F.coalesce(one.line(), none) for one in said if is_many(one.terms)]
+    arrays += [F.coalesce(one.line(), none) for one in said if _is_many(one.terms)]
     found = F.sort_array(F.array_distinct(F.array_compact(F.concat(*arrays))))
     lines = steps.put(LINES, key, found)
     told = F.transform(lines, lambda line: F.struct(*record_of(line).columns(F.lit(0))))

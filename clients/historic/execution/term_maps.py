@@ -46,37 +46,6 @@ _SCHEME = re.compile(SCHEME)
 _ASCII = re.compile(r"[\x00-\x7f]+")
 
 
-def constant_term(term: TermMap, base_iri: str) -> str | None:
-    """The term of a constant; None where it would break each row."""
-    assert isinstance(term.expression, Constant)
-    text = term.expression.value
-    if term.type is TermType.BLANK:
-        label = _ASCII.sub(lambda found: quote(found[0], safe="-._~"), text)
-        return f"<{genid(base_iri)}{label}>"
-    base = term.base or base_iri
-    if term.type is TermType.IRI:
-        iri = absolute(text, base)
-        return f"<{iri}>" if is_iri(iri) else None
-    literal = f'"{escaped_text(text)}"'
-    if isinstance(term.language, Constant):
-        tag = term.language.value
-        return f"{literal}@{tag}" if _TAG.fullmatch(tag) else None
-    datatype = absolute(term.datatype, base) if isinstance(term.datatype, str) else f"{XSD}string"
-    if not is_iri(datatype):
-        return None
-    return literal if datatype == f"{XSD}string" else f"{literal}^^<{datatype}>"
-
-
-def absolute(text: str, base: str) -> str:
-    """What is no absolute IRI goes behind the base, as it is (R2RML 7.3)."""
-    return text if _SCHEME.match(text) else base + text
-
-
-def is_iri(text: str) -> bool:
-    """Whether it is an absolute IRI (RFC 3987 2.2)."""
-    return _IRI.fullmatch(text) is not None
-
-
 @dataclass(frozen=True, slots=True)
 class Made:
     """A term, or with `many` an array of terms; `constant` where it is the same for each row; what breaks the row."""
@@ -172,8 +141,8 @@ class TermMaps:
             return Made(typed, (*found.broken, *flags))
         datatype = found.datatype
         if term.datatype is not None:
-            datatype = absolute(term.datatype, term.base or self.base_iri)
-            if not is_iri(datatype):
+            datatype = _absolute(term.datatype, term.base or self.base_iri)
+            if not _is_iri(datatype):
                 return Made(quoted, (*found.broken, (Reason.BAD_IRI, there)))
         if isinstance(datatype, str | None):
             is_plain = datatype in {None, f"{XSD}string"}
@@ -192,6 +161,37 @@ class TermMaps:
         return F.flatten(
             F.transform(self.texts.values(first), lambda value: self._with(first, value).product(rest, make))
         )
+
+
+def constant_term(term: TermMap, base_iri: str) -> str | None:
+    """The term of a constant; None where it would break each row."""
+    assert isinstance(term.expression, Constant)
+    text = term.expression.value
+    if term.type is TermType.BLANK:
+        label = _ASCII.sub(lambda found: quote(found[0], safe="-._~"), text)
+        return f"<{genid(base_iri)}{label}>"
+    base = term.base or base_iri
+    if term.type is TermType.IRI:
+        iri = _absolute(text, base)
+        return f"<{iri}>" if _is_iri(iri) else None
+    literal = f'"{escaped_text(text)}"'
+    if isinstance(term.language, Constant):
+        tag = term.language.value
+        return f"{literal}@{tag}" if _TAG.fullmatch(tag) else None
+    datatype = _absolute(term.datatype, base) if isinstance(term.datatype, str) else f"{XSD}string"
+    if not _is_iri(datatype):
+        return None
+    return literal if datatype == f"{XSD}string" else f"{literal}^^<{datatype}>"
+
+
+def _absolute(text: str, base: str) -> str:
+    """What is no absolute IRI goes behind the base, as it is (R2RML 7.3)."""
+    return text if _SCHEME.match(text) else base + text
+
+
+def _is_iri(text: str) -> bool:
+    """Whether it is an absolute IRI (RFC 3987 2.2)."""
+    return _IRI.fullmatch(text) is not None
 
 
 def _broken_by(term: TermMap, reason: Reason, maps: TermMaps) -> Column:

@@ -1,4 +1,4 @@
-"""Texts as terms of N-Quads, in Spark's own expressions: escapes, percent-encoding, IRIs, language tags."""
+"""Writes texts as terms of N-Quads, in Spark's own expressions: escapes, percent-encoding, IRIs, language tags."""
 
 from __future__ import annotations
 
@@ -49,11 +49,6 @@ _BEYOND_JSON: Final = tuple((char, f"\\u{ord(char):04X}") for char in "\x7f\ufff
 _ESCAPED: Final = r"[\x00-\x1F\"\\\\\x7F\uFFFE\uFFFF]"
 
 
-def is_safe_start(text: str) -> bool:
-    """Whether an IRI that begins like this stays one, whatever percent-encoded text and what the template has follows."""
-    return _SAFE_START.match(text) is not None and not text.endswith(":")
-
-
 def escaped(text: Column) -> Column:
     """The inside of a literal's quotes (RDF 1.2 N-Quads 3: canonical form).
 
@@ -94,6 +89,11 @@ def encoded(text: Column, encoding: Encoding) -> Column:
 def resolved(text: Column, base: str) -> Column:
     """What is no absolute IRI goes behind the base, as it is (R2RML 7.3)."""
     return F.when(text.rlike(f"^{SCHEME}"), text).otherwise(F.concat(F.lit(base), text))
+
+
+def is_safe_start(text: str) -> bool:
+    """Whether an IRI that begins like this stays one, whatever percent-encoded text and what the template has follows."""
+    return _SAFE_START.match(text) is not None and not text.endswith(":")
 
 
 def is_bad_iri(iri: Column) -> Column:

@@ -47,6 +47,7 @@ TERM: Final = 13
 SOUND: Final = 14
 LINES: Final = 15
 _LONGEST: Final = 60
+Kept = TypeVar("Kept")
 
 
 class Steps:
@@ -68,26 +69,6 @@ class Steps:
             if step:
                 frame = frame.select("*", *[column.alias(name) for name, column in step.values()])
         return frame
-
-
-def explained(reference: Reference, value: Column, type_: T.DataType, expected: str) -> Column:
-    """`t: '12,5' is no number with a decimal point`."""
-    text = F.substring(text_of(value, type_), 1, _LONGEST)
-    return F.concat(F.lit(f"{reference.name}: '"), text, F.lit(f"' {expected}"))
-
-
-def expected(reading: Reading | None) -> str:
-    """What a value is not that can't be read so."""
-    if isinstance(reading, Number):
-        mark = "point" if reading.decimal == "." else repr(reading.decimal)
-        return f"is no number with a decimal {mark}"
-    if not isinstance(reading, Moment):
-        return "is no single value"
-    forms = " or ".join(reading.formats) or "ISO 8601, as 2024-03-31T06:30:00"
-    return f"is no time of the form {forms}" + (f", or never was in {reading.zone}" if reading.zone else "")
-
-
-Kept = TypeVar("Kept")
 
 
 @dataclass(frozen=True)
@@ -172,7 +153,7 @@ class Texts:
         table = F.create_map(*[F.lit(text) for pair in lookup.table for text in pair])
         text = F.try_element_at(table, found.text)
         flag = (Reason.UNKNOWN_NAME, found.text.isNotNull() & text.isNull())
-        why = explained(lookup.of, found.text, T.StringType(), "is none of the names that the mapping has")
+        why = _explained(lookup.of, found.text, T.StringType(), "is none of the names that the mapping has")
         self.known["why", id(flag[1])] = why
         return Text(text, broken=(*found.broken, flag))
 
@@ -194,6 +175,23 @@ class Texts:
         if isinstance(own, Column):
             own = self.steps.put(TEXT + later, ("datatype", *key), own)
         flags = [(reason, self.steps.put(TEXT + later, (reason, *key), flag)) for reason, flag in made.broken]
-        why = explained(reference, value, type_, expected(reading))
+        why = _explained(reference, value, type_, _expected(reading))
         self.known.update({("why", id(flag)): why for _, flag in flags})
         return Text(text, own, (*broken, *flags))
+
+
+def _explained(reference: Reference, value: Column, type_: T.DataType, what: str) -> Column:
+    """`t: '12,5' is no number with a decimal point`."""
+    text = F.substring(text_of(value, type_), 1, _LONGEST)
+    return F.concat(F.lit(f"{reference.name}: '"), text, F.lit(f"' {what}"))
+
+
+def _expected(reading: Reading | None) -> str:
+    """What a value is not that can't be read so."""
+    if isinstance(reading, Number):
+        mark = "point" if reading.decimal == "." else repr(reading.decimal)
+        return f"is no number with a decimal {mark}"
+    if not isinstance(reading, Moment):
+        return "is no single value"
+    forms = " or ".join(reading.formats) or "ISO 8601, as 2024-03-31T06:30:00"
+    return f"is no time of the form {forms}" + (f", or never was in {reading.zone}" if reading.zone else "")

@@ -14,7 +14,7 @@ from triplewire.broker.journal.feed import Beat, FeedParser, SnapshotHead, recor
 from triplewire.broker.journal.quad_lines import WRITER, rewritten
 from triplewire.clients.protocol.trust import tls_context
 
-from .place import Beginning, JournalGap, OriginAway, OriginError, Place
+from .place import Beginning, JournalGap, Origin, OriginAway, OriginError, Place
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -31,8 +31,11 @@ _EPOCH, _WRITER = "Triplewire-Epoch", "Triplewire-Writer"
 _GZIP: Final = 31
 
 
-class JournalBroker:
-    """An `Origin` behind HTTP: needs the scope admin where the broker is secure, and one of its journal.followers."""
+class JournalBroker(Origin):
+    """An `Origin` behind HTTP: needs the scope admin where the broker is secure, and one of its journal.followers.
+
+    There are few places for followers, so all is read in one piece.
+    """
 
     def __init__(self, url: str, tokens: TokenSource, settings: ClientSettings) -> None:
         self._base = url.rstrip("/")
@@ -58,11 +61,12 @@ class JournalBroker:
     def _told(self, after: Place) -> tuple[int, int]:
         """The time of the first record behind a place, that of now where there is none; and the last one told of."""
         time_ms: int | None = None
-        for item in self._items(after):
-            if time_ms is None:
-                time_ms = item.time_ms
-            if isinstance(item, Beat):
-                return time_ms, item.sequence
+        with self._stream(after) as (_, items):
+            for item in items:
+                if time_ms is None:
+                    time_ms = item.time_ms
+                if isinstance(item, Beat):
+                    return time_ms, item.sequence
         raise OriginAway(f"{self._base}: the broker ended the connection")
 
     def end(self, after: Place, most_bytes: int) -> Place:
@@ -79,13 +83,6 @@ class JournalBroker:
                     break
         return Place(last, epoch) if last > after.sequence else after
 
-    def settle(self) -> None:
-        """See `Origin`: a broker tells of settled records only."""
-
-    def pieces(self, after: Place, upto: int) -> list[tuple[Place, int]]:
-        """See `Origin`: all in one, as there are few places for followers."""
-        return [(after, upto)] if after.sequence < upto else []
-
     def records(self, after: Place, upto: int) -> Iterator[Record]:
         """See `Origin`."""
         if after.sequence >= upto:
@@ -99,10 +96,6 @@ class JournalBroker:
                 if item.sequence >= upto:
                     return
         raise OriginAway(f"{self._base}: the broker ended the connection before record {upto}")
-
-    def snapshot_parts(self, snapshot: int) -> list[str]:
-        """See `Origin`: it comes in one stream."""
-        return [str(snapshot)]
 
     def snapshot_texts(self, snapshot: int, part: str) -> Iterator[bytes]:  # noqa: ARG002 - there is one part
         """See `Origin`."""
@@ -121,10 +114,6 @@ class JournalBroker:
     def _snapshot(self) -> Iterator[tuple[SnapshotHead, Iterator[bytes]]]:
         with self._answer("/journal/snapshot", {}) as response:
             yield snapshot_in(response.iter_raw(), self._base)
-
-    def _items(self, after: Place) -> Iterator[Item]:
-        with self._stream(after) as (_, items):
-            yield from items
 
     @contextlib.contextmanager
     def _stream(self, after: Place) -> Iterator[tuple[httpx.Response, Iterator[Item]]]:

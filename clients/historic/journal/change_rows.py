@@ -116,5 +116,4 @@ def _batch(rows: list[ChangeRow]) -> pa.RecordBatch:
         [row.added for row in rows],
         *map(list, zip(*[row.quad for row in rows], strict=True)),
     ]
-    arrays = [pa.array(column, field.type) for column, field in zip(columns, _ARROW, strict=True)]
-    return pa.RecordBatch.from_arrays(arrays, schema=_ARROW)
+    return pa.record_batch(columns, schema=_ARROW)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import time
+from contextlib import contextmanager
 from dataclasses import replace
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
@@ -19,7 +20,7 @@ from triplewire.broker.journal.record import HEADER
 from triplewire.broker.journal.segment import SegmentReader, first_sequences, read_header, segment_path
 from triplewire.broker.journal.snapshot import Snapshot, snapshot_sequences
 
-from .place import Beginning, JournalGap, OriginError, Place
+from .place import Beginning, JournalGap, Origin, OriginError, Place
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 SETTLE_S: Final = 1.0
 
 
-class JournalDirectory:
+class JournalDirectory(Origin):
     """An `Origin` on the local disk; `end` remembers how far it looked, so that it costs what is new."""
 
     def __init__(self, directory: Path, settle_s: float = SETTLE_S) -> None:
@@ -56,13 +57,8 @@ class JournalDirectory:
                 )
             return Beginning(Place(0, self._epoch()), header.time_ms if header else 0, None, 0)
         manifest = snapshot.manifest
-        if header is None:
-            return Beginning(
-                Place(manifest.until, self._epoch()), manifest.time_ms, manifest.sequence, manifest.until
-            )
-        return Beginning(
-            Place(firsts[0] - 1, self._epoch()), header.time_ms, manifest.sequence, manifest.until
-        )
+        after, time_ms = (firsts[0] - 1, header.time_ms) if header else (manifest.until, manifest.time_ms)
+        return Beginning(Place(after, self._epoch()), time_ms, manifest.sequence, manifest.until)
 
     def _newest_snapshot(self) -> Snapshot | None:
         for sequence in reversed(snapshot_sequences(self._directory)):
@@ -84,7 +80,7 @@ class JournalDirectory:
             )
         firsts = first_sequences(self._directory)
         if firsts and after.sequence + 1 < firsts[0]:
-            raise self._gap(after.sequence + 1, firsts[0])
+            raise self._gap(after.sequence + 1)
         last, size = after.sequence, 0
         for first, following in pairwise(firsts):
             if following - 1 <= last:
@@ -106,7 +102,7 @@ class JournalDirectory:
         try:
             return segment_path(self._directory, first).stat().st_size
         except FileNotFoundError as error:
-            raise self._gap(first, None) from error
+            raise self._gap(first) from error
 
     def _in_tail(self, first: int, last: int, most_bytes: int) -> int:
         """The last settled record of the newest segment."""
@@ -118,7 +114,7 @@ class JournalDirectory:
             try:
                 tail = self._tail = SegmentReader(segment_path(self._directory, first))
             except FileNotFoundError as error:
-                raise self._gap(first, None) from error
+                raise self._gap(first) from error
             except JournalDamaged as error:
                 raise OriginError(str(error)) from error
         return self._walked(tail, last, most_bytes)
@@ -147,15 +143,9 @@ class JournalDirectory:
 
     def pieces(self, after: Place, upto: int) -> list[tuple[Place, int]]:
         """See `Origin`: one for each segment."""
-        starts = [
-            first - 1 for first in first_sequences(self._directory) if after.sequence < first - 1 < upto
-        ]
-        ends = [*starts, upto]
-        return [
-            (Place(start, after.epoch), end)
-            for start, end in zip([after.sequence, *starts], ends, strict=True)
-            if start < end
-        ]
+        starts = [first - 1 for first in first_sequences(self._directory)]
+        bounds = [after.sequence, *(start for start in starts if after.sequence < start < upto), upto]
+        return [(Place(start, after.epoch), end) for start, end in pairwise(bounds) if start < end]
 
     def records(self, after: Place, upto: int) -> Iterator[Record]:
         """See `Origin`."""
@@ -170,7 +160,7 @@ class JournalDirectory:
                     if last == upto:  # what lies behind it may not be settled
                         break
         except StoreError as error:
-            raise self._gap(last + 1, None) from error
+            raise self._gap(last + 1) from error
         except JournalDamaged as error:
             raise OriginError(str(error)) from error
         if last < upto:
@@ -178,23 +168,19 @@ class JournalDirectory:
 
     def snapshot_parts(self, snapshot: int) -> list[str]:
         """See `Origin`: its files."""
-        return [part.name for part in self._snapshot(snapshot).manifest.parts]
+        with self._snapshot(snapshot) as whole:
+            return [part.name for part in whole.manifest.parts]
 
     def snapshot_texts(self, snapshot: int, part: str) -> Iterator[bytes]:
         """See `Origin`."""
-        whole = self._snapshot(snapshot)
-        parts = tuple(one for one in whole.manifest.parts if one.name == part)
-        only = Snapshot(whole.path, replace(whole.manifest, parts=parts))
-        try:
-            yield from only.texts()
-        except JournalDamaged as error:
-            raise JournalGap(
-                f"{self._directory}: snapshot {snapshot} is not there any more: {error}"
-            ) from error
+        with self._snapshot(snapshot) as whole:
+            parts = tuple(one for one in whole.manifest.parts if one.name == part)
+            yield from Snapshot(whole.path, replace(whole.manifest, parts=parts)).texts()
 
-    def _snapshot(self, sequence: int) -> Snapshot:
+    @contextmanager
+    def _snapshot(self, sequence: int) -> Iterator[Snapshot]:
         try:
-            return Snapshot.open(self._directory, sequence)
+            yield Snapshot.open(self._directory, sequence)
         except JournalDamaged as error:
             raise JournalGap(
                 f"{self._directory}: snapshot {sequence} is not there any more: {error}"
@@ -211,10 +197,9 @@ class JournalDirectory:
         epochs = self._epochs()
         return epochs.current if epochs is not None else ""
 
-    def _gap(self, wanted: int, first: int | None) -> JournalGap:
-        if first is None:
-            first = next(iter(first_sequences(self._directory)), None)
-        kept = f"it begins with record {first}" if first is not None else "it keeps none"
+    def _gap(self, wanted: int) -> JournalGap:
+        firsts = first_sequences(self._directory)
+        kept = f"it begins with record {firsts[0]}" if firsts else "it keeps none"
         return JournalGap(
             f"{self._directory}: record {wanted} of the journal is not kept any more, {kept}: begin a new archive, and "
             "let the broker keep more (journal.keep_bytes, journal.keep_s)"

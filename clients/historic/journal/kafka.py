@@ -19,7 +19,7 @@ from triplewire.clients.kafka.journal import JournalTopics, batches, bounds, rec
 from triplewire.clients.protocol.loop_thread import LOOP
 
 from .broker import snapshot_in
-from .place import Beginning, JournalGap, OriginAway, OriginError, Place
+from .place import Beginning, JournalGap, Origin, OriginAway, OriginError, Place
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Generator, Iterator
@@ -40,8 +40,8 @@ class _Bookmark(NamedTuple):
         return Place(self.sequence, ":".join(map(str, self)))
 
 
-class JournalTopic:
-    """An `Origin` in Kafka."""
+class JournalTopic(Origin):
+    """An `Origin` in Kafka: the topic has one partition, and what is committed is settled."""
 
     def __init__(self, config: JournalConfig) -> None:
         """Raises OriginError where the settings can't be used."""
@@ -78,13 +78,6 @@ class JournalTopic:
                     break
         return last
 
-    def settle(self) -> None:
-        """See `Origin`: what is committed is settled."""
-
-    def pieces(self, after: Place, upto: int) -> list[tuple[Place, int]]:
-        """See `Origin`: the topic has one partition."""
-        return [(after, upto)] if after.sequence < upto else []
-
     def records(self, after: Place, upto: int) -> Iterator[Record]:
         """See `Origin`."""
         if after.sequence >= upto:
@@ -95,10 +88,6 @@ class JournalTopic:
                 if record.sequence >= upto:
                     return
         raise self._gap(f"it has no record {upto}")
-
-    def snapshot_parts(self, snapshot: int) -> list[str]:
-        """See `Origin`: it comes in one stream."""
-        return [str(snapshot)]
 
     def snapshot_texts(self, snapshot: int, part: str) -> Iterator[bytes]:  # noqa: ARG002 - there is one part
         """See `Origin`."""
@@ -130,9 +119,8 @@ class JournalTopic:
                 if record.sequence > sequence:
                     sequence = record.sequence
                     yield bookmark, record
-            if (
-                known.offset < first and sequence == after.sequence
-            ):  # there may be no record left to show a gap
+            # There may be no record left to show a gap
+            if known.offset < first and sequence == after.sequence:
                 head = _awaited(self._topics.newest(reader))
                 if head is not None and head.sequence > sequence and head.offset <= end:
                     raise self._gap(f"it has forgotten record {sequence + 1} (journal.keep_s)")

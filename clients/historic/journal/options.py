@@ -7,9 +7,9 @@ brokers that share a dataset, as `kafka://host:9092/triplewire`, with `secret`, 
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field, fields
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from triplewire.broker.config import JournalConfig
@@ -28,10 +28,6 @@ if TYPE_CHECKING:
     from triplewire.clients.protocol.authorization import Authorization
 
     from .place import Origin
-
-_NAMES: Final = frozenset(
-    {"data", "url", "token", "token_file", "identity", "credentials", "ca", "insecure", "secret", "sasl"}
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +52,8 @@ class JournalOptions:
         Raises:
             OriginError: there is no journal named, or two.
         """
-        given = {name.lower(): value for name, value in options.items() if name.lower() in _NAMES}
+        known = {one.name for one in fields(cls)}
+        given = {name.lower(): value for name, value in options.items() if name.lower() in known}
         insecure = given.pop("insecure", "false") == "true"
         made = cls(**given, insecure=insecure)
         if bool(made.data) == bool(made.url):
@@ -65,10 +62,8 @@ class JournalOptions:
 
     def texts(self) -> dict[str, str]:
         """The same as options of a source."""
-        values = {name: str(getattr(self, name)) for name in sorted(_NAMES - {"insecure"})}
-        return {name: value for name, value in values.items() if value} | {
-            "insecure": "true" if self.insecure else "false"
-        }
+        given = {name: value for name, value in asdict(self).items() if value}
+        return given | {"insecure": "true" if self.insecure else "false"}
 
     def origin(self) -> Origin:
         """The journal itself."""

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from triplewire.clients.historic.errors import HistoryError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Mapping
 
     from triplewire.broker.journal.record import Record
 
@@ -30,6 +30,11 @@ class Place(NamedTuple):
 
     sequence: int
     epoch: str
+
+    @classmethod
+    def of(cls, offset: Mapping[str, Any]) -> Place:
+        """The place of an offset of Spark's, which is `_asdict()` as JSON."""
+        return cls(int(offset["sequence"]), str(offset["epoch"]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,12 +67,12 @@ class Origin(Protocol):
         ...
 
     def settle(self) -> None:
-        """Wait until all that is there now can be told by `end`."""
-        ...
+        """Wait until all that is there now can be told by `end`; no wait where only settled records are told of."""
+        return
 
     def pieces(self, after: Place, upto: int) -> list[tuple[Place, int]]:
-        """What can be read apart from one another, in order."""
-        ...
+        """What can be read apart from one another, in order; all in one where it comes in one stream."""
+        return [(after, upto)] if after.sequence < upto else []
 
     def records(self, after: Place, upto: int) -> Iterator[Record]:
         """All records between two places.
@@ -79,8 +84,8 @@ class Origin(Protocol):
         ...
 
     def snapshot_parts(self, snapshot: int) -> list[str]:
-        """What of a snapshot can be read apart from one another."""
-        ...
+        """What of a snapshot can be read apart from one another; one part where it comes in one stream."""
+        return [str(snapshot)]
 
     def snapshot_texts(self, snapshot: int, part: str) -> Iterator[bytes]:
         """N-Quads of a part of a snapshot.

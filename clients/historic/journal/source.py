@@ -7,6 +7,7 @@ snapshot (`snapshot`).  The options of `options.py` say where the journal is.  T
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from pyspark.sql.datasource import DataSource, DataSourceReader, DataSourceStreamReader, InputPartition
@@ -28,6 +29,12 @@ JOURNAL: Final = "triplewire-journal"
 SNAPSHOT: Final = "triplewire-snapshot"
 BATCH_BYTES: Final = 128 * 1024 * 1024
 _EVERY: Final = 1 << 62
+
+
+def register(spark: SparkSession) -> None:
+    """Let this Spark session know both sources."""
+    spark.dataSource.register(JournalSource)
+    spark.dataSource.register(SnapshotSource)
 
 
 class JournalSource(DataSource):
@@ -116,52 +123,6 @@ class SnapshotReading(DataSourceReader):
         return arrow_batches(rows)
 
 
-def register(spark: SparkSession) -> None:
-    """Let this Spark session know both sources."""
-    spark.dataSource.register(JournalSource)
-    spark.dataSource.register(SnapshotSource)
-
-
-def first_place(options: Mapping[str, str]) -> Place | None:
-    """The options `after` and `epoch`; None where they are not given.
-
-    Raises:
-        OriginError: `after` is no number.
-    """
-    return Place(number(options, "after"), options.get("epoch", "")) if "after" in options else None
-
-
-def number(options: Mapping[str, str], name: str, default: int | None = None) -> int:
-    """An option that is a number.
-
-    Raises:
-        OriginError: it is none.
-    """
-    text = options.get(name)
-    if text is None and default is not None:
-        return default
-    if text is None or not (text.isascii() and text.isdigit()):
-        raise OriginError(f"the option `{name}` must be a number, not {text!r}")
-    return int(text)
-
-
-class Piece(InputPartition):
-    """The records after one and up to another."""
-
-    def __init__(self, after: Place, upto: int) -> None:
-        super().__init__((after, upto))
-        self.after = after
-        self.upto = upto
-
-
-def rows_between(options: JournalOptions, piece: InputPartition) -> Iterator[pa.RecordBatch]:
-    """The rows of a piece; on an executor."""
-    if not isinstance(piece, Piece):
-        return iter(())  # Spark's own, where there are none
-    records = options.origin().records(piece.after, piece.upto)
-    return arrow_batches(row for record in records for row in rows_of(record))
-
-
 class JournalStream(DataSourceStreamReader, SupportsTriggerAvailableNow):
     """Begins after the record `after` of `epoch`, or where the journal begins; a batch is about `batch_bytes` of the journal.
 
@@ -197,7 +158,7 @@ class JournalStream(DataSourceStreamReader, SupportsTriggerAvailableNow):
 
     def latestOffset(self, start: dict[str, Any], limit: ReadLimit) -> dict[str, Any]:  # noqa: N802
         """See pyspark."""
-        after = _place(start)
+        after = Place.of(start)
         if self._now and self._last is None:
             self._last = self._options.origin().end(after, _EVERY).sequence
         most = limit.max_bytes if isinstance(limit, ReadMaxBytes) else _EVERY
@@ -208,7 +169,7 @@ class JournalStream(DataSourceStreamReader, SupportsTriggerAvailableNow):
 
     def partitions(self, start: dict[str, Any], end: dict[str, Any]) -> Sequence[InputPartition]:
         """See pyspark."""
-        pieces = self._at().pieces(_place(start), _place(end).sequence)
+        pieces = self._at().pieces(Place.of(start), Place.of(end).sequence)
         return [Piece(after, upto) for after, upto in pieces]
 
     def read(self, partition: InputPartition) -> Iterator[pa.RecordBatch]:
@@ -222,5 +183,40 @@ class JournalStream(DataSourceStreamReader, SupportsTriggerAvailableNow):
         return self._origin
 
 
-def _place(offset: dict[str, Any]) -> Place:
-    return Place(int(offset["sequence"]), str(offset["epoch"]))
+def first_place(options: Mapping[str, str]) -> Place | None:
+    """The options `after` and `epoch`; None where they are not given.
+
+    Raises:
+        OriginError: `after` is no number.
+    """
+    return Place(number(options, "after"), options.get("epoch", "")) if "after" in options else None
+
+
+def number(options: Mapping[str, str], name: str, default: int | None = None) -> int:
+    """An option that is a number.
+
+    Raises:
+        OriginError: it is none.
+    """
+    text = options.get(name)
+    if text is None and default is not None:
+        return default
+    if text is None or not (text.isascii() and text.isdigit()):
+        raise OriginError(f"the option `{name}` must be a number, not {text!r}")
+    return int(text)
+
+
+@dataclass
+class Piece(InputPartition):
+    """The records after one and up to another."""
+
+    after: Place
+    upto: int
+
+
+def rows_between(options: JournalOptions, piece: InputPartition) -> Iterator[pa.RecordBatch]:
+    """The rows of a piece; on an executor."""
+    if not isinstance(piece, Piece):
+        return iter(())  # Spark's own, where there are none
+    records = options.origin().records(piece.after, piece.upto)
+    return arrow_batches(row for record in records for row in rows_of(record))

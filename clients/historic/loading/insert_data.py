@@ -1,4 +1,4 @@
-"""Lines of N-Quads as updates that a broker reads at its fastest.
+"""Turns lines of N-Quads into updates that a broker reads at its fastest.
 
 N-Triples are what stands between the braces of INSERT DATA (SPARQL 1.1 Update 3.1.1).  A broker that has to ask whether
 a brace is one of GRAPH's, or `prefix` a declaration, looks at each token; so such characters are written as escapes,

@@ -1,4 +1,4 @@
-"""Parts of N-Quads into a running broker, beside whatever else it does, as updates that let all others go first.
+"""Loads parts of N-Quads into a running broker, beside whatever else it does, as updates that let all others go first.
 
 Each chunk of lines is one update, journaled and told to subscribers like any.  Its size follows the time of the answers
 (`ChunkSize`), while one is on its way the next is made ready, and what has been answered is kept in a progress file.
@@ -167,7 +167,8 @@ class OnlineLoad:
         self._heard_at = time.monotonic()
         self._done = self._progress.read()
         self._doubtful = self._done != START
-        self.loaded.before = self._sum = self._lines_before(self._done)
+        whole = self._files.parts[: self._done.part]
+        self.loaded.before = self._sum = sum(part.lines for part in whole) + self._done.lines
         self._told(self._sum)
         try:
             for _ in range(_BEGINNINGS):
@@ -189,9 +190,6 @@ class OnlineLoad:
         self._witnesses.clear()
         self._told(0)
 
-    def _lines_before(self, position: Position) -> int:
-        return sum(part.lines for part in self._files.parts[: position.part]) + position.lines
-
     def _overhead_s(self) -> float:
         """What a request costs that changes nothing; the first contact, where nothing is retried."""
         fastest = 1e9
@@ -204,16 +202,13 @@ class OnlineLoad:
     def _parts(self) -> None:
         parts = self._files.parts
         if self._doubtful and not self._done.lines and self._done.part:
-            self._remember_end(parts[self._done.part - 1])
+            with self._files.open(parts[self._done.part - 1]) as lines:
+                self._witnesses.extend(lines)
         with ThreadPoolExecutor(1, "chunks") as preparing:
             for number in range(self._done.part, len(parts)):
                 self._part(number, parts[number], preparing)
         if self._doubtful:
             self._check()
-
-    def _remember_end(self, part: Part) -> None:
-        with self._files.open(part) as lines:
-            self._witnesses.extend(lines)
 
     def _part(self, number: int, part: Part, preparing: ThreadPoolExecutor) -> None:
         with self._files.open(part) as file:

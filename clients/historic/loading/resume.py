@@ -11,7 +11,7 @@ import hashlib
 import json
 import math
 import os
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -75,12 +75,7 @@ class ProgressFile:
         Raises:
             OSError: it can't be written.
         """
-        document = {
-            "manifest": self._manifest,
-            "destination": self._destination,
-            "part": position.part,
-            "lines": position.lines,
-        }
+        document = {"manifest": self._manifest, "destination": self._destination, **asdict(position)}
         replace_file(self.path, f"{json.dumps(document)}\n", synced=True)
         _sync_folder(self.path.parent)
 
@@ -95,11 +90,11 @@ def progress_file(
     Raises:
         OSError: the state directory can't be made.
     """
-    name = hashlib.sha256(destination.encode()).hexdigest()[:16]
+    name = short_hash(destination)
     if is_local(directory) and os.access(local_path(directory), os.W_OK):
         # Spark leaves out names that begin with a dot
         return ProgressFile(local_path(directory) / f".loading-{name}.json", manifest, destination)
-    where = hashlib.sha256(directory.rstrip("/").encode()).hexdigest()[:16]
+    where = short_hash(directory.rstrip("/"))
     return ProgressFile(state_folder(environment) / f"loading-{where}-{name}.json", manifest, destination)
 
 
@@ -114,6 +109,11 @@ def state_folder(environment: Mapping[str, str]) -> Path:
     folder = state / "triplewire"
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     return folder
+
+
+def short_hash(text: str) -> str:
+    """What stands for a text in the name of a file."""
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
 def _is_count(value: object) -> bool:
@@ -141,8 +141,9 @@ def fingerprint(mapping: Path, sources: Iterable[str], *more: str) -> str:
         hashed.update(f"\n{text}".encode())
     for source in sources:
         hashed.update(f"\n\n{source}".encode())
-        for line in _files(source):
-            hashed.update(f"\n{line}".encode())
+        for file in _paths(source) if is_local(source) else ():
+            told = file.stat()
+            hashed.update(f"\n{file} {told.st_size} {told.st_mtime_ns}".encode())
     return hashed.hexdigest()
 
 
@@ -154,14 +155,6 @@ def bytes_of(sources: Iterable[str]) -> float:
             return math.inf
         total += sum(file.stat().st_size for file in _paths(source))
     return total
-
-
-def _files(source: str) -> Iterator[str]:
-    if not is_local(source):
-        return
-    for file in _paths(source):
-        told = file.stat()
-        yield f"{file} {told.st_size} {told.st_mtime_ns}"
 
 
 def _paths(source: str) -> Iterator[Path]:
@@ -182,7 +175,7 @@ class Inputs:
     """Remembers the inputs of the parts in one directory, so that a load that goes on need not map again."""
 
     def __init__(self, directory: str, environment: Mapping[str, str]) -> None:
-        name = hashlib.sha256(directory.rstrip("/").encode()).hexdigest()[:16]
+        name = short_hash(directory.rstrip("/"))
         self._path = state_folder(environment) / f"inputs-{name}.json"
 
     def made(self, fingerprint: str, manifest: str) -> bool:

@@ -20,10 +20,11 @@ from pyspark.sql import Observation
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.execution.records import QUADS, SENSOR, SUBJECT, TIME, TYPED
+from triplewire.clients.historic.execution.records import QUADS, SENSOR, SUBJECT, TIME, TYPED, records_of
+from triplewire.clients.historic.part_files import MANIFEST, Part
 from triplewire.clients.historic.spark.hadoop import Folder
 
-from .report import Coverage
+from .report import Coverage, Report
 from .sorting import CONFLICT, MOST_PARTS, NUMBERS, PART_BYTES, TOLD, Sample, put_together, shares_of, told_of
 
 if TYPE_CHECKING:
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
 
     from pyspark.sql import Column, DataFrame, SparkSession
 
-MANIFEST: Final = "manifest.json"
 COMPRESSIONS: Final = ("gzip", "none")
 _RECORDS: Final = "records-"
 _NUMBER: Final = re.compile(r"part-([0-9]+)-[^/]*$")
@@ -40,15 +40,6 @@ MOST_SENSORS: Final = 1000
 _FILES: Final = 0b01
 _SENSORS: Final = 0b10
 _ALL: Final = 0b11
-
-
-@dataclass(frozen=True, slots=True)
-class Part:
-    """A file, by its path below the directory, and its lines and bytes (before compression)."""
-
-    name: str
-    lines: int
-    bytes: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,33 +163,38 @@ def finish(written: Written, manifest: Manifest) -> None:
     written.folder.write(MANIFEST, manifest.document())
 
 
+def write_parts(
+    quads: DataFrame,
+    out: str,
+    settings: PartSettings | None = None,
+    *,
+    mapping: str = "",
+    sources: tuple[str, ...] = (),
+) -> Manifest:
+    """Lines of N-Quads (column `line`, without line ends, no blank nodes) as parts with their manifest.
+
+    Raises:
+        HistoryError: there are parts already, and they shall not be overwritten, or it can't be written there.
+    """
+    written = write_records(records_of(quads), out, settings or PartSettings(), None)
+    parts, _ = summary(quads.sparkSession, written)
+    manifest = Manifest(parts, mapping, sources)
+    finish(written, manifest)
+    return manifest
+
+
 def mapping_hash(mapping: Any) -> str:
     """Tells one plan from another: dataclasses write themselves in full."""
     return hashlib.sha256(repr(mapping).encode()).hexdigest()
 
 
-@dataclass(frozen=True, slots=True)
-class Summary:
-    """See `Report` for the fields; `rows` are those that were not rejected."""
-
-    rows: int = 0
-    duplicates: int = 0
-    parts: tuple[Part, ...] = ()
-    observations: int = 0
-    first: str | None = None
-    last: str | None = None
-    sensor_count: int = 0
-    sensors: tuple[Coverage, ...] = ()
-    notes: tuple[str, ...] = ()
-
-
-def summary(spark: SparkSession, written: Written) -> Summary:
-    """What the parts hold: what there is of each file, of each sensor, and of all, in one query.
+def summary(spark: SparkSession, written: Written) -> tuple[tuple[Part, ...], Report]:
+    """The parts, and a report of them that knows no rejected rows: each file, each sensor and all, in one query.
 
     It is read from what was told of each subject while its quads were written, a tenth of them in size; that is removed.
     """
     if not written.has(TOLD):
-        return Summary()
+        return (), Report()
     sensors = Observation("sensors")
     told = (
         _by_file_and_sensor(_subjects(spark.read.text(written.of(TOLD)), has_large=written.has_large))
@@ -220,10 +216,13 @@ def summary(spark: SparkSession, written: Written) -> Summary:
     (all_,) = (row for row in rows if row["set"] == _ALL)
     found = [row for row in rows if row["set"] == _SENSORS][:MOST_SENSORS]
     written.drop(TOLD)
-    return Summary(
-        all_["rows"],
-        all_["again"],
-        written.parts(files),
+    parts = written.parts(files)
+    return parts, Report(
+        rows=all_["rows"],
+        quads=sum(part.lines for part in parts),
+        bytes=sum(part.bytes for part in parts),
+        parts=len(parts),
+        duplicates=all_["again"],
         observations=all_["observations"] or 0,
         first=all_["first"],
         last=all_["last"],

@@ -1,4 +1,4 @@
-"""Rows that make no quads: where each stood, why, and its text.
+"""Keeps the rows that make no quads: where each stood, why, and its text.
 
 They come out of the mapping as JSON objects beside the quads (`clients/historic/execution/execution.py`), and are kept as such, in order: `file`, `line`,
 `source`, `reasons`, `why` (what was expected instead of which value), `raw`.

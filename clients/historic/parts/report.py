@@ -36,11 +36,11 @@ class Report:
     taken to be so and may be otherwise; `examples` has a row for each reason.
     """
 
-    rows: int
-    quads: int
-    observations: int
-    rejected: int
-    duplicates: int
+    rows: int = 0
+    quads: int = 0
+    observations: int = 0
+    rejected: int = 0
+    duplicates: int = 0
     reasons: Mapping[str, int] = field(default_factory=dict)
     first: str | None = None
     last: str | None = None

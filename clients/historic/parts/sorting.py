@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import dataclass
-from itertools import islice
 from math import ceil
 from typing import TYPE_CHECKING, Final
 
@@ -116,7 +115,7 @@ def _quantiles(subjects: list[str], count: int) -> list[str]:
     step = len(subjects) / count
     chosen = sorted({subjects[int(number * step)] for number in range(1, count)})
     # The smallest subject of all would leave the first part empty.
-    return list(islice((one for one in chosen if one > subjects[0]), count - 1))
+    return [one for one in chosen if one > subjects[0]]
 
 
 def put_together(records: DataFrame, shares: Shares) -> DataFrame:

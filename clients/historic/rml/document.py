@@ -10,7 +10,7 @@ from triplewire.broker.wire.marked_text import decoded
 from triplewire.clients.historic.errors import MappingError, Problem, near
 from triplewire.clients.historic.lexical import RDF
 
-from .vocabulary import IGNORED, PROPERTIES, UNSUPPORTED, word
+from .vocabulary import IGNORED, OF_TRIPLES_MAPS, PROPERTIES, UNSUPPORTED, word
 from .yarrrml import SUFFIXES, triples_of
 
 if TYPE_CHECKING:
@@ -43,11 +43,10 @@ class Document:
 
     def triples_maps(self) -> list[Node]:
         """Whatever is one by its type or by what only they say, in the order of the document."""
-        known = {"logicalSource", "logicalTable", "subjectMap", "subject", "predicateObjectMap"}
         return [
             Node(self, term, "triples map")
             for term, said in self._said.items()
-            if known & said.keys() or term in self._typed
+            if OF_TRIPLES_MAPS & said.keys() or term in self._typed
         ]
 
     def said_of(self, term: Term) -> dict[str, list[Term]]:
@@ -155,9 +154,7 @@ def _triples(path: Path, base_iri: str) -> list[tuple[Term, NamedNode, Term]]:
         raise MappingError(f"{path}: no Turtle: {str(error)[:300]}") from error
     found: list[tuple[Term, NamedNode, Term]] = []
     for quad in quads:
-        if not isinstance(quad.subject, NamedNode | BlankNode) or not isinstance(
-            quad.object, NamedNode | BlankNode | Literal
-        ):
+        if not isinstance(quad.subject, Term) or not isinstance(quad.object, Term):
             raise MappingError(f"{path}: triple terms mean nothing in a mapping")
         found.append((quad.subject, quad.predicate, quad.object))
     return found

@@ -1,4 +1,4 @@
-"""Mappings in RML and R2RML (Turtle) as plans: each triples map becomes a rule for each shape of quad that it makes.
+"""Reads mappings in RML and R2RML (Turtle) into plans: each triples map becomes a rule for each shape of quad that it makes.
 
 What is read is RML-Core and the sources of RML-IO that are files (https://w3id.org/rml/core/spec, /io/spec), the older RML with
 `rr:` and `ql:`, and R2RML over tables that were exported as CSV; all mixed, as people do.
@@ -14,7 +14,7 @@ from pyoxigraph import BlankNode, NamedNode
 
 from triplewire.clients.historic.errors import Problem, Problems
 from triplewire.clients.historic.lexical import RDF
-from triplewire.clients.historic.plan import Constant, Join, Mapping, Rule, TermMap, TermType
+from triplewire.clients.historic.plan import Constant, Join, Mapping, Rule, TermMap, constant_iri
 
 from .document import Document
 from .sources import Sources
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from .document import Node, Term
     from .terms import Terms
 
-_TYPE = TermMap(Constant(RDF + "type"), TermType.IRI)
+_TYPE = constant_iri(RDF + "type")
 
 
 def read_rml(path: Path, base_iri: str = "http://localhost/") -> Mapping:
@@ -47,46 +47,38 @@ def read_rml(path: Path, base_iri: str = "http://localhost/") -> Mapping:
     found = {node.term: node for node in document.triples_maps()}
     if not found:
         problems.add("", "there is no triples map in it")
-    maps = _Maps(found, sources)
-    rules: list[Rule] = []
+    maps = _Maps(found, sources, problems)
     for node in found.values():
-        _collect(maps.rules(node), rules, problems, node)
+        with problems.within(str(node)):
+            maps.read(node)
     problems.raise_if_any()
-    return Mapping(sources.all(), tuple(dict.fromkeys(rules)), base_iri)
-
-
-def _collect(found: Iterator[Rule | Problem], rules: list[Rule], problems: Problems, node: Node) -> None:
-    try:
-        for rule in found:
-            if isinstance(rule, Problem):
-                problems.add(str(node), rule)
-            else:
-                rules.append(rule)
-    except Problem as problem:
-        problems.add(str(node), problem)
+    return Mapping(sources.all(), tuple(dict.fromkeys(maps.rules)), base_iri)
 
 
 class _Maps:
     """The triples maps of a document, which refer to each other."""
 
-    def __init__(self, nodes: dict[Term, Node], sources: Sources) -> None:
+    def __init__(self, nodes: dict[Term, Node], sources: Sources, problems: Problems) -> None:
+        self.rules: list[Rule] = []
         self._nodes = nodes
         self._sources = sources
+        self._problems = problems
 
-    def rules(self, node: Node) -> Iterator[Rule | Problem]:
-        """The rules of a triples map, and what is wrong with its predicate-object maps."""
+    def read(self, node: Node) -> None:
+        """Add the rules of a triples map; what is wrong with one predicate-object map is kept, and the next is read."""
         node.check()
         read = _read(node, self._sources.of(node))
         for class_ in read.classes:
+            if not isinstance(class_, NamedNode):
+                raise Problem(f"subject map: the class {class_} is no IRI")
             for graph in _or_default(read.graphs):
-                yield Rule(read.source.name, read.subject, _TYPE, _iri(class_, "class"), graph)
-        for term in node.terms("predicateObjectMap"):
-            try:
-                yield from self._predicate_object(
-                    node.at(term, "predicateObjectMap", "predicate-object map"), read
+                self.rules.append(
+                    Rule(read.source.name, read.subject, _TYPE, constant_iri(class_.value), graph)
                 )
-            except Problem as problem:
-                yield problem
+        for term in node.terms("predicateObjectMap"):
+            with self._problems.within(str(node)):
+                pair = node.at(term, "predicateObjectMap", "predicate-object map")
+                self.rules += self._predicate_object(pair, read)
 
     def _predicate_object(self, pair: Node, read: _Read) -> Iterator[Rule]:
         terms = read.terms
@@ -179,9 +171,3 @@ def _graph(made: TermMap) -> TermMap | None:
 def _or_default(graphs: list[TermMap | None]) -> list[TermMap | None]:
     """R2RML 11.1: no graph is the default graph; each stands once."""
     return list(dict.fromkeys(graphs)) or [None]
-
-
-def _iri(term: Term, name: str) -> TermMap:
-    if not isinstance(term, NamedNode):
-        raise Problem(f"subject map: the {name} {term} is no IRI")
-    return TermMap(Constant(term.value), TermType.IRI)

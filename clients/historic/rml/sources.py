@@ -6,6 +6,7 @@ root `rml:CurrentWorkingDirectory` is where the command was called.  A table of 
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -56,7 +57,7 @@ class Sources:
             raise Problem(f"there must be one logicalSource, and there are {len(logical) + len(tables)}")
         source = self._table(tables[0]) if tables else self._source(logical[0])
         for known in self._found.values():
-            if _rows(known) == _rows(source):
+            if known == replace(source, name=known.name):
                 return known
         if source.name in self._found:
             raise Problem(f"{source.name} is described in two ways: give one of them another path")
@@ -120,10 +121,6 @@ def unquoted(name: str) -> str:
     """An SQL identifier without its quotes: the columns and tables of R2RML."""
     is_quoted = len(name) > 1 and name[0] == name[-1] == '"'
     return name[1:-1].replace('""', '"') if is_quoted else name
-
-
-def _rows(source: Source) -> tuple[object, ...]:
-    return tuple(getattr(source, field) for field in Source.__slots__ if field != "name")
 
 
 def _format(node: Node, path: str) -> str:

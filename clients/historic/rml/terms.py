@@ -60,6 +60,7 @@ _NUMBERS = {
     )
 }
 _MOMENTS = {XSD + "dateTime", XSD + "dateTimeStamp"}
+_NAMED = {TermType.IRI: "an IRI", TermType.BLANK: "a blank node", TermType.LITERAL: "a literal"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +96,7 @@ class Terms:
             raise Problem(f"{part}: a constant can't be a blank node")
         type_ = TermType.IRI if isinstance(term, NamedNode) else TermType.LITERAL
         if type_ not in _MAY_BE[part]:
-            raise Problem(f"{part}: {term} is {_named(type_)}, and can't stand there")
+            raise Problem(f"{part}: {term} is {_NAMED[type_]}, and can't stand there")
         if isinstance(term, NamedNode):
             return TermMap(Constant(term.value), type_)
         language = Constant(term.language) if term.language else None
@@ -112,11 +113,9 @@ class Terms:
         text = node.text(short)
         if len(maps) + (text is not None) != 1:
             raise Problem(f"join condition: there must be one {short}")
-        return (
-            self.reference(text)
-            if text is not None
-            else self._expression(maps[0], self._expression_name(maps[0]))
-        )
+        if text is not None:
+            return self.reference(text)
+        return self._expression(maps[0], self._expression_name(maps[0]))
 
     def reference(self, text: str) -> Reference:
         """A column, or a path into a row of JSON.
@@ -133,14 +132,12 @@ class Terms:
         if len(names) > 1:
             raise Problem(f"{node.part}: {' and '.join(names)} exclude each other")
         if not names:
-            raise Problem(
-                f"{node.part}: there must be a reference, a template or a constant"
-                + (
-                    ", of a blank node too, so that loading twice changes nothing"
-                    if node.terms("termType")
-                    else ""
-                )
+            why = (
+                ", of a blank node too, so that loading twice changes nothing"
+                if node.terms("termType")
+                else ""
             )
+            raise Problem(f"{node.part}: there must be a reference, a template or a constant{why}")
         return names[0]
 
     def _expression(self, node: Node, name: str) -> Expression:
@@ -163,7 +160,7 @@ class Terms:
         if found is None:
             raise Problem(f"{node.part}: {said.value} is no term type{near(said.value, _TYPES)}")
         if found[0] not in _MAY_BE[node.part]:
-            raise Problem(f"{node.part}: it can't be {_named(found[0])}")
+            raise Problem(f"{node.part}: it can't be {_NAMED[found[0]]}")
         return found
 
     def _constant_map(self, node: Node, term: Term) -> TermMap:
@@ -171,7 +168,7 @@ class Terms:
         said = node.term_of("termType")
         if said is not None and _TYPES.get(word(said.value) or "", (None,))[0] is not made.type:
             raise Problem(
-                f"{node.part}: the constant {term} is {_named(made.type)}, and the term type is another"
+                f"{node.part}: the constant {term} is {_NAMED[made.type]}, and the term type is another"
             )
         return self._typed(node, made) if node.part == "object map" else made
 
@@ -191,10 +188,12 @@ class Terms:
                 "object map: there may be one datatype or one language, and not both (R2RML 7.5, 7.6)"
             )
         if made.type is not TermType.LITERAL:
-            raise Problem(f"object map: it makes {_named(made.type)}, which has no datatype and no language")
+            raise Problem(f"object map: it makes {_NAMED[made.type]}, which has no datatype and no language")
         if languages:
-            _check_language(languages[0])
-            return replace(made, language=languages[0])
+            (language,) = languages
+            if isinstance(language, Constant) and not re.fullmatch(LANGUAGE_TAG, language.value):
+                raise Problem(f"object map: {language.value!r} is no language tag (BCP 47)")
+            return replace(made, language=language)
         return replace(made, datatype=datatypes[0], reading=_reading(made.expression, datatypes[0]))
 
     def _datatype(self, made: TermMap) -> str | Reference | Template | None:
@@ -208,11 +207,6 @@ class Terms:
         return made.expression.value
 
 
-def _check_language(language: Expression) -> None:
-    if isinstance(language, Constant) and not re.fullmatch(LANGUAGE_TAG, language.value):
-        raise Problem(f"object map: {language.value!r} is no language tag (BCP 47)")
-
-
 def _reading(expression: Expression, datatype: str | Reference | Template | None) -> Reading | None:
     """Texts that are no number or moment break the row (R2RML 10.3, ill-typed); times without a zone keep none."""
     if not isinstance(expression, Reference) or not isinstance(datatype, str):
@@ -220,10 +214,6 @@ def _reading(expression: Expression, datatype: str | Reference | Template | None
     if datatype in _NUMBERS:
         return Number()
     return Moment(zone="") if datatype in _MOMENTS else None
-
-
-def _named(type_: TermType) -> str:
-    return {TermType.IRI: "an IRI", TermType.BLANK: "a blank node", TermType.LITERAL: "a literal"}[type_]
 
 
 def terms_of(node: Node, source: Source) -> Terms:

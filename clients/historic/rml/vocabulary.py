@@ -17,39 +17,33 @@ _SAME = (
     "http://semweb.mmlab.be/ns/rml-target#",
 )
 
-_EXPRESSION = frozenset({"reference", "column", "template", "constant"})
+_EXPRESSION = {"reference", "column", "template", "constant"}
 _TERM = _EXPRESSION | {"termType"}
 _OBJECT = _TERM | {"datatype", "datatypeMap", "language", "languageMap", "inverseExpression"}
-_REFERRING = frozenset({"parentTriplesMap", "joinCondition"})
+OF_TRIPLES_MAPS = {"logicalSource", "logicalTable", "subjectMap", "subject", "predicateObjectMap"}
+"""What only a triples map says."""
 
-PROPERTIES: dict[str, frozenset[str]] = {
-    "triples map": frozenset(
-        {
-            "logicalSource",
-            "logicalTable",
-            "subjectMap",
-            "subject",
-            "predicateObjectMap",
-            "baseIRI",
-        }
-    ),
-    "logical source": frozenset(
-        {"source", "referenceFormulation", "iterator", "tableName", "sqlQuery", "query", "sqlVersion"}
-    ),
-    "source": frozenset(
-        {"path", "root", "null", "encoding", "compression", "csvw:url", "csvw:dialect", "csvw:null"}
-    ),
-    "dialect": frozenset({"csvw:delimiter", "csvw:quoteChar", "csvw:encoding", "csvw:header"}),
+PROPERTIES: dict[str, set[str]] = {
+    "triples map": OF_TRIPLES_MAPS | {"baseIRI"},
+    "logical source": {
+        "source",
+        "referenceFormulation",
+        "iterator",
+        "tableName",
+        "sqlQuery",
+        "query",
+        "sqlVersion",
+    },
+    "source": {"path", "root", "null", "encoding", "compression", "csvw:url", "csvw:dialect", "csvw:null"},
+    "dialect": {"csvw:delimiter", "csvw:quoteChar", "csvw:encoding", "csvw:header"},
     "subject map": _TERM | {"class", "graph", "graphMap", "inverseExpression"},
-    "predicate-object map": frozenset(
-        {"predicate", "predicateMap", "object", "objectMap", "graph", "graphMap"}
-    ),
+    "predicate-object map": {"predicate", "predicateMap", "object", "objectMap", "graph", "graphMap"},
     "predicate map": _TERM,
     "graph map": _TERM,
-    "object map": _OBJECT | _REFERRING,
+    "object map": _OBJECT | {"parentTriplesMap", "joinCondition"},
     "language map": _TERM,
     "datatype map": _TERM,
-    "join condition": frozenset({"child", "parent", "childMap", "parentMap"}),
+    "join condition": {"child", "parent", "childMap", "parentMap"},
     "join map": _EXPRESSION,
 }
 

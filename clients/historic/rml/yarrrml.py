@@ -17,12 +17,14 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 from triplewire.clients.historic.errors import MappingError, Problem, Problems
 from triplewire.clients.historic.lexical import SCHEME
 from triplewire.clients.historic.short_mapping.names import PREFIXES, whole_iri
-from triplewire.clients.historic.short_mapping.table import Table
+from triplewire.clients.historic.short_mapping.table import Table, listed
 from triplewire.clients.prefixes import KNOWN
 
 from .vocabulary import CSVW, RML, UNSUPPORTED
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from .document import Term
 
     Triple = tuple[Term, NamedNode, Term]
@@ -101,7 +103,7 @@ class _Document:
         self._table.end()
 
     def _maps_of(self, name: str, table: Table) -> list[_Map]:
-        subjects = _listed(_one(table, _SUBJECTS))
+        subjects = listed(_one(table, _SUBJECTS))
         if not subjects or not all(isinstance(subject, str) and subject for subject in subjects):
             raise Problem(
                 "the mapping needs subjects that are texts: blank nodes need one, too, and functions can't be called"
@@ -126,8 +128,8 @@ class _Document:
             if value not in self._sources:
                 raise Problem(f"{value!r} is none of {', '.join(self._sources) or 'them, as there are none'}")
             named = self._sources[value]
-            return [named if isinstance(named, dict) else _in_full(*_listed(named)[:2])]
-        found = _listed(value)
+            return [named if isinstance(named, dict) else _in_full(*listed(named)[:2])]
+        found = listed(value)
         if len(found) == 2 and all(isinstance(one, str) for one in found) and _is_iterator(found[1]):
             return [_in_full(*found)]
         return [source for one in found for source in self._sources_of(one)]
@@ -135,12 +137,12 @@ class _Document:
     def _write(self, map_: _Map, table: Table) -> None:
         self._refuse(table)
         self._say(map_.node, "logicalSource", self._source(self._at(map_.source, table.at("sources"))))
-        graphs = [self._node(**self._term(text, is_iri=True)) for text in _texts(table, _GRAPHS)]
+        graphs = self._iris(_texts(table, _GRAPHS))
         subject: dict[str, Term] = table.read("subjects", lambda: self._term(map_.subject, is_iri=True), {})
         self._say(map_.node, "subjectMap", self._node(**subject, graphMap=graphs))
         if self._base != self._name_base:
             self._say(map_.node, "baseIRI", Literal(self._base))
-        for number, value in enumerate(_listed(_one(table, _PAIRS)), start=1):
+        for number, value in enumerate(listed(_one(table, _PAIRS)), start=1):
             path = f"{table.at('predicateobjects')}[{number}]"
             pair = self._at(value if isinstance(value, dict) else _spelled_out(value), path)
             found = pair.read("", lambda: self._pair(map_, pair), None)  # noqa: B023
@@ -166,20 +168,14 @@ class _Document:
         self._refuse(pair)
         predicates = _texts(pair, _PREDICATES)
         is_type = any(text in ("a", "rdf:type", _TYPE) for text in predicates)
-        return self._node(
-            predicateMap=[
-                self._node(**self._term("rdf:type" if text == "a" else text, is_iri=True))
-                for text in predicates
-            ],
-            objectMap=[
-                node
-                for value in _listed(_one(pair, _OBJECTS))
-                for node in self._objects(
-                    map_, self._at(_described(value), pair.at("objects")), is_type=is_type
-                )
-            ],
-            graphMap=[self._node(**self._term(text, is_iri=True)) for text in _texts(pair, _GRAPHS)],
-        )
+        verbs = self._iris("rdf:type" if text == "a" else text for text in predicates)
+        objects = []
+        for value in listed(_one(pair, _OBJECTS)):
+            objects += self._objects(map_, self._at(_described(value), pair.at("objects")), is_type=is_type)
+        return self._node(predicateMap=verbs, objectMap=objects, graphMap=self._iris(_texts(pair, _GRAPHS)))
+
+    def _iris(self, texts: Iterable[str]) -> list[BlankNode]:
+        return [self._node(**self._term(text, is_iri=True)) for text in texts]
 
     def _objects(self, map_: _Map, said: Table, *, is_type: bool) -> list[BlankNode]:
         if "mapping" in said:
@@ -207,11 +203,11 @@ class _Document:
         if name not in self._maps:
             raise Problem(f"there is no mapping {name!r}")
         conditions = []
-        for value in _listed(_one(said, ("condition", "conditions"))):
+        for value in listed(_one(said, ("condition", "conditions"))):
             condition = self._at(value if isinstance(value, dict) else {}, said.at("condition"))
             if _one(condition, _FUNCTION) not in ("equal", "idlab-fn:equal"):
                 raise Problem("the condition of a mapping must be the function equal: others can't be called")
-            conditions.append(self._condition(_listed(_one(condition, _PARAMETERS))))
+            conditions.append(self._condition(listed(_one(condition, _PARAMETERS))))
             condition.end()
         others = self._maps[name]
         if not conditions:
@@ -225,11 +221,7 @@ class _Document:
         ):
             raise Problem("equal has two parameters, as [str1, $(id)]")
         first, second = parameters
-        if [*first, "s"][2] in ("o", "object", "objects") or [*second, "o"][2] in (
-            "s",
-            "subject",
-            "subjects",
-        ):
+        if [*first, "s"][2] in _OBJECTS or [*second, "o"][2] in _SUBJECTS:
             first, second = second, first
         child, parent = (self._node(**self._term(one[1], is_iri=False)) for one in (first, second))
         return self._node(childMap=child, parentMap=parent)
@@ -283,12 +275,8 @@ def _one(table: Table, names: tuple[str, ...]) -> Any:
     return found[0] if found else None
 
 
-def _listed(value: Any) -> list[Any]:
-    return value if isinstance(value, list) else [] if value is None else [value]
-
-
 def _texts(table: Table, names: tuple[str, ...]) -> list[str]:
-    found = _listed(_one(table, names))
+    found = listed(_one(table, names))
     if not all(isinstance(text, str) for text in found):
         raise Problem(f"{names[0]} must be texts")
     return found
@@ -309,14 +297,14 @@ def _spelled_out(value: Any) -> dict[str, Any]:
     if not isinstance(value, list) or len(value) not in (2, 3):
         return {}
     predicates, objects, *more = value
-    return {"predicates": predicates, "objects": [[one, *more] for one in _listed(objects)]}
+    return {"predicates": predicates, "objects": [[one, *more] for one in listed(objects)]}
 
 
 def _described(value: Any) -> dict[str, Any]:
     """`[$(age), xsd:integer]`, `[$(name), en~lang]` and `$(friend)~iri` by their keys."""
     if isinstance(value, dict):
         return value
-    text, *more = _listed(value) or [""]
+    text, *more = listed(value) or [""]
     if isinstance(text, dict):
         return text
     found = {"value": text}

@@ -204,12 +204,10 @@ def _form(text: str) -> str | None:
         days = f"dd.MM.{year}"
     else:
         days = f"?1{mark}?2{mark}{year}"
+    if found["hour"] is None:
+        return days
     offset = "" if found["offset"] is None else " XXX" if found["offset"].startswith(" ") else "XXX"
-    return (
-        days
-        if found["hour"] is None
-        else f"{days}{found['gap'].replace('T', chr(39) + 'T' + chr(39))}{_clock(found)}{offset}"
-    )
+    return days + found["gap"].replace("T", "'T'") + _clock(found) + offset
 
 
 def _is_date(found: re.Match[str]) -> bool:

@@ -35,19 +35,15 @@ _BY_COMMAS: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?
 _BY_POINTS: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:\.[0-9]{3})+(?:,[0-9]+)?")
 
 
-def draft(path: Path, base: str = "http://example.org/") -> str:
+def draft(path: Path) -> str:
     """The mapping, in the short form.
 
     Raises:
         SourceError: the file can't be read, or has no rows with a time and a number.
     """
     with unpacked(Mapping((Source(path.name, str(path), "csv"),), ())) as ready:
-        place = Path(ready.sources[0].path)
-        sheet = sheet_of(next((file for file in sorted(place.iterdir())), place) if place.is_dir() else place)
-    return _mapping(path, sheet, base)
-
-
-def _mapping(path: Path, sheet: Sheet, base: str) -> str:
+        there = Path(ready.sources[0].path)
+        sheet = sheet_of(min(there.iterdir(), default=there) if there.is_dir() else there)
     times = times_of(sheet)
     if times is None:
         raise SourceError(f"{path}: no column has times in a form that is known: write the mapping by hand")
@@ -55,7 +51,7 @@ def _mapping(path: Path, sheet: Sheet, base: str) -> str:
     if not roles.values:
         raise SourceError(f"{path}: no column has numbers: write the mapping by hand")
     lines = [
-        f'base = "{base}"',
+        'base = "http://example.org/"',
         *_sensor(sheet, roles.sensor, path),
         "",
         *_source(sheet, path),

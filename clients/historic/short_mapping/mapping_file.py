@@ -1,4 +1,4 @@
-"""The short form for observations (TOML): a few lines about a sensor's file become SOSA, QUDT and OWL-Time.
+"""Reads the short form for observations (TOML): a few lines about a sensor's file become SOSA, QUDT and OWL-Time.
 
     base = "https://example.org/weather/"
     sensor = { column = "station" }
@@ -41,12 +41,13 @@ from triplewire.clients.historic.plan import (
     Source,
     TermMap,
     TermType,
+    constant_iri,
 )
 from triplewire.clients.historic.references import json_path
 from triplewire.clients.historic.sources.csv_layout import WHITESPACE
 
 from .names import GEO, NOTHING, PREFIXES, RDFS, Names
-from .observations import read_all
+from .observations import read_observations
 from .table import Table
 
 if TYPE_CHECKING:
@@ -86,7 +87,7 @@ def read_observation_form(path: Path) -> Mapping:
         document.problem("base", f"must be an IRI that ends in /, # or :, and is {base!r}")
     source = read_source(document.table("source"), path.parent)
     names = Names(base, _prefixes(document.table("prefixes")), source)
-    rules = read_all(document, names)
+    rules = read_observations(document, names)
     sources, described = _descriptions(document, names, path.parent)
     document.end()
     problems.raise_if_any()
@@ -192,37 +193,28 @@ def _description(table: Table, names: Names) -> list[Rule]:
     described = [name for name in _DESCRIBED if name in table]
     if len(described) != 1:
         table.problem("", f"must describe one of {', '.join(_DESCRIBED)}, and {len(described)} stand there")
-    for name in _DESCRIBED:
-        table.value(name)
     name = described[0] if described else _DESCRIBED[0]
     subject = table.read(name, lambda: names.of(table, name), NOTHING).term
-    rule = Rule(names.source.name, subject, _iri(RDF + "type"), subject)
+    rule = Rule(names.source.name, subject, constant_iri(RDF + "type"), subject)
     language = table.text("language")
     if language and not re.fullmatch(LANGUAGE_TAG, language):
         table.problem("language", f"{language!r} is no language tag (BCP 47)")
     types = [table.read("type", partial(names.iri, text), "") for text in table.texts("type")]
-    found = [(RDF + "type", _iri(type_)) for type_ in types]
-    found += [
-        (iri, _text(table, key, names, language))
-        for key, iri in _TEXTS.items()
-        if table.value(key) is not None
-    ]
-    found += [
-        (iri, _number(table, key, names)) for key, iri in _NUMBERS.items() if table.value(key) is not None
-    ]
+    found = [(RDF + "type", constant_iri(type_)) for type_ in types]
+    found += [(iri, _text(table, key, names, language)) for key, iri in _TEXTS.items() if key in table]
+    found += [(iri, _number(table, key, names)) for key, iri in _NUMBERS.items() if key in table]
     more = table.table("properties")
     for key in more.names():
         found.append((more.read(key, partial(names.iri, key), ""), _text(more, key, names, "")))
     if not found:
         table.problem("", f"says nothing: there are type, {', '.join((*_TEXTS, *_NUMBERS))} and properties")
-    return [replace(rule, predicate=_iri(iri), object=made) for iri, made in found]
+    return [replace(rule, predicate=constant_iri(iri), object=made) for iri, made in found]
 
 
 def _text(table: Table, name: str, names: Names, language: str) -> TermMap:
     """A column, or `{ text = ".." }`, which is the same for each row."""
-    expression: Expression = Constant("")
-    value = table.value(name)
-    if isinstance(value, dict):
+    expression: Expression
+    if isinstance(table.value(name), dict):
         inner = table.table(name)
         expression = Constant(inner.text("text"))
         inner.required("text")
@@ -239,7 +231,3 @@ def _number(table: Table, name: str, names: Names) -> TermMap:
         return TermMap(Constant(f"{Decimal(str(value)):f}"), TermType.LITERAL, datatype=XSD + "decimal")
     column = table.read(name, partial(names.reference, table.text(name)), Reference(""))
     return TermMap(column, TermType.LITERAL, datatype=XSD + "decimal", reading=Number())
-
-
-def _iri(text: str) -> TermMap:
-    return TermMap(Constant(text), TermType.IRI)

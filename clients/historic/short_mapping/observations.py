@@ -23,6 +23,7 @@ from triplewire.clients.historic.plan import (
     Template,
     TermMap,
     TermType,
+    constant_iri,
 )
 from triplewire.clients.historic.references import template
 from triplewire.clients.historic.sources.missing import NO_NUMBERS
@@ -55,7 +56,7 @@ class _Common:
     has_phenomenon_time: bool
 
 
-def read_all(document: Table, names: Names) -> list[Rule]:
+def read_observations(document: Table, names: Names) -> list[Rule]:
     """The rules of all `[[observation]]`s; what is wrong is kept by the document."""
     time = document.table("time")
     common = _Common(
@@ -112,19 +113,32 @@ def _observation(table: Table, document: Table, common: _Common) -> tuple[list[R
     is_required = gaps_at.choice("gaps", _GAPS, "skip") == "reject"
     key = (*sensor.key, "/", *_own_key(table, property_), *_feature_key(feature, sensor))
     unit = _unit(table, names) if "unit" in table else None
-    subject = _below(names.base, "observation/", key, common)
+    subject = _below("observation/", key, common)
     result = TermMap(value, TermType.LITERAL, datatype=datatype, reading=reading)
     about = {"madeBySensor": sensor, "observedProperty": property_, "hasFeatureOfInterest": feature}
-    rule = Rule(names.source.name, subject, _iri(RDF + "type"), _iri(SOSA + "Observation"), common.graph)
+    rule = Rule(
+        names.source.name,
+        subject,
+        constant_iri(RDF + "type"),
+        constant_iri(SOSA + "Observation"),
+        common.graph,
+    )
     rules = [
         rule,
         *(
-            replace(rule, predicate=_iri(SOSA + word), object=found.term, required=word == "madeBySensor")
+            replace(
+                rule, predicate=constant_iri(SOSA + word), object=found.term, required=word == "madeBySensor"
+            )
             for word, found in (about | {"usedProcedure": procedure}).items()
             if found is not None
         ),
-        replace(rule, predicate=_iri(SOSA + "resultTime"), object=_moment(common, "dateTime"), required=True),
-        replace(rule, predicate=_iri(SOSA + "hasSimpleResult"), object=result, required=is_required),
+        replace(
+            rule,
+            predicate=constant_iri(SOSA + "resultTime"),
+            object=_moment(common, "dateTime"),
+            required=True,
+        ),
+        replace(rule, predicate=constant_iri(SOSA + "hasSimpleResult"), object=result, required=is_required),
         *_quantity(rule, result, unit, common, key),
         *(_phenomenon(rule, common) if common.has_phenomenon_time else ()),
     ]
@@ -139,35 +153,38 @@ def _own_key(table: Table, property_: Name) -> Key:
 
 def _feature_key(feature: Name | None, sensor: Name) -> Key:
     """One sensor may look at several things at once: those of the row are part of the observation's IRI."""
-    is_of_row = feature is not None and not isinstance(feature.expression, Constant)
-    return ("/", *feature.key) if feature is not None and is_of_row and feature.key != sensor.key else ()
+    if feature is None or isinstance(feature.expression, Constant) or feature.key == sensor.key:
+        return ()
+    return ("/", *feature.key)
 
 
 def _quantity(rule: Rule, result: TermMap, unit: Name | None, common: _Common, key: Key) -> Iterator[Rule]:
     """The value with its unit (QUDT); the simple result is there as well, for queries."""
     if unit is None:
         return
-    node = _below(common.names.base, "result/", key, common)
-    yield replace(rule, predicate=_iri(SOSA + "hasResult"), object=node)
+    node = _below("result/", key, common)
+    yield replace(rule, predicate=constant_iri(SOSA + "hasResult"), object=node)
     rule = replace(rule, subject=node)
-    yield replace(rule, object=_iri(QUDT + "QuantityValue"))
-    yield replace(rule, predicate=_iri(QUDT + "numericValue"), object=result)
-    yield replace(rule, predicate=_iri(QUDT + "unit"), object=unit.term, required=True)
+    yield replace(rule, object=constant_iri(QUDT + "QuantityValue"))
+    yield replace(rule, predicate=constant_iri(QUDT + "numericValue"), object=result)
+    yield replace(rule, predicate=constant_iri(QUDT + "unit"), object=unit.term, required=True)
 
 
 def _phenomenon(rule: Rule, common: _Common) -> Iterator[Rule]:
     """When the result applies, as an instant of OWL-Time; each has one IRI."""
-    instant = _below(common.names.base, "time", (), common)
-    yield replace(rule, predicate=_iri(SOSA + "phenomenonTime"), object=instant)
+    instant = _below("time", (), common)
+    yield replace(rule, predicate=constant_iri(SOSA + "phenomenonTime"), object=instant)
     rule = replace(rule, subject=instant)
-    yield replace(rule, object=_iri(TIME + "Instant"))
-    yield replace(rule, predicate=_iri(TIME + "inXSDDateTimeStamp"), object=_moment(common, "dateTimeStamp"))
+    yield replace(rule, object=constant_iri(TIME + "Instant"))
+    yield replace(
+        rule, predicate=constant_iri(TIME + "inXSDDateTimeStamp"), object=_moment(common, "dateTimeStamp")
+    )
 
 
-def _below(base: str, kind: str, key: Key, common: _Common) -> TermMap:
+def _below(kind: str, key: Key, common: _Common) -> TermMap:
     """An IRI of the base, a key and the moment, which is written in UTC so that it has one spelling."""
     parts: list[str | Reference | Lookup] = []
-    for part in (f"{base}{kind}", *key, "/", replace(common.time, reading=common.moment)):
+    for part in (f"{common.names.base}{kind}", *key, "/", replace(common.time, reading=common.moment)):
         if isinstance(part, str) and parts and isinstance(parts[-1], str):
             parts[-1] += part
         else:
@@ -189,16 +206,11 @@ def _optional(table: Table, document: Table, name: str, names: Names) -> Name | 
     for place in (table, document):
         if name in place:
             return _name(place, name, names)
-        place.value(name)
     return None
 
 
 def _name(table: Table, name: str, names: Names) -> Name:
     return table.read(name, lambda: names.of(table, name), NOTHING)
-
-
-def _iri(text: str) -> TermMap:
-    return TermMap(Constant(text), TermType.IRI)
 
 
 def read_moment(table: Table) -> Moment:

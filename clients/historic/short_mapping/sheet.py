@@ -1,4 +1,4 @@
-"""The table in a CSV file that nothing is known of: its delimiter, encoding, header and rows, by looking at the first of them."""
+"""Finds the table in a CSV file that nothing is known of: its delimiter, encoding, header and rows, by looking at the first of them."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from triplewire.clients.historic.errors import Problem, Problems, near
+from triplewire.clients.historic.errors import Problems, near
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -82,20 +82,16 @@ class Table:
     def texts(self, name: str, default: tuple[str, ...] = ()) -> tuple[str, ...]:
         """A list of texts, or one."""
         found = self.value(name)
-        if found is None:
-            return default
-        listed = found if isinstance(found, list) else [found]
-        if all(isinstance(text, str) for text in listed):
-            return tuple(listed)
+        if all(isinstance(text, str) for text in listed(found)):
+            return default if found is None else tuple(listed(found))
         self.problem(name, f"must be a text or a list of texts, and is {found!r}")
         return default
 
     def marks(self, name: str, default: tuple[str, ...] = ()) -> tuple[str, ...]:
         """A list of texts and numbers, or one, as texts."""
         found = self.value(name)
-        listed = found if isinstance(found, list) else [] if found is None else [found]
-        if all(isinstance(mark, str | int | float) and not isinstance(mark, bool) for mark in listed):
-            return default if found is None else tuple(map(str, listed))
+        if all(isinstance(mark, str | int | float) and not isinstance(mark, bool) for mark in listed(found)):
+            return default if found is None else tuple(map(str, listed(found)))
         self.problem(name, f"must be texts or numbers, and is {found!r}")
         return default
 
@@ -109,13 +105,12 @@ class Table:
     def tables(self, name: str) -> list[Table]:
         """Tables in a list: `[[name]]`."""
         found = self.value(name)
-        listed = [] if found is None else found
-        if not isinstance(listed, list) or not all(isinstance(one, dict) for one in listed):
+        if not isinstance(found, list | None) or not all(isinstance(one, dict) for one in listed(found)):
             self.problem(name, f"must be tables, [[{name}]]")
             return []
         return [
             Table(one, f"{self.at(name)}[{place}]", self._problems)
-            for place, one in enumerate(listed, start=1)
+            for place, one in enumerate(listed(found), start=1)
         ]
 
     def names(self) -> list[str]:
@@ -125,8 +120,11 @@ class Table:
 
     def read(self, name: str, reading: Callable[[], T], instead: T) -> T:
         """What `reading` gives; where it raises a Problem that is kept, and this is given instead."""
-        try:
+        with self._problems.within(self.at(name)):
             return reading()
-        except Problem as problem:
-            self.problem(name, problem)
-            return instead
+        return instead
+
+
+def listed(value: Any) -> list[Any]:
+    """What may be a list, one value or nothing, as a list."""
+    return value if isinstance(value, list) else [] if value is None else [value]

@@ -22,7 +22,7 @@ from triplewire.clients.historic.plan import Reason
 
 from .charsets import LOST, UTF_8, charset_of
 from .csv_layout import WHITESPACE, Layout, Wanted, layout_of
-from .files import files_at, paths_of, sampled_lines, shown, size_of, start_of
+from .files import files_at, paths_of, sampled_lines, shown, size_of, start_of, text_lines
 from .table import BLOCK, FAULT, FILE, HEIGHT, PLACE, RAW, ROW, Table
 
 if TYPE_CHECKING:
@@ -120,9 +120,7 @@ def _frame(
         if source.multiline:
             frames.append(_multiline(spark, like, files, kind.columns, names))
             continue
-        lines = (
-            _lines(spark, like, files.uris) if fraction is None else _some(spark, like, files.uris, fraction)
-        )
+        lines = _lines(spark, like, files.uris, fraction)
         if lines is None:
             return None
         frames.append(_by_line(lines, like, kind.columns, list(files.head), names))
@@ -161,28 +159,18 @@ def _listed(names: Iterable[str]) -> str:
     return ", ".join(sorted(names) if isinstance(names, frozenset) else names)[:300]
 
 
-def _lines(spark: SparkSession, source: Source, uris: list[str]) -> DataFrame:
-    text, is_bad = _decoded(source)
-    return spark.read.text(paths_of(uris)).select(
-        text.alias(RAW),
-        F.col("_metadata.file_path").alias(FILE),
-        F.col("_metadata.file_block_start").alias(BLOCK),
-        F.monotonically_increasing_id().alias(PLACE),
-        is_bad.alias("_encoding"),
-    )
-
-
-def _some(spark: SparkSession, source: Source, uris: list[str], fraction: float) -> DataFrame | None:
-    """The same columns of some lines; where they stand is not told."""
-    lines = sampled_lines(spark, uris, fraction, source.encoding)
-    if lines is None:
-        return None
-    nowhere = (
-        F.lit("").alias(FILE),
-        F.lit(0).cast("bigint").alias(BLOCK),
-        F.lit(0).cast("bigint").alias(PLACE),
-    )
-    return lines.select(F.col("value").alias(RAW), *nowhere, F.lit(False).alias("_encoding"))
+def _lines(spark: SparkSession, source: Source, uris: list[str], fraction: float | None) -> DataFrame | None:
+    """All lines or some, each with its text and whether its bytes are none in the source's encoding."""
+    value = F.col("value")
+    if fraction is not None:
+        some = sampled_lines(spark, uris, fraction, source.encoding)
+        return None if some is None else some.withColumns({RAW: value, "_encoding": F.lit(False)})
+    if source.encoding == UTF_8:
+        text, is_bad = F.make_valid_utf8(value), ~F.is_valid_utf8(value)
+    else:
+        text = F.decode(value.cast("binary"), source.encoding)
+        is_bad = text.contains(LOST)
+    return text_lines(spark, uris, text.alias(RAW), is_bad.alias("_encoding"))
 
 
 def _by_line(
@@ -199,15 +187,6 @@ def _by_line(
     return frame.select(row.alias(ROW), FILE, BLOCK, PLACE, RAW, fault.alias(FAULT), in_head.alias(_IN_HEAD))
 
 
-def _decoded(source: Source) -> tuple[Column, Column]:
-    """A line's text, and whether its bytes are none in the source's encoding."""
-    value = F.col("value")
-    if source.encoding == UTF_8:
-        return F.make_valid_utf8(value), ~F.is_valid_utf8(value)
-    text = F.decode(value.cast("binary"), source.encoding)
-    return text, text.contains(LOST)
-
-
 def _fault(source: Source, raw: Column, bad: Column, columns: int) -> Column:
     """Why a line has no row in it: quotes that do not close, or cells that are too many or too few."""
     bare, is_torn = raw, F.lit(False)
@@ -215,9 +194,8 @@ def _fault(source: Source, raw: Column, bad: Column, columns: int) -> Column:
         quote, delimiter = re.escape(source.quote), re.escape(source.delimiter)
         # What is well quoted is taken out; then a field that begins with a quote was not closed, and
         # one that goes on behind its quotes is none.
-        mark = "\u0001"
-        bare = F.regexp_replace(raw, f"{quote}[^{quote}]*+{quote}", mark)
-        torn = f"(?:^|{delimiter})(?:{quote}|{mark}+[^{delimiter}{mark}])"
+        bare = F.regexp_replace(raw, f"{quote}[^{quote}]*+{quote}", _MARK)
+        torn = f"(?:^|{delimiter})(?:{quote}|{_MARK}+[^{delimiter}{_MARK}])"
         is_torn = raw.contains(source.quote) & bare.rlike(torn)
     found = F.length(bare) - F.length(F.replace(bare, F.lit(source.delimiter), F.lit("")))
     count = found / F.lit(len(source.delimiter)) + 1

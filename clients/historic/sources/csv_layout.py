@@ -101,20 +101,20 @@ def reader_of(lines: Iterable[str], delimiter: str, **options: Any) -> Reader:
     return csv.reader(lines, delimiter=delimiter, **options)
 
 
-def tidy(name: str) -> str:
+def _tidy(name: str) -> str:
     """A name as it is meant: without white space around it, and each within as one space."""
     return " ".join(name.replace("\ufeff", "").split())
 
 
 def _plain(name: str) -> str:
     """`Temp Max` is `temp_max`, too."""
-    return re.sub(r"[ _-]+", " ", tidy(name)).casefold()
+    return re.sub(r"[ _-]+", " ", _tidy(name)).casefold()
 
 
 def _named(cells: Iterable[str], names: Collection[str]) -> dict[str, int]:
     """The wanted names that stand in a header once, by their place: as they are, else as `_plain` ones."""
     found: dict[str, int] = {}
-    for change in (tidy, _plain):
+    for change in (_tidy, _plain):
         places: dict[str, list[int]] = {}
         for place, cell in enumerate(cells):
             places.setdefault(change(cell), []).append(place)
@@ -128,7 +128,7 @@ def _named(cells: Iterable[str], names: Collection[str]) -> dict[str, int]:
 def names_of(cells: tuple[str, ...], names: Collection[str] = ()) -> tuple[str, ...]:
     """The columns of a header, each with a name of its own: `column 5` where there is none, `t (1)` and `t (2)` where one stands twice."""
     wanted = {place: name for name, place in _named(cells, names).items()}
-    own = [wanted.get(place) or tidy(cell) or f"column {place + 1}" for place, cell in enumerate(cells)]
+    own = [wanted.get(place) or _tidy(cell) or f"column {place + 1}" for place, cell in enumerate(cells)]
     counts, seen = Counter(own), Counter[str]()
     columns = []
     for name in own:
@@ -139,7 +139,7 @@ def names_of(cells: tuple[str, ...], names: Collection[str] = ()) -> tuple[str, 
 
 def _matches(cells: tuple[str, ...], names: Collection[str]) -> int:
     """How many of the names a line has as a header, `t (2)` included; an empty cell tells nothing."""
-    return sum(name in names for cell, name in zip(cells, names_of(cells, names), strict=True) if tidy(cell))
+    return sum(name in names for cell, name in zip(cells, names_of(cells, names), strict=True) if _tidy(cell))
 
 
 def _is_of_units(cells: tuple[str, ...], columns: tuple[str, ...], wanted: Wanted) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_right
+from contextlib import closing
 from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -11,9 +12,12 @@ from urllib.parse import unquote, urlsplit
 
 from py4j.protocol import Py4JJavaError
 from pyspark.errors import AnalysisException
-from pyspark.sql import DataFrame
+from pyspark.sql import Column, DataFrame
+from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.errors import SourceError
+
+from .table import BLOCK, FILE, PLACE
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -53,10 +57,11 @@ def _absolute(spark: SparkSession, path: str) -> str:
 
     What is the name of a file here is no glob, whatever characters it has.
     """
-    if path.startswith("{") or _SCHEME.match(path):
-        return path
-    is_here = spark._jsc.hadoopConfiguration().get("fs.defaultFS").startswith("file:")  # noqa: SLF001
-    if not is_here:
+    if (
+        path.startswith("{")
+        or _SCHEME.match(path)
+        or not _settings(spark).get("fs.defaultFS").startswith("file:")
+    ):
         return path
     there = Path.cwd() / path
     return _GLOB.sub(r"\\\g<0>", str(there)) if _WILD.search(path) and there.exists() else str(there)
@@ -89,30 +94,52 @@ def paths_of(uris: list[str]) -> list[str]:
     return [_GLOB.sub(r"\\\g<0>", unquote(uri)) for uri in uris]
 
 
+def text_lines(spark: SparkSession, uris: list[str], *columns: Column) -> DataFrame:
+    """These columns of each line (`value`) of the files, and where it stands."""
+    return spark.read.text(paths_of(uris)).select(
+        *columns,
+        F.col("_metadata.file_path").alias(FILE),
+        F.col("_metadata.file_block_start").alias(BLOCK),
+        F.monotonically_increasing_id().alias(PLACE),
+    )
+
+
+def _java(spark: SparkSession) -> Any:
+    return spark._jvm  # noqa: SLF001 - no public way leads to Hadoop's file systems
+
+
+def _settings(spark: SparkSession) -> Any:
+    return spark._jsc.hadoopConfiguration()  # noqa: SLF001 - likewise
+
+
+def _located(spark: SparkSession, uri: str) -> tuple[Any, Any]:
+    """Hadoop's file system and path of a file."""
+    java = _java(spark)
+    path = java.org.apache.hadoop.fs.Path(java.java.net.URI(uri))
+    return path.getFileSystem(_settings(spark)), path
+
+
 def start_of(spark: SparkSession, uri: str) -> bytes:
     """The lines with which a file begins, about 64 KiB of them, decompressed where its name says so.
 
     Raises:
         SourceError: it can't be read, or has no line end in its first MiB.
     """
-    # No public way leads to Hadoop's file systems.
-    java: Any = spark._jvm  # noqa: SLF001
-    settings = spark._jsc.hadoopConfiguration()  # noqa: SLF001
-    path = java.org.apache.hadoop.fs.Path(java.java.net.URI(uri))
+    java = _java(spark)
     out = java.java.io.ByteArrayOutputStream()
     copy = java.org.apache.commons.io.IOUtils.copyLarge
     try:
-        stream = path.getFileSystem(settings).open(path)
-        try:
-            codec = java.org.apache.hadoop.io.compress.CompressionCodecFactory(settings).getCodec(path)
+        system, path = _located(spark, uri)
+        with closing(system.open(path)) as stream:
+            codec = java.org.apache.hadoop.io.compress.CompressionCodecFactory(_settings(spark)).getCodec(
+                path
+            )
             unpacked = codec.createInputStream(stream) if codec else stream
             is_all = copy(unpacked, out, 0, _START) < _START
             start = bytes(out.toByteArray())
             if not is_all and b"\n" not in start and b"\r" not in start:
                 copy(unpacked, out, 0, LONGEST_LINE - _START)
                 start = bytes(out.toByteArray())
-        finally:
-            stream.close()
     except Py4JJavaError as error:
         raise SourceError(
             f"{shown(uri)} can't be read: {error.java_exception.getMessage()!s:.200}"
@@ -127,18 +154,16 @@ def start_of(spark: SparkSession, uri: str) -> bytes:
 
 def size_of(spark: SparkSession, uris: Sequence[str]) -> int:
     """About how many bytes the files have; those compressed count for what they mostly become."""
-    return sum(length_of(spark, uri) * (_COMPRESSION if is_compressed(uri) else 1) for uri in uris)
+    return sum(_length_of(spark, uri) * (_COMPRESSION if _is_compressed(uri) else 1) for uri in uris)
 
 
-def length_of(spark: SparkSession, uri: str) -> int:
+def _length_of(spark: SparkSession, uri: str) -> int:
     """How many bytes a file has, as it lies there."""
-    java: Any = spark._jvm  # noqa: SLF001
-    path = java.org.apache.hadoop.fs.Path(java.java.net.URI(uri))
-    system = path.getFileSystem(spark._jsc.hadoopConfiguration())  # noqa: SLF001
+    system, path = _located(spark, uri)
     return int(system.getFileStatus(path).getLen())
 
 
-def is_compressed(uri: str) -> bool:
+def _is_compressed(uri: str) -> bool:
     """Whether its name says so."""
     return uri.endswith((".gz", ".bz2", ".zst", ".lz4", ".snappy", ".deflate"))
 
@@ -155,10 +180,11 @@ def sampled_lines(
     """About that part of all lines, as a frame with the column `value` that needs no task; None where it can't be had.
 
     They are those that begin in one of a few stretches, at equal distances over all files; the rest is not read.
+    The frame has the columns of `text_lines` too, which tell nothing here.
     """
-    if any(is_compressed(uri) for uri in uris):
+    if any(_is_compressed(uri) for uri in uris):
         return None
-    ends = list(accumulate(length_of(spark, uri) for uri in uris))
+    ends = list(accumulate(_length_of(spark, uri) for uri in uris))
     distance = ends[-1] / _PLACES
     stretches = []
     for number in range(_PLACES):
@@ -178,28 +204,25 @@ def sampled_lines(
     ]
     if not lines:
         return None
-    java: Any = spark._jvm  # noqa: SLF001 - a frame that is not of Python's making needs no task
+    java = _java(spark)
     # Cut into lines over there: each call to Java takes longer than many lines.
     told = java.java.util.regex.Pattern.compile("\n").splitAsStream("\n".join(lines)).toList()
-    frame = spark._jsparkSession.createDataset(told, java.org.apache.spark.sql.Encoders.STRING())  # noqa: SLF001
-    return DataFrame(frame.toDF(), spark)
+    frame = spark._jsparkSession.createDataset(told, java.org.apache.spark.sql.Encoders.STRING())  # noqa: SLF001 - a frame that is not of Python's making needs no task
+    nowhere = [F.lit(0).cast("bigint").alias(name) for name in (BLOCK, PLACE)]
+    return DataFrame(frame.toDF(), spark).select("value", F.lit("").alias(FILE), *nowhere)
 
 
 def _pieces(spark: SparkSession, stretches: Sequence[tuple[str, int]], length: int) -> list[bytes]:
     """What stands at some places, from the byte before each on; in one answer of Java's, as large ones are slow to come."""
-    java: Any = spark._jvm  # noqa: SLF001 - no public way leads to Hadoop's file systems
-    settings = spark._jsc.hadoopConfiguration()  # noqa: SLF001
+    java = _java(spark)
     copy = java.org.apache.commons.io.IOUtils.copyLarge
     out = java.java.io.ByteArrayOutputStream()
     ends = [0]
     for uri, start in stretches:
-        path = java.org.apache.hadoop.fs.Path(java.java.net.URI(uri))
-        stream = path.getFileSystem(settings).open(path)
-        try:
+        system, path = _located(spark, uri)
+        with closing(system.open(path)) as stream:
             stream.seek(max(0, start - 1))
             copy(stream, out, 0, length + 1 + _LONGEST)
-        finally:
-            stream.close()
         ends.append(out.size())
     data = bytes(out.toByteArray())
     return [data[start:end] for start, end in pairwise(ends)]

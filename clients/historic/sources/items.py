@@ -8,8 +8,9 @@ A file is read by one Python process, a piece at a time.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
+import pyarrow as pa
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.broker.wire.item_reader import ItemReader
@@ -22,9 +23,7 @@ from .table import BLOCK, FAULT, FILE, PLACE, RAW, ROW, Table, unwrapped, wrappe
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from typing import Any
 
-    import pyarrow as pa
     from pyspark.sql import SparkSession
 
     from triplewire.broker.wire.items import Item
@@ -40,8 +39,10 @@ COLUMNS: Final = (
     "aggregator_ids",
     "body",
 )
-_SCHEMA: Final = (
-    f"file string, place bigint, raw string, fault string, {', '.join(f'{name} string' for name in COLUMNS)}"
+_TEXTS: Final = (RAW, FAULT, *COLUMNS)
+_SCHEMA: Final = f"file string, place bigint, {', '.join(f'{name} string' for name in _TEXTS)}"
+_ARROW: Final = pa.schema(
+    [(FILE, pa.string()), (PLACE, pa.int64()), *[(name, pa.string()) for name in _TEXTS]]
 )
 _PIECE: Final = 1 << 20
 _NUMBER: Final = re.compile("item ([0-9]+) ")
@@ -64,17 +65,15 @@ def items_table(spark: SparkSession, source: Source) -> Table:
 
 
 def _items(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-    import pyarrow as pa  # noqa: PLC0415 - on the executors
-
     for batch in batches:
         for path, content in zip(batch["path"].to_pylist(), batch["content"], strict=True):
             rows: list[dict[str, Any]] = []
             for place, row in enumerate(_rows(memoryview(content.as_buffer()))):
                 rows.append({"file": path, "place": place, **row})
                 if len(rows) == _BATCH:
-                    yield pa.RecordBatch.from_pylist(rows, _schema())
+                    yield pa.RecordBatch.from_pylist(rows, _ARROW)
                     rows = []
-            yield pa.RecordBatch.from_pylist(rows, _schema())
+            yield pa.RecordBatch.from_pylist(rows, _ARROW)
 
 
 def _rows(content: memoryview) -> Iterator[dict[str, Any]]:
@@ -83,21 +82,15 @@ def _rows(content: memoryview) -> Iterator[dict[str, Any]]:
     reader = ItemReader(on_unfit=unfit.append)
     number = 1
     for start in (*range(0, len(content), _PIECE), None):
-        items, end = _items_of(reader, None if start is None else bytes(content[start : start + _PIECE]))
+        try:
+            items = reader.finish() if start is None else reader.feed(bytes(content[start : start + _PIECE]))
+        except ItemError as error:
+            yield from _in_order([], unfit, number)
+            yield _broken(error)
+            return
         yield from _in_order(items, unfit, number)
         number += len(items) + len(unfit)
         unfit.clear()
-        if end is not None:
-            yield _broken(end)
-            return
-
-
-def _items_of(reader: ItemReader, piece: bytes | None) -> tuple[list[Item], ItemError | None]:
-    """The items that end in a piece, or none and why it can't be read on; None is the end of the file."""
-    try:
-        return (reader.finish() if piece is None else reader.feed(piece)), None
-    except ItemError as error:
-        return [], error
 
 
 def _in_order(items: list[Item], unfit: list[ItemError], number: int) -> Iterator[dict[str, Any]]:
@@ -123,10 +116,3 @@ def _row(item: Item) -> dict[str, Any]:
 
 def _broken(error: ItemError) -> dict[str, Any]:
     return {"fault": Reason.BAD_LINE.value, "raw": str(error)}
-
-
-def _schema() -> pa.Schema:
-    import pyarrow as pa  # noqa: PLC0415 - on the executors
-
-    texts = [(name, pa.string()) for name in ("raw", "fault", *COLUMNS)]
-    return pa.schema([("file", pa.string()), ("place", pa.int64()), *texts])

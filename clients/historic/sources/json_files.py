@@ -16,7 +16,7 @@ from triplewire.clients.historic.plan import Reason
 from triplewire.clients.historic.references import json_path
 
 from .charsets import UTF_8, charset_of
-from .files import files_at, paths_of, sampled_lines, size_of
+from .files import files_at, paths_of, sampled_lines, size_of, text_lines
 from .table import (
     BLOCK,
     END,
@@ -55,17 +55,11 @@ def json_lines_table(spark: SparkSession, source: Source) -> Table:
     value = F.col("value")
     if charset != UTF_8:  # Spark's lines are bytes, whatever they mean
         value = F.decode(value.cast("binary"), charset)
-    frame = spark.read.text(paths_of(files)).select(
-        value.alias("value"),
-        F.col("_metadata.file_path").alias(FILE),
-        F.col("_metadata.file_block_start").alias(BLOCK),
-        F.monotonically_increasing_id().alias(PLACE),
-    )
+    frame = text_lines(spark, files, value.alias("value"))
 
     def some(fraction: float) -> DataFrame | None:
         lines = sampled_lines(spark, files, fraction, charset)
-        nowhere = [F.lit(0).cast("bigint").alias(name) for name in (BLOCK, PLACE)]
-        return None if lines is None else _values(lines.select("value", F.lit("").alias(FILE), *nowhere))
+        return None if lines is None else _values(lines)
 
     size = size_of(spark, files)
     return Table(source, _values(frame), frame.select(FILE, BLOCK, PLACE), bytes=size, some=some)
@@ -123,7 +117,7 @@ def json_table(spark: SparkSession, source: Source) -> Table:
         F.when(F.col(FAULT).isNotNull(), F.col("_start")).otherwise(F.to_json(ROW)).alias(RAW),
         FAULT,
     )
-    return Table(source, rows, _places(rows), bytes=size_of(spark, files))
+    return Table(source, rows, rows.select(FILE, BLOCK, PLACE), bytes=size_of(spark, files))
 
 
 def _documents(spark: SparkSession, files: list[str], charset: str) -> DataFrame:
@@ -133,10 +127,6 @@ def _documents(spark: SparkSession, files: list[str], charset: str) -> DataFrame
         return spark.read.text(paths_of(files), wholetext=True).select("value", name)
     whole = spark.read.format("binaryFile").load(paths_of(files))
     return whole.select(F.decode("content", charset).alias("value"), name)
-
-
-def _places(rows: DataFrame) -> DataFrame:
-    return rows.select(FILE, BLOCK, PLACE)
 
 
 def _rows(text: Column, path: tuple[str | int | None, ...]) -> tuple[Column, Column]:

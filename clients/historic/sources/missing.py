@@ -7,10 +7,7 @@ from decimal import Decimal, InvalidOperation
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from pyspark.sql import Column
-    from pyspark.sql.types import DataType
+    from collections.abc import Iterable
 
 
 NO_NUMBERS = (
@@ -18,22 +15,6 @@ NO_NUMBERS = (
     *("unknown", "unavailable", "missing", "no data"),
 )
 """What loggers and spreadsheets write where there is no number."""
-
-
-def measured(value: Column, type_: DataType, missing: Sequence[str]) -> Column:
-    """The value; null where it is one of these."""
-    from pyspark.sql import functions as F  # noqa: N812, PLC0415 - the other functions serve without Spark
-    from pyspark.sql import types as T  # noqa: N812, PLC0415 - likewise
-
-    if isinstance(type_, T.NumericType):
-        numbers = [F.lit(float(one)).cast(type_) for one in map(number_of, missing) if one is not None]
-        if isinstance(type_, T.FloatType | T.DoubleType):
-            numbers.append(F.lit(float("nan")).cast(type_))
-        return F.when(~value.isin(numbers), value) if numbers else value
-    text = F.try_variant_get(value, "$", "string") if isinstance(type_, T.VariantType) else value
-    if not isinstance(type_, T.StringType | T.VariantType):
-        return value
-    return F.when(~F.coalesce(text.rlike(pattern_of(missing)), F.lit(False)), value)
 
 
 def pattern_of(missing: Iterable[str]) -> str:

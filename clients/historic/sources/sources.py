@@ -1,4 +1,4 @@
-"""A source of the plan as a table, whatever its format."""
+"""Opens a source of the plan as a table, whatever its format."""
 
 from __future__ import annotations
 

@@ -10,10 +10,10 @@ from pyspark.sql import types as T  # noqa: N812 - likewise
 
 from triplewire.clients.historic.errors import SourceError
 
-from .missing import measured
+from .missing import number_of, pattern_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from pyspark.sql import Column, DataFrame
 
@@ -77,7 +77,7 @@ class Table:
             cell, type_ = json_at(F.col(ROW), steps, "variant"), row
         else:
             cell, type_ = self._in_struct(row, reference)
-        return (measured(cell, type_, reference.missing) if reference.missing else cell), type_
+        return (_measured(cell, type_, reference.missing) if reference.missing else cell), type_
 
     def _in_struct(self, row: T.DataType, reference: Reference) -> tuple[Column, T.DataType]:
         column, type_ = F.col(ROW), row
@@ -98,6 +98,19 @@ class Table:
         names = row.names if isinstance(row, T.StructType) else []
         there = ", ".join(names[:_MOST_NAMES]) + (", ..." if len(names) > _MOST_NAMES else "")
         return SourceError(f"{self.source.name}: there is no column {reference.name!r}; there are {there}")
+
+
+def _measured(value: Column, type_: T.DataType, missing: Sequence[str]) -> Column:
+    """The value; null where it is one of these."""
+    if isinstance(type_, T.NumericType):
+        numbers = [F.lit(float(one)).cast(type_) for one in map(number_of, missing) if one is not None]
+        if isinstance(type_, T.FloatType | T.DoubleType):
+            numbers.append(F.lit(float("nan")).cast(type_))
+        return F.when(~value.isin(numbers), value) if numbers else value
+    if not isinstance(type_, T.StringType | T.VariantType):
+        return value
+    text = F.try_variant_get(value, "$", "string") if isinstance(type_, T.VariantType) else value
+    return F.when(~F.coalesce(text.rlike(pattern_of(missing)), F.lit(False)), value)
 
 
 def before_all(path: tuple[str | int | None, ...]) -> tuple[str | int, ...]:

@@ -1,4 +1,4 @@
-"""Sources that Spark can't read as they are: spreadsheets, zip files, and gzip files whose name is in capitals.
+"""Unpacks sources that Spark can't read as they are: spreadsheets, zip files, and gzip files whose name is in capitals.
 
 They are unpacked into a folder that is there as long as the run.
 """

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any, cast
 
 from py4j.protocol import Py4JJavaError
@@ -22,7 +22,7 @@ class Folder:
         # No public way leads to Hadoop's file systems.
         self._java = cast("Any", spark._jvm)  # noqa: SLF001
         self.path = path.rstrip("/") or "/"
-        with self._told("opened"):
+        with self._errors("opened"):
             self._folder: Any = self._java.org.apache.hadoop.fs.Path(self.path)
             self._system = self._folder.getFileSystem(spark._jsc.hadoopConfiguration())  # noqa: SLF001
 
@@ -35,14 +35,14 @@ class Folder:
 
     def has(self, name: str) -> bool:
         """Whether there is a file or directory of that name in it."""
-        with self._told("read"):
+        with self._errors("read"):
             return bool(self._system.exists(self._path(name)))
 
     def names(self, folder: str = ".", start: str = "") -> list[str]:
         """What is in it, or in a folder below it, and begins like this, in order; nothing where that is not there."""
         if not self.has(folder):
             return []
-        with self._told("read"):
+        with self._errors("read"):
             found = [
                 str(status.getPath().getName()) for status in self._system.listStatus(self._path(folder))
             ]
@@ -50,18 +50,15 @@ class Folder:
 
     def remove(self, name: str) -> None:
         """A file, or a directory with all in it; nothing where there is none."""
-        with self._told("removed"):
+        with self._errors("removed"):
             self._system.delete(self._path(name), True)
 
     def write(self, name: str, data: bytes) -> None:
         """A file that is there whole or not at all, as far as the file system can promise it."""
-        with self._told("written"):
+        with self._errors("written"):
             half = self._path(f".{name}.unfinished")
-            stream = self._system.create(half, True)
-            try:
+            with closing(self._system.create(half, True)) as stream:
                 stream.write(data)
-            finally:
-                stream.close()
             self._system.delete(self._path(name), False)
             if not self._system.rename(half, self._path(name)):
                 raise HistoryError(f"{self.path}/{name} can't be written: the file system refused the name")
@@ -76,12 +73,8 @@ class Folder:
         Raises:
             HistoryError: it can't be read.
         """
-        with self._told("read"):
-            stream = self._system.open(self._path(name))
-            try:
-                return str(self._java.org.apache.commons.io.IOUtils.toString(stream, "UTF-8"))
-            finally:
-                stream.close()
+        with self._errors("read"), closing(self._system.open(self._path(name))) as stream:
+            return str(self._java.org.apache.commons.io.IOUtils.toString(stream, "UTF-8"))
 
     def write_new(self, name: str, text: str) -> bool:
         """A new file, in one step; False where one of that name is there, which stays.
@@ -89,14 +82,11 @@ class Folder:
         Raises:
             HistoryError: it can't be written.
         """
-        with self._told("written"):
+        with self._errors("written"):
             path, draft = self._path(name), self._path(f"{name}.draft")
-            stream = self._system.create(draft, True)
-            try:
+            with closing(self._system.create(draft, True)) as stream:
                 stream.write(bytearray(text.encode()))
                 stream.hsync()
-            finally:
-                stream.close()
             # Hadoop's rename does not replace, but a local folder's does.
             return not self._system.exists(path) and bool(self._system.rename(draft, path))
 
@@ -104,7 +94,7 @@ class Folder:
         return self._java.org.apache.hadoop.fs.Path(self._folder, name)
 
     @contextmanager
-    def _told(self, what: str) -> Iterator[None]:
+    def _errors(self, what: str) -> Iterator[None]:
         try:
             yield
         except Py4JJavaError as error:

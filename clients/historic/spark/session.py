@@ -1,4 +1,4 @@
-"""One Spark session, with what this package relies on: UTC, ANSI, quiet, and on a laptop nothing open to the network."""
+"""Starts one Spark session, with what this package relies on: UTC, ANSI, quiet, and on a laptop nothing open to the network."""
 
 from __future__ import annotations
 

@@ -12,11 +12,11 @@ LINES = observations(20)
 @pytest.mark.parametrize("gzipped", [False, True])
 def test_parts_are_read_in_their_order(tmp_path, gzipped):
     """Whether compressed or not; the numbers are the manifest's."""
-    with write_parts(tmp_path, LINES, 4, gzipped=gzipped) as files:
-        found = []
-        for part in files.parts:
-            with files.open(part) as lines:
-                found += list(lines)
+    files = write_parts(tmp_path, LINES, 4, gzipped=gzipped)
+    found = []
+    for part in files.parts:
+        with files.open(part) as lines:
+            found += list(lines)
 
     assert found == LINES
     assert (files.lines, files.size) == (len(LINES), len(b"".join(LINES)))
@@ -26,10 +26,10 @@ def test_parts_are_read_in_their_order(tmp_path, gzipped):
 def test_all_parts_are_one_stream(tmp_path, size):
     """However it is read; what was read is told."""
     told = []
-    with write_parts(tmp_path, LINES, 4, gzipped=True) as files:
-        stream, data = files.stream(told.append), BytesIO()
-        while chunk := stream.read(size):
-            data.write(chunk)
+    files = write_parts(tmp_path, LINES, 4, gzipped=True)
+    stream, data = files.stream(told.append), BytesIO()
+    while chunk := stream.read(size):
+        data.write(chunk)
 
     assert data.getvalue() == b"".join(LINES)
     assert sum(told) == files.size
@@ -53,9 +53,9 @@ def test_parts_that_are_elsewhere_are_fetched(tmp_path):
         here.append(to)
         to.write_bytes((tmp_path / "there" / name).read_bytes())
 
-    with PartFiles("hdfs://somewhere/there", fetch) as files:
-        stream = files.stream(lambda _: None)
-        found = b"".join(iter(stream.read, b""))
+    files = PartFiles("hdfs://somewhere/there", fetch)
+    stream = files.stream(lambda _: None)
+    found = b"".join(iter(stream.read, b""))
 
     assert found == b"".join(LINES)
     assert len(here) == 4

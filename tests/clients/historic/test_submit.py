@@ -61,6 +61,6 @@ def test_spark_submit_makes_parts_on_executors_of_their_own(tmp_path):
         cwd=tmp_path,
     )
     assert done.returncode == 0, done.stderr
-    with PartFiles(str(tmp_path / "parts")) as files:
-        assert files.lines == 2 * ROWS
+    files = PartFiles(str(tmp_path / "parts"))
+    assert files.lines == 2 * ROWS
     assert json.loads((tmp_path / "report.json").read_text())["rows"] == ROWS

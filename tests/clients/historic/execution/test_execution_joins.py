@@ -10,7 +10,7 @@ import pytest
 from support.plain_mapping import plain_mapping_of
 from support.record_lines import lines_in
 
-from triplewire.clients.historic.execution.execution import carried_out, joined, records
+from triplewire.clients.historic.execution.execution import apply_rules, joined, records
 from triplewire.clients.historic.plan import (
     Constant,
     Join,
@@ -89,7 +89,7 @@ def made(spark, tmp_path_factory):
     )
     mapping = Mapping(sources, RULES, "http://base/")
     tables = {source.name: table_of(spark, source) for source in sources}
-    rows = carried_out(tables["readings"], mapping)
+    rows = apply_rules(tables["readings"], mapping)
     frames = [records(rows), *joined(rows, tables, mapping.base_iri)]
     assert len(frames) == len(RULES)
     return mapping, lines_in(reduce(lambda one, other: one.unionByName(other), frames))

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from support.plain_mapping import plain_mapping
 from support.record_lines import lines_in
 
-from triplewire.clients.historic.execution.execution import carried_out, records
+from triplewire.clients.historic.execution.execution import apply_rules, records
 from triplewire.clients.historic.plan import (
     Constant,
     Encoding,
@@ -156,7 +156,7 @@ def of_column(name="x", **more):
 
 def agree(table, mapping, rows):
     """The same quads and the same rows broken for the same reasons."""
-    found = lines_in(records(carried_out(table, mapping)))
+    found = lines_in(records(apply_rules(table, mapping)))
     lines = {line for line in found if line.startswith("<")}
     expected, told = plain_mapping(rows, mapping)
     broken: dict[int, set[str]] = {}

@@ -12,7 +12,7 @@ from support.record_lines import lines_of
 from support.rml_case import EXCEPTIONS, cases
 
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.execution.execution import carried_out, joined, records
+from triplewire.clients.historic.execution.execution import apply_rules, joined, records
 from triplewire.clients.historic.sources.sources import table_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800), pytest.mark.xdist_group("rml_on_spark")]
@@ -29,7 +29,7 @@ def frames_of(spark, case, directory):
         tables = {source.name: table_of(spark, source) for source in mapping.sources if source.name in used}
         frames = []
         for table in tables.values():
-            rows = carried_out(table, mapping)
+            rows = apply_rules(table, mapping)
             frames += [records(rows), *joined(rows, tables, mapping.base_iri)]
         return [frame.withColumn("case", F.lit(str(case))) for frame in frames]
 

@@ -6,7 +6,7 @@ import pytest
 from pyspark.errors import PySparkException
 
 from triplewire.broker.errors import ClientError
-from triplewire.clients.historic.archive.archive import reason, told
+from triplewire.clients.historic.archive.archive import reason, spark_errors
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.place import JournalGap, OriginAway, OriginError, Place
 
@@ -24,7 +24,7 @@ def test_what_python_raised_on_an_executor(kind):
     found = reason(PySparkException(text))
     assert (type(found), str(found)) == (kind, "record 3 is gone")
     assert isinstance(found, ClientError)
-    with pytest.raises(kind), told():
+    with pytest.raises(kind), spark_errors():
         raise PySparkException(text)
 
 

@@ -12,7 +12,8 @@ LINES = observations(50)
 def test_the_same_again_goes_on_unless_it_is_asked_to_begin_anew(fake, tmp_path):
     """Another graph is another destination."""
     write_parts(tmp_path, LINES)
-    with open_parts(str(tmp_path)) as files, SparqlClient(fake.http) as client:
+    files = open_parts(str(tmp_path))
+    with SparqlClient(fake.http) as client:
         came = [
             load_into_broker(files, client, fake.http, settings, anew=anew).lines
             for settings, anew in [
@@ -33,8 +34,8 @@ def test_a_folder_needs_no_spark(tmp_path):
     def never():
         raise AssertionError
 
-    with open_parts(tmp_path.as_uri(), never) as files:
-        assert files.lines == len(LINES)
+    files = open_parts(tmp_path.as_uri(), never)
+    assert files.lines == len(LINES)
 
 
 def test_a_directory_without_parts_is_an_error(tmp_path):

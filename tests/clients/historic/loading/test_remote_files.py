@@ -10,9 +10,9 @@ LINES = observations(50)
 def test_parts_are_read_through_sparks_file_systems(tmp_path, spark):
     """Here the local one, which is one of them."""
     write_parts(tmp_path / "a b", LINES, 3, gzipped=True)
-    with PartFiles("hdfs://there", fetch_with(spark, f"file://{tmp_path}/a b/")) as files:
-        stream = files.stream(lambda _: None)
-        assert b"".join(iter(stream.read, b"")) == b"".join(LINES)
+    files = PartFiles("hdfs://there", fetch_with(spark, f"file://{tmp_path}/a b/"))
+    stream = files.stream(lambda _: None)
+    assert b"".join(iter(stream.read, b"")) == b"".join(LINES)
 
 
 def test_a_missing_file_is_one(tmp_path, spark):

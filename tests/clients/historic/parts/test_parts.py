@@ -8,18 +8,17 @@ import random
 
 import pytest
 
-from triplewire.clients.historic.archive.rollups import write_parts
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.execution.records import records_of
-from triplewire.clients.historic.part_files import PartFiles
+from triplewire.clients.historic.part_files import Part, PartFiles
 from triplewire.clients.historic.parts import sorting
 from triplewire.clients.historic.parts.parts import (
     Manifest,
-    Part,
     PartSettings,
     mapping_hash,
     number_of,
     summary,
+    write_parts,
     write_records,
 )
 from triplewire.clients.historic.parts.sorting import REJECTED, TOLD, Sample
@@ -42,14 +41,14 @@ def shuffled(lines):
 
 def read(out):
     """The lines of each part, as a load reads them."""
-    with PartFiles(str(out)) as files:
-        found = []
-        for part in files.parts:
-            with files.open(part) as lines:
-                found.append(lines.read().decode().splitlines())
-            assert len(found[-1]) == part.lines
-            assert sum(len(line.encode()) + 1 for line in found[-1]) == part.size
-        return found
+    files = PartFiles(str(out))
+    found = []
+    for part in files.parts:
+        with files.open(part) as lines:
+            found.append(lines.read().decode().splitlines())
+        assert len(found[-1]) == part.lines
+        assert sum(len(line.encode()) + 1 for line in found[-1]) == part.bytes
+    return found
 
 
 @pytest.mark.parametrize("compression", ["gzip", "none"])
@@ -59,10 +58,10 @@ def test_sorted_globally_each_line_once(spark, tmp_path, compression, monkeypatc
     frame = records_of(frame_of(spark, shuffled(LINES + LINES[:50] + BROKEN)), rows=1)
     settings = PartSettings(compression, part_bytes=2000)
     written = write_records(frame, str(tmp_path), settings, Sample(frame, 1.0))
-    told = summary(spark, written)
-    assert len(told.parts) > 3
+    parts, told = summary(spark, written)
+    assert len(parts) > 3
     found = []
-    for part in told.parts:
+    for part in parts:
         data = (tmp_path / part.name).read_bytes()
         lines = (gzip.decompress(data) if compression == "gzip" else data).decode().splitlines()
         assert (part.lines, part.bytes) == (len(lines), sum(len(line.encode()) + 1 for line in lines))

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from triplewire.clients.historic.execution.records import records_of
-from triplewire.clients.historic.parts.parts import PartSettings, Summary, summary, write_records
-from triplewire.clients.historic.parts.report import Coverage
+from triplewire.clients.historic.parts.parts import PartSettings, summary, write_records
+from triplewire.clients.historic.parts.report import Coverage, Report
 
 SOSA = "http://www.w3.org/ns/sosa/"
 TYPE = "http://www.w3.org/1999/02/22-rdf-syntax-ns#type"
@@ -40,8 +40,7 @@ def test_a_hand_made_data_set(spark, tmp_path):
     """Observations by type, coverage by sensor, the first and the last time of all."""
     frame = spark.createDataFrame([(line,) for line in LINES], "line string")
     written = write_records(records_of(frame, rows=2), str(tmp_path), PartSettings(), None)
-    found = summary(spark, written)
-    (part,) = found.parts
+    (part,), found = summary(spark, written)
     assert (part.lines, part.bytes) == (len(LINES), sum(len(line.encode()) + 1 for line in LINES))
     assert (found.observations, found.rows, found.duplicates) == (5, 2 * len(LINES), 0)
     assert (found.first, found.last) == ("2018-01-01T00:00:00Z", "2026-06-01T00:00:00Z")
@@ -57,7 +56,7 @@ def test_rows_that_give_one_observation_two_values(spark, tmp_path):
     """Are counted, with an example; the same value again is a duplicate."""
     lines = [*LINES, *observation("a"), *(observation(name)[0].replace('"1"', '"2"') for name in "bd")]
     frame = spark.createDataFrame([(line,) for line in lines], "line string")
-    found = summary(spark, write_records(records_of(frame), str(tmp_path), PartSettings(), None))
+    _, found = summary(spark, write_records(records_of(frame), str(tmp_path), PartSettings(), None))
     (note,) = found.notes
     assert note.startswith("observations with more than one value: 2, as <http://e/b>.")
     assert found.duplicates == 2
@@ -66,4 +65,5 @@ def test_rows_that_give_one_observation_two_values(spark, tmp_path):
 def test_nothing_was_made(spark, tmp_path):
     """Then there is nothing to tell."""
     frame = spark.createDataFrame([('{"raw":"x"}',)], "line string")
-    assert summary(spark, write_records(records_of(frame), str(tmp_path), PartSettings(), None)) == Summary()
+    written = write_records(records_of(frame), str(tmp_path), PartSettings(), None)
+    assert summary(spark, written) == ((), Report())

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from triplewire.clients.historic.execution.execution import carried_out, records
+from triplewire.clients.historic.execution.execution import apply_rules, records
 from triplewire.clients.historic.parts.parts import PartSettings, write_records
 from triplewire.clients.historic.parts.quarantine import LONGEST_RAW, Quarantine
 from triplewire.clients.historic.plan import (
@@ -32,7 +32,7 @@ def quarantine_of(spark, folder, out, *names):
     rules = tuple(Rule(name, SUBJECT, SUBJECT, VALUE, required=True) for name in names)
     mapping = Mapping(sources, rules)
     tables = [table_of(spark, source) for source in sources]
-    first, *others = [records(carried_out(table, mapping)) for table in tables]
+    first, *others = [records(apply_rules(table, mapping)) for table in tables]
     for frame in others:
         first = first.unionByName(frame)
     return Quarantine(spark, write_records(first, str(out), PartSettings(), None), tables)

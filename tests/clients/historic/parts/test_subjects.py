@@ -60,11 +60,11 @@ def test_as_sets_of_lines(spark, tmp_path, monkeypatch, how):
     frame = spark.createDataFrame(given, SCHEMA)
     written = write_records(frame, str(tmp_path), PartSettings("none", part_bytes=2000), Sample(frame, 1.0))
     assert written.has_large == (large < 10_000)
-    told = summary(spark, written)
-    texts = [(tmp_path / part.name).read_text().splitlines() for part in told.parts]
+    parts, told = summary(spark, written)
+    texts = [(tmp_path / part.name).read_text().splitlines() for part in parts]
     lines = {line for one in given if one[0] and one[1] for line in one[1].split("\n")}
     assert [line for text in texts for line in text] == sorted(lines, key=str.encode)
-    assert [(part.lines, part.bytes) for part in told.parts] == [
+    assert [(part.lines, part.bytes) for part in parts] == [
         (len(text), sum(len(line) + 1 for line in text)) for text in texts
     ]
     assert told.rows == rows + 3
@@ -96,8 +96,8 @@ def test_lines_one_by_one_are_the_same(spark, tmp_path):
     )
     frame = spark.createDataFrame([(line,) for line in lines], "line string")
     single = write_records(records_of(frame), str(tmp_path / "b"), PartSettings("none"), None)
-    one, other = summary(spark, whole), summary(spark, single)
-    (part,), (same,) = one.parts, other.parts
+    (part,), one = summary(spark, whole)
+    (same,), other = summary(spark, single)
     assert (tmp_path / "a" / part.name).read_bytes() == (tmp_path / "b" / same.name).read_bytes()
     assert (one.sensors, one.first, one.last, one.observations, one.duplicates) == (
         other.sensors,

@@ -39,13 +39,13 @@ def readings(spark, folder, text, **files):
     settings = RunSettings(max_rejected=Limit(share=1.0))
     report = run(spark, plan, {plan.sources[0].name: str(data)}, str(folder / "out"), settings)
     found: dict[str, dict[str, str]] = {}
-    with PartFiles(str(folder / "out")) as parts:
-        for part in parts.parts:
-            with parts.open(part) as lines:
-                for line in lines:
-                    subject, predicate, value = line.decode().split(" ", 2)
-                    if (key := predicate.rpartition("/")[2].rstrip(">")) in KEYS:
-                        found.setdefault(subject, {})[key] = value.split('"')[1]
+    parts = PartFiles(str(folder / "out"))
+    for part in parts.parts:
+        with parts.open(part) as lines:
+            for line in lines:
+                subject, predicate, value = line.decode().split(" ", 2)
+                if (key := predicate.rpartition("/")[2].rstrip(">")) in KEYS:
+                    found.setdefault(subject, {})[key] = value.split('"')[1]
     rows = [(subject.split("/")[-2], *[one[key] for key in KEYS]) for subject, one in found.items()]
     return [(name, time, float(value)) for name, time, value in sorted(rows)], report
 

@@ -8,7 +8,7 @@ from support.tables import found, literals, mapping_of
 
 from triplewire.broker.wire.items import Item, encode_item
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.execution.execution import carried_out, records
+from triplewire.clients.historic.execution.execution import apply_rules, records
 from triplewire.clients.historic.plan import Reference, Source
 from triplewire.clients.historic.sources import items
 from triplewire.clients.historic.sources.sources import table_of
@@ -77,7 +77,7 @@ def test_a_mapping_reads_into_the_body(spark, tmp_path):
         subject=("http://e/", Reference("event_id")),
     )
     mapping = mapping_of(tmp_path / "a.items", "items", *rules)
-    made = lines_in(records(carried_out(table_of(spark, mapping.sources[0]), mapping)))
+    made = lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping)))
     assert set(made) == {
         '<http://e/e1> <urn:t> "2.15E1"^^<http://www.w3.org/2001/XMLSchema#double> .',
         '<http://e/e1> <urn:tag> "a" .',

@@ -9,7 +9,7 @@ from support.archives import broker_at, fill, told
 from support.record_lines import lines_in
 from support.tables import found, literals, mapping_of
 
-from triplewire.clients.historic.execution.execution import carried_out, records
+from triplewire.clients.historic.execution.execution import apply_rules, records
 from triplewire.clients.historic.plan import Reference, Source
 from triplewire.clients.historic.sources.sources import journal_table, table_of
 
@@ -44,7 +44,7 @@ def test_a_mapping_of_changes(spark, data):
     """The columns keep their types."""
     subject = ("http://e/", Reference("sequence"))
     mapping = mapping_of(data, "journal", *literals("added", "object", subject=subject))
-    made = set(lines_in(records(carried_out(table_of(spark, mapping.sources[0]), mapping))))
+    made = set(lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping))))
     number = told(data)[-1][0]
     assert f'<http://e/{number}> <urn:added> "false"^^<http://www.w3.org/2001/XMLSchema#boolean> .' in made
     assert any(line.startswith(f"<http://e/{number}> <urn:object>") for line in made)

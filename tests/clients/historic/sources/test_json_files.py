@@ -11,7 +11,7 @@ from support.record_lines import lines_in
 from support.tables import found, literals, mapping_of
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.execution.execution import carried_out, records
+from triplewire.clients.historic.execution.execution import apply_rules, records
 from triplewire.clients.historic.plan import Reference, Source
 from triplewire.clients.historic.sources.json_files import json_lines_table
 from triplewire.clients.historic.sources.sources import table_of
@@ -134,7 +134,7 @@ def test_values_keep_their_own_types(spark, tmp_path):
     paths = {"v": ("v",), "each": ("deep", "list", None), "first": ("deep", "list", 0), "extra": ("extra",)}
     rules = literals(*(Reference(name, steps) for name, steps in paths.items()), subject=subject)
     mapping = mapping_of(path, "jsonl", *rules)
-    made = lines_in(records(carried_out(table_of(spark, mapping.sources[0]), mapping)))
+    made = lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping)))
     expected, broken = plain_mapping(rows, mapping)
     assert {line for line in made if line.startswith("<")} == expected
     rejected = [json.loads(line) for line in made if not line.startswith("<")]
