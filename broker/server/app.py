@@ -15,7 +15,6 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.repair import repair as repair_journal
 from triplewire.broker.readers.pool import ReaderProcesses
 from triplewire.broker.readers.sources import ForkedStore, OpenedStore
-from triplewire.broker.runtime.gc import give_back, settle
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.evaluators import Evaluators
 from triplewire.gates.tls import Certificate
@@ -191,18 +190,6 @@ async def _every(
                 log.error("! in the background: %s", error, exc_info=not is_expected)  # noqa: TRY400 - a traceback for our own errors only
 
 
-async def serve(config: Config) -> None:
-    """Run until SIGTERM or SIGINT; says where it listens, then `ready`, on standard output."""
-    give_back()
-    stop = programs.told_to_stop()
-    async with programs.begun(running(config), stop) as broker:
-        settle()
-        programs.announce(announcement(config, broker.listening), broker.reread)
-        await stop.wait()
-        log.info("= draining")
-    log.info("= ended")
-
-
 def run(config: Config, *, repair: bool = False) -> None:
     """Configure logging, raise the limit of open files, and serve; `repair` a damaged journal first.
 
@@ -215,4 +202,4 @@ def run(config: Config, *, repair: bool = False) -> None:
     if repair and config.store.data:
         for finding in repair_journal(Path(config.store.data)).findings:
             log.warning("= repair: %s", finding)
-    programs.run(serve(config))
+    programs.run(running(config), lambda broker: announcement(config, broker.listening))

@@ -8,23 +8,32 @@ import logging
 import resource
 import signal
 import sys
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from triplewire.broker.runtime.gc import give_back, settle
 from triplewire.broker.telemetry.logs import configure
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+    from collections.abc import Callable, Iterable
     from contextlib import AbstractAsyncContextManager
 
     from triplewire.broker.config import LogConfig
 
 log = logging.getLogger("triplewire.broker.programs")
 
-_T = TypeVar("_T")
+_R = TypeVar("_R", bound="Running")
 # Their lines tell what ours tell already, request by request.
 _TALKATIVE = ("uvicorn", "httpx", "httpcore", "urllib3")
 # A request passes several threads, and each may wait so long for Python's lock while the core works on something large.
 _SWITCH_S = 0.0005
+
+
+class Running(Protocol):
+    """A program that answers."""
+
+    @property
+    def reread(self) -> Callable[[], None]:
+        """Reads its certificate and permissions again."""
 
 
 def prepare(log: LogConfig) -> None:
@@ -38,46 +47,40 @@ def prepare(log: LogConfig) -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
-def run(work: Coroutine[Any, Any, None]) -> None:
-    """Do it on a fast event loop, where there is one."""
+def run(program: AbstractAsyncContextManager[_R], announcement: Callable[[_R], Iterable[str]]) -> None:
+    """Run it until SIGTERM or SIGINT, on a fast event loop where there is one; SIGHUP has it read its files again.
+
+    When it answers, its `announcement` is on standard output.
+    """
+    give_back()
     with asyncio.Runner(loop_factory=_event_loop()) as runner, contextlib.suppress(asyncio.CancelledError):
-        runner.run(work)
+        runner.run(_serve(program, announcement))
 
 
-def told_to_stop() -> asyncio.Event:
-    """What is set by SIGTERM or SIGINT, on the running event loop."""
-    stop = asyncio.Event()
-    loop = asyncio.get_running_loop()
+async def _serve(
+    program: AbstractAsyncContextManager[_R], announcement: Callable[[_R], Iterable[str]]
+) -> None:
+    loop, stop, beginning = asyncio.get_running_loop(), asyncio.Event(), asyncio.current_task()
+    assert beginning is not None
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
-    return stop
-
-
-@contextlib.asynccontextmanager
-async def begun(program: AbstractAsyncContextManager[_T], stop: asyncio.Event) -> AsyncIterator[_T]:
-    """The program as it runs; it is cancelled where it is told to stop while it still waits for what it needs."""
-    beginning = asyncio.current_task()
-    assert beginning is not None
 
     async def give_up() -> None:
+        """It may still wait for what it needs."""
         await stop.wait()
         log.info("= told to stop before it was ready")
         beginning.cancel()
 
     giving_up = asyncio.create_task(give_up())
-    try:
-        async with program as running:
-            giving_up.cancel()
-            yield running
-    finally:
+    async with program as running:
         giving_up.cancel()
-
-
-def announce(lines: Iterable[str], reread: Callable[[], None]) -> None:
-    """It answers: say where on standard output; from now on SIGHUP has files read again."""
-    asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, reread)
-    for line in lines:
-        print(line, flush=True)  # noqa: T201 - the start's own protocol
+        settle()
+        loop.add_signal_handler(signal.SIGHUP, running.reread)
+        for line in announcement(running):
+            print(line, flush=True)  # noqa: T201 - the start's own protocol
+        await stop.wait()
+        log.info("= draining")
+    log.info("= ended")
 
 
 def _event_loop() -> Any:

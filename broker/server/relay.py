@@ -7,13 +7,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import time
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.runtime.gc import give_back, settle
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.relay.replication import OverlayFeed, replicated
 from triplewire.gates.relay.tracker.access import judging
@@ -31,7 +29,6 @@ if TYPE_CHECKING:
     from triplewire.broker.security.authority import Authority
     from triplewire.gates.stream.stream import Stream
 
-log = logging.getLogger("triplewire.broker.relaying")
 
 _STREAMS_TOLD = 8
 
@@ -160,18 +157,6 @@ async def running(config: Config) -> AsyncIterator[Running]:
         yield Running(places, relay.node, relay.names, reread)
 
 
-async def serve(config: Config) -> None:
-    """Run until SIGTERM or SIGINT; says where it listens, then `ready`, on standard output."""
-    give_back()
-    stop = programs.told_to_stop()
-    async with programs.begun(running(config), stop) as relay:
-        settle()
-        programs.announce(announcement(config, relay), relay.reread)
-        await stop.wait()
-        log.info("= draining")
-    log.info("= ended")
-
-
 def announcement(config: Config, relay: Running) -> list[str]:
     """One line for each URL, then `ready`."""
     names = relay.streams[:_STREAMS_TOLD]
@@ -190,4 +175,4 @@ def announcement(config: Config, relay: Running) -> list[str]:
 def run(config: Config) -> None:
     """Serve until told to stop; raises as `running`."""
     programs.prepare(config.log)
-    programs.run(serve(config))
+    programs.run(running(config), lambda relay: announcement(config, relay))

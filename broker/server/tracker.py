@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import logging
 import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from triplewire.broker.runtime.gc import give_back, settle
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.relay.protocol.tickets import TrackerKey
 from triplewire.gates.relay.tracker.access import TrackerAccess, judging
@@ -26,8 +24,6 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
     from triplewire.broker.config import Config
-
-log = logging.getLogger("triplewire.broker.tracker")
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,18 +77,6 @@ async def running(config: Config) -> AsyncIterator[Running]:
                 tracker.close()
 
 
-async def serve(config: Config) -> None:
-    """Run until SIGTERM or SIGINT; says where it listens, then `ready`, on standard output."""
-    give_back()
-    stop = programs.told_to_stop()
-    async with programs.begun(running(config), stop) as tracker:
-        settle()
-        programs.announce(announcement(config, tracker.url), tracker.reread)
-        await stop.wait()
-        log.info("= draining")
-    log.info("= ended")
-
-
 def announcement(config: Config, url: str) -> list[str]:
     """Where it is, where its key is, then `ready`."""
     data = config.tracker.data
@@ -115,4 +99,4 @@ def run(config: Config) -> None:
         OSError: the port can't be opened.
     """
     programs.prepare(config.log)
-    programs.run(serve(config))
+    programs.run(running(config), lambda tracker: announcement(config, tracker.url))

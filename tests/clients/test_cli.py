@@ -109,7 +109,7 @@ def test_a_reader_that_has_enough_is_no_error(fake):
 
 def test_the_commands_load_no_engine():
     """Only `serve` does, and only when it is run."""
-    code = "import sys, triplewire.clients.cli; print([m for m in sys.modules if m in ('triplewire.broker.app', 'uvicorn')])"
+    code = "import sys, triplewire.clients.cli; print([m for m in sys.modules if m in ('triplewire.broker.server.app', 'uvicorn')])"
 
     done = subprocess.run([sys.executable, "-P", "-c", code], capture_output=True, text=True, check=True)
 

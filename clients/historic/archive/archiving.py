@@ -207,7 +207,7 @@ def dataset_before(spark: SparkSession, options: JournalOptions, beginning: Begi
     Its quads are rows of an archive that came, `sequence` and `time` those of the beginning.  The newest snapshot tells it,
     together with the records up to what the snapshot may hold: of a quad that they name, the first of them has the word: it
     came with it, so it was not there before; or it went with it, so it was.  Of any other quad the snapshot has the word
-    (broker/journal/past.py).  Spark does that by one aggregation, whatever its size.
+    (broker/journal/recovery.py).  Spark does that by one aggregation, whatever its size.
     """
     if beginning.snapshot is None:
         return None

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import os
 import resource
 import signal
+from types import SimpleNamespace
 
 import pytest
 import uvloop
@@ -15,22 +17,29 @@ from triplewire.broker.config import LogConfig
 from triplewire.broker.server import programs
 
 
-def test_they_end_when_they_are_told(capsys):
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+def test_they_end_when_they_are_told(number, capsys, monkeypatch):
     """By either signal; SIGHUP has them read files again."""
+    for name in ("give_back", "settle"):  # the memory of this process is others' too
+        monkeypatch.setattr(programs, name, lambda: None)
+    steps = []
 
-    async def work(number):
-        stop, read = programs.told_to_stop(), asyncio.Event()
-        programs.announce(["here", "ready"], read.set)
-        os.kill(os.getpid(), signal.SIGHUP)
-        await asyncio.wait_for(read.wait(), 5)
-        assert not stop.is_set()
-        os.kill(os.getpid(), number)
-        await asyncio.wait_for(stop.wait(), 5)
+    def reread():
+        steps.append("reread")
+        asyncio.get_running_loop().call_later(
+            0.05, lambda: (steps.append("told"), os.kill(os.getpid(), number))
+        )
+
+    @contextlib.asynccontextmanager
+    async def program():
         assert isinstance(asyncio.get_running_loop(), uvloop.Loop)
+        asyncio.get_running_loop().call_soon(os.kill, os.getpid(), signal.SIGHUP)
+        yield SimpleNamespace(reread=reread)
+        steps.append("drained")
 
-    for number in (signal.SIGTERM, signal.SIGINT):
-        programs.run(work(number))
-        assert capsys.readouterr().out == "here\nready\n"
+    programs.run(program(), lambda _: ["here", "ready"])
+    assert steps == ["reread", "told", "drained"]
+    assert capsys.readouterr().out == "here\nready\n"
 
 
 @pytest.fixture
