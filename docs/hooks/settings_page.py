@@ -1,5 +1,5 @@
 # ruff: noqa: INP001 - MkDocs loads it by its path
-"""The page of the settings: conf/broker.toml's sections and comments, with the kinds of values that broker/config.py has."""
+"""The page of the settings: conf/broker.toml's sections and comments, with the kinds of values that broker/config has."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def settings_page(root: Path) -> str:
     """The page, in Markdown.
 
     Raises:
-        ValueError: a line of conf/broker.toml is not understood, or tells of what broker/config.py has not.
+        ValueError: a line of conf/broker.toml is not understood, or tells of what broker/config has not.
     """
     parts = [_INTRODUCTION]
     for title, comment, settings in _sections((root / "conf" / "broker.toml").read_text(encoding="utf-8")):
@@ -81,7 +81,7 @@ def _row(setting: Setting) -> str:
 
 
 def _kind(setting: Setting) -> str:
-    """What kind of value broker/config.py takes."""
+    """What kind of value broker/config takes."""
     name = f"{setting.section}.{setting.key}"
     found: Any = Config
     for step in name.split("."):
@@ -90,7 +90,7 @@ def _kind(setting: Setting) -> str:
             continue
         found = typing.get_type_hints(found).get(step) if is_dataclass(found) else None
         if found is None:
-            raise ValueError(f"conf/broker.toml has {name}, and broker/config.py has not")
+            raise ValueError(f"conf/broker.toml has {name}, and broker/config has not")
     return _words(found)
 
 
@@ -107,7 +107,7 @@ def _sentence(text: str) -> str:
 
 
 def all_settings() -> set[str]:
-    """`section.key` of each setting of broker/config.py, for the test that none is left out."""
+    """`section.key` of each setting of broker/config, for the test that none is left out."""
     hints = typing.get_type_hints(Config)
     return {
         f"{section.name}.{key.name}"
