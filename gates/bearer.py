@@ -1,4 +1,7 @@
-"""The token in an Authorization header (RFC 6750, 2.1)."""
+"""Reads the token in the text of an Authorization header (RFC 6750, 2.1).
+
+Where in a request a token is looked for, each port decides: `gates/http/request.py`, `gates/stream/port/requests.py`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Terms as Python values, and the values of other libraries as terms."""
+"""Makes Python values of the terms in results (`value_of`), and plain values or terms of other libraries' (`own`).
+
+Which of Python's types a binding accepts, and how each is written, is in `lexical.py`.
+"""
 
 from __future__ import annotations
 

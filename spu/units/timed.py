@@ -2,6 +2,8 @@
 
 They are joined as others are (`joined`), and their times are compared here.  So neither a sensor that is heard of every
 second nor the moment at which it has been silent for too long takes a query.
+
+Which comparisons are understood is decided in `spu/analysis/clock.py` (`Compared`); here they are only applied.
 """
 
 from __future__ import annotations

@@ -79,7 +79,7 @@ def with_repeated_hours(table: Table, mapping: Mapping) -> Table:
             f"{many} in an hour that came twice, and the order of the rows does not tell in which: "
             f"taken as the first, as {clock} in {shown(first.file)}",
         )
-    return replace(table, later=_later(spans(rows, second)), notes=notes)
+    return replace(table, later=_in_spans(spans(rows, second)), notes=notes)
 
 
 def second_hours(rows: Iterable[Row]) -> tuple[set[Row], list[Row]]:
@@ -123,7 +123,10 @@ def _nights(rows: Sequence[Row]) -> Iterable[list[Row]]:
 
 
 def _later_half(night: list[Row]) -> tuple[list[Row], list[Row]]:
-    """The rows of the second hour, and those that may be of either; a file may have its newest row first."""
+    """Decides which of two equal times is the later: one night's rows of the second hour, and those that may be of either.
+
+    A file may have its newest row first.
+    """
     steps = [(later.shown > one.shown) - (later.shown < one.shown) for one, later in pairwise(night)]
     ordered = night[::-1] if sum(steps) < 0 else night
     twice = [row for row in ordered if row.is_repeated]
@@ -210,7 +213,7 @@ def _clock(value: Column, type_: T.DataType, reading: Moment) -> Column:
     return F.coalesce(*[F.when(~F.lit(clock.is_utc), clock.shown) for clock in found])
 
 
-def _later(places: dict[str, list[tuple[int, int, int]]]) -> Column:
+def _in_spans(places: dict[str, list[tuple[int, int, int]]]) -> Column:
     known = F.from_json(F.lit(json.dumps(places)), "map<string,array<array<bigint>>>")
 
     def has(span: Column) -> Column:

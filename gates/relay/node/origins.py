@@ -1,4 +1,7 @@
-"""What no neighbour has is asked of the node where its chain begins: a tracker gives a ticket for one link with it."""
+"""Asks the node where a chain begins for what no neighbour has: a tracker gives a ticket for one link with it.
+
+The link is wanted until `_ANSWER_S` after the question; then it is closed like any that nobody wants.
+"""
 
 from __future__ import annotations
 
