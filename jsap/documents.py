@@ -17,8 +17,7 @@ from urllib.parse import unquote, urlsplit
 import yaml
 
 from triplewire.broker.errors import ProfileError
-from triplewire.broker.wire.marked_text import decoded
-from triplewire.broker.wire.syntax_hints import hint
+from triplewire.broker.wire.marked_text import decoded, hint
 
 from .shape import Members, members, name_of, strings, text
 

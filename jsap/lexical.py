@@ -1,11 +1,16 @@
-"""Python's values as XSD writes them: each with its natural datatype, or written for the datatype that is asked for."""
+"""Python's values as XSD writes them: each with its natural datatype, or written for the datatype that is asked for.
+
+And which texts are values of XSD's datatypes (XML Schema 1.1 part 2, 3.3 and 3.4).
+"""
 
 from __future__ import annotations
 
 import math
+import re
+from calendar import monthrange
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,6 +32,48 @@ XSD_NAMES = frozenset(_INTEGERS.split() + _OTHERS.split())
 INTEGERS = frozenset(XSD + name for name in _INTEGERS.split())
 _FLOATS = frozenset({XSD + "double", XSD + "float"})
 _NUMBERS = INTEGERS | _FLOATS | {XSD + "decimal"}
+_ZONE = r"(?:Z|[+-](?:0\d|1[0-3]):[0-5]\d|[+-]14:00)"
+_YEAR = r"-?(?:[1-9]\d{3,}|0\d{3})"
+_MONTH, _DAY = "(?:0[1-9]|1[0-2])", r"(?:0[1-9]|[12]\d|3[01])"
+_TIME = r"(?:(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d+)?|24:00:00(?:\.0+)?)"
+_DATE = f"{_YEAR}-{_MONTH}-{_DAY}"
+_NUMBER = r"[+-]?(?:\d+(?:\.\d*)?|\.\d+)"
+_DAYS, _MONTHS = r"\d+D", r"(?:\d+Y(?:\d+M)?|\d+M)"
+_HOURS = r"T(?:\d+H(?:\d+M)?(?:\d+(?:\.\d+)?S)?|\d+M(?:\d+(?:\.\d+)?S)?|\d+(?:\.\d+)?S)"
+
+_FORMS: Final = {
+    XSD + name: re.compile(pattern, re.ASCII)
+    for name, pattern in {
+        "boolean": "true|false|1|0",
+        "decimal": _NUMBER,
+        "double": rf"{_NUMBER}(?:[eE][+-]?\d+)?|[+-]?INF|NaN",
+        "float": rf"{_NUMBER}(?:[eE][+-]?\d+)?|[+-]?INF|NaN",
+        "dateTime": f"{_DATE}T{_TIME}{_ZONE}?",
+        "dateTimeStamp": f"{_DATE}T{_TIME}{_ZONE}",
+        "date": f"{_DATE}{_ZONE}?",
+        "time": f"{_TIME}{_ZONE}?",
+        "gYear": f"{_YEAR}{_ZONE}?",
+        "gYearMonth": f"{_YEAR}-{_MONTH}{_ZONE}?",
+        "gMonth": f"--{_MONTH}{_ZONE}?",
+        "gMonthDay": f"--{_MONTH}-{_DAY}{_ZONE}?",
+        "gDay": f"---{_DAY}{_ZONE}?",
+        "duration": f"-?P(?:{_MONTHS}(?:{_DAYS})?(?:{_HOURS})?|{_DAYS}(?:{_HOURS})?|{_HOURS})",
+        "dayTimeDuration": f"-?P(?:{_DAYS}(?:{_HOURS})?|{_HOURS})",
+        "yearMonthDuration": f"-?P{_MONTHS}",
+        "hexBinary": "(?:[0-9a-fA-F]{2})*",
+    }.items()
+}
+_FORMS.update(dict.fromkeys(INTEGERS, re.compile(r"[+-]?\d+", re.ASCII)))
+_DAY_OF_MONTH: Final = re.compile(r"-?(\d+)-(\d\d)-(\d\d)")
+_SIZES: Final = {"long": 64, "int": 32, "short": 16, "byte": 8}
+_RANGES: Final[dict[str, tuple[int | None, int | None]]] = {
+    **{XSD + name: (-(2 ** (bits - 1)), 2 ** (bits - 1) - 1) for name, bits in _SIZES.items()},
+    **{f"{XSD}unsigned{name.title()}": (0, 2**bits - 1) for name, bits in _SIZES.items()},
+    XSD + "nonNegativeInteger": (0, None),
+    XSD + "positiveInteger": (1, None),
+    XSD + "nonPositiveInteger": (None, 0),
+    XSD + "negativeInteger": (None, -1),
+}
 
 
 def lexical(value: object, datatype: str | None) -> tuple[str, str]:
@@ -94,3 +141,41 @@ _NATURAL: tuple[tuple[type, str, Callable[[Any], str]], ...] = (
     (time, "time", _instant),
     (timedelta, "dayTimeDuration", _duration),
 )
+
+
+def form(text: str, datatype: str | None) -> str:
+    """The text without the space around it that the datatype ignores; a text of any other datatype as it is.
+
+    Raises:
+        ValueError: it is no value of that datatype.
+    """
+    pattern = _FORMS.get(datatype or "")
+    if pattern is None or datatype is None:
+        return text
+    found = text.strip(" \t\r\n")
+    if (
+        pattern.fullmatch(found) is None
+        or not _is_in_range(found, datatype)
+        or not _is_a_day(found, datatype)
+    ):
+        zone = " (it needs a time zone)" if datatype == XSD + "dateTimeStamp" else ""
+        raise ValueError(f"{text!r:.100} is not an {datatype.replace(XSD, 'xsd:')}{zone}")
+    return found
+
+
+def _is_in_range(text: str, datatype: str) -> bool:
+    least, most = _RANGES.get(datatype, (None, None))
+    if least is None and most is None:
+        return True
+    if len(text) > 1000:  # Python reads no integers of thousands of digits
+        return False
+    return (least is None or int(text) >= least) and (most is None or int(text) <= most)
+
+
+def _is_a_day(text: str, datatype: str) -> bool:
+    if datatype not in {XSD + "dateTime", XSD + "dateTimeStamp", XSD + "date"}:
+        return True
+    found = _DAY_OF_MONTH.match(text)
+    assert found is not None  # the pattern has these
+    # The calendar repeats itself every 400 years
+    return int(found[3]) <= monthrange(int(found[1][-4:]) % 400 + 400, int(found[2]))[1]

@@ -18,8 +18,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Store, Triple
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import tokens
 
-from .forms import form
-from .lexical import RDF, XSD, lexical
+from .lexical import RDF, XSD, form, lexical
 from .values import Iri, Text, own
 
 TYPES = ("literal", "typed-literal", "uri", "bnode")

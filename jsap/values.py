@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
-from .forms import form
-from .lexical import INTEGERS, XSD
+from .lexical import INTEGERS, XSD, form
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.wire.syntax_hints import toml_of
+from triplewire.broker.wire.marked_text import toml_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

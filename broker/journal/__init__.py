@@ -15,7 +15,7 @@ Records are numbered from 1; a sequence number stands for the dataset after that
 - `Journal` appends (journal.py), `JournalReader` reads and follows (reader.py).
 - `checkpoint` writes a snapshot and lets old files go (checkpoint.py).
 - `past` makes the dataset of any moment again, and `recover` fills an empty store with it (recovery.py).
-- `verify`, `dump` and `restore` are for tools (inspection.py, restore.py); they need no lock and change nothing.
+- `verify`, `dump` and `restore` are for tools (inspection.py, backup.py); they need no lock and change nothing.
 
 Blank nodes keep their labels in all of it.  Oxigraph's own loading gives them new ones, so a line that names one goes
 through its parser, which keeps them.

@@ -1,9 +1,10 @@
-"""A copy of what is kept, from a directory that may be in use."""
+"""Copies what is kept out of a directory that may be in use: as a directory to start on, or as a file of N-Quads."""
 
 from __future__ import annotations
 
 import shutil
 from dataclasses import dataclass
+from datetime import datetime
 from itertools import zip_longest
 from typing import TYPE_CHECKING
 
@@ -11,12 +12,16 @@ from triplewire.broker.errors import JournalDamaged, StoreError
 
 from .files import sync_folder
 from .inspection import verify
+from .moment import doubt
+from .recovery import past
 from .segment import FOLDER, first_sequences, segment_path
 from .snapshot import FOLDER as SNAPSHOTS
 from .snapshot import Snapshot, snapshot_path, snapshot_sequences
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+    from .moment import Moment
 
 _TRIES = 5
 
@@ -79,3 +84,39 @@ def _copy(directory: Path, out: Path) -> None:
             shutil.copyfile(segment_path(directory, first), segment_path(out, first))
     sync_folder(out / FOLDER)
     sync_folder(out)
+
+
+@dataclass(frozen=True, slots=True)
+class Restored:
+    """What was written, and of which record's dataset; `doubt` is why that may be another one than is meant."""
+
+    sequence: int
+    quads: int
+    doubt: str = ""
+
+
+def restore(directory: Path, out: Path, at: Moment | None = None) -> Restored:
+    """Write the dataset after a record or at a time, as it is now without either; `out` is whole or not there.
+
+    Graphs without a quad have no place in N-Quads.
+
+    Raises:
+        JournalDamaged: what is kept can't be trusted.
+        StoreError: that moment is not kept, or `out` can't be written.
+    """
+    found = past(directory, at)
+    quads = 0
+    draft = out.with_name(f"{out.name}.draft")
+    try:
+        with draft.open("wb") as file:
+            for text in found.texts():
+                file.write(text)
+                quads += text.count(b"\n")
+        draft.replace(out)
+    except OSError as error:
+        raise StoreError(f"{out} can't be written: {error.strerror}") from error
+    finally:
+        draft.unlink(missing_ok=True)
+    return Restored(
+        found.sequence, quads, doubt(directory, found.sequence) if isinstance(at, datetime) else ""
+    )

@@ -15,7 +15,7 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.rights import ALL, DEFAULT, NONE, Rights, Scope
-from triplewire.broker.wire.syntax_hints import toml_of
+from triplewire.broker.wire.marked_text import toml_of
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping

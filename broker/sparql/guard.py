@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
-from triplewire.broker.errors import QueryTooComplex, RequestTooLarge
+from triplewire.broker.errors import QueryTooComplex, RequestTooLarge, UnsupportedOperation
 
 from .lexer import shape, tokens
 from .long_texts import mentions, occurrences
@@ -42,6 +42,12 @@ _CLOSURES = 3  # `((p*)*)*`: each takes its own number of nodes times longer tha
 _BUDGET = 4  # the planner's work, in groups of limits.joins patterns: about 1 s
 _FEW_JOINS = 32  # a lower limit is meant for a scope, not for many small ones
 _COPIES = 1_000_000  # tokens of filters, times the branches of UNION they are copied to: about 1 s
+_OF_JENA = {
+    "urn:x-arq:UnionGraph": "sparql.union_default_graph has queries without GRAPH see all graphs",
+    "urn:x-arq:DefaultGraph": "the default graph is that of patterns outside of GRAPH",
+    "http://jena.apache.org/ARQ/property#": "there are no property functions",
+    "http://jena.hpl.hp.com/ARQ/property#": "there are no property functions",
+}
 
 
 def check_query(sparql: str, limits: LimitsConfig) -> None:
@@ -344,3 +350,15 @@ class Counter:
             raise QueryTooComplex(
                 f"one group joins more than about {self.limits.joins} triple patterns (limits.joins)"
             )
+
+
+def check_jena(sparql: str) -> None:
+    """Raises UnsupportedOperation where a text relies on what Jena adds to SPARQL.
+
+    Oxigraph takes these for names like any other: the answer would be empty, without a word.
+    """
+    if not mentions(sparql, "X-ARQ:", "/ARQ/"):
+        return
+    for name, instead in _OF_JENA.items():
+        if f"<{name}" in sparql:
+            raise UnsupportedOperation(f"<{name}> means something to Jena only: {instead}")

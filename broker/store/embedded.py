@@ -32,8 +32,7 @@ from triplewire.broker.model import (
 from triplewire.broker.readers.question import Question
 from triplewire.broker.rights import DEFAULT, visible
 from triplewire.broker.sparql.budget import form_of
-from triplewire.broker.sparql.guard import check_query, check_update
-from triplewire.broker.sparql.jena import check_jena
+from triplewire.broker.sparql.guard import check_jena, check_query, check_update
 from triplewire.broker.sparql.long_values import without_rows
 from triplewire.broker.sparql.network_access import allow_remote
 from triplewire.broker.sparql.now import reads_clock

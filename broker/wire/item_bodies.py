@@ -1,6 +1,6 @@
-"""Bodies that Ztreamy's clients parse as they come: those that can't be parsed (facts: Ztreamy's wire format, 1.1 and 1.9).
+"""Reads the bodies of items: their quads, for filters, and whether Ztreamy's clients can parse them as they come.
 
-Its client for Python dies of a body of `text/n3`, `application/json` or `application/ld+json` that it can't read, in
+Ztreamy's client for Python dies of a body of `text/n3`, `application/json` or `application/ld+json` that it can't read, in
 silence, and hears nothing more.  So a gate looks at these, and at no others; it changes none of them.  N3 is read as RDF:
 its variables are refused.  Where Oxigraph and rdflib differ, a body can pass here and end a client there.
 """
@@ -11,21 +11,26 @@ import json
 from typing import TYPE_CHECKING, Any, Final
 
 import pyoxigraph
-from pyoxigraph import RdfFormat
+from pyoxigraph import Literal, NamedNode, RdfFormat, Triple
 
-from triplewire.broker.errors import QueryTooComplex
+from triplewire.broker.errors import BrokerError, QueryTooComplex
 
-from .depth import json_of
+from .depth import check_depth, json_of
 from .items import ItemError
 from .media import essence
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from pyoxigraph import BlankNode, Quad
+
     from .items import Item
 
 JSON: Final = "application/json"
 _JSON_LD: Final = "application/ld+json"
 _N3: Final = "text/n3"
 _BASE: Final = "http://localhost/"  # relative IRIs are fine: each client has a base of its own
+_NESTING = 100
 
 
 def check_body(item: Item) -> None:
@@ -73,3 +78,25 @@ def _check_n3(body: bytes) -> None:
             pass
     except (SyntaxError, ValueError) as error:
         raise ItemError(f"is not N3 of RDF: {ascii(str(error))[1:-1]:.300}", "body") from error
+
+
+def quads_in(body: bytes, format_: RdfFormat) -> tuple[Quad, ...]:
+    """Its quads; none where it is not well-formed, or nested too deep to be read."""
+    try:
+        check_depth(body, format_, _NESTING)
+        return tuple(pyoxigraph.parse(body, format=format_, base_iri=_BASE))
+    except (BrokerError, ValueError, SyntaxError):  # SyntaxError is what Oxigraph raises
+        return ()
+
+
+def iris_of(quad: Quad) -> Iterator[str]:
+    """The IRIs in its triple, those of datatypes and inside of triple terms as well."""
+    ahead: list[NamedNode | BlankNode | Literal | Triple] = [quad.subject, quad.predicate, quad.object]
+    while ahead:
+        term = ahead.pop()
+        if isinstance(term, NamedNode):
+            yield term.value
+        elif isinstance(term, Literal):
+            yield term.datatype.value
+        elif isinstance(term, Triple):
+            ahead += [term.subject, term.predicate, term.object]

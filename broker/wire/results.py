@@ -12,7 +12,7 @@ from json.encoder import encode_basestring
 from reprlib import repr as shortened
 from typing import TYPE_CHECKING, Any
 
-from pyoxigraph import BaseDirection, BlankNode, Literal, NamedNode, Triple
+from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNode, Triple
 
 from triplewire.broker.errors import ProtocolError
 from triplewire.broker.model import Bindings, BindingsDelta
@@ -20,9 +20,12 @@ from triplewire.broker.model import Bindings, BindingsDelta
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from triplewire.broker.model import Row, Term
+    from pyoxigraph import Quad
+
+    from triplewire.broker.model import QuadDelta, Row, Term
 
 XSD_STRING = "http://www.w3.org/2001/XMLSchema#string"
+_DEFAULT_GRAPH = NamedNode("urn:x-arq:DefaultGraphNode")
 
 
 def encode_term(term: Term) -> str:
@@ -189,3 +192,27 @@ def parse_results(data: bytes | str) -> Bindings:
         raise
     except (ValueError, RecursionError) as error:  # JSON's and UTF-8's errors are ValueErrors
         raise ProtocolError(f"SPARQL results must be JSON: {error}") from error
+
+
+def encode_quad_delta(delta: QuadDelta) -> str:
+    """The quads that an update added and removed, in the shape of SEPA's engine ("AR quads").
+
+    ``{"added":[{"graph":{..},"subject":{..},"predicate":{..},"object":{..}}],"removed":[..]}``; the default graph has the
+    name that Jena gives it.
+    """
+    return f'{{"added":{_quads(delta.inserted)},"removed":{_quads(delta.deleted)}}}'
+
+
+def count_quads(delta: QuadDelta) -> str:
+    """How many there are on each side."""
+    return f'{{"added":{len(delta.inserted)},"removed":{len(delta.deleted)}}}'
+
+
+def _quads(quads: Iterable[Quad]) -> str:
+    return f"[{','.join(map(_quad, quads))}]"
+
+
+def _quad(quad: Quad) -> str:
+    graph = _DEFAULT_GRAPH if isinstance(quad.graph_name, DefaultGraph) else quad.graph_name
+    parts = {"graph": graph, "subject": quad.subject, "predicate": quad.predicate, "object": quad.object}
+    return "{" + ",".join(f'"{name}":{encode_term(term)}' for name, term in parts.items()) + "}"

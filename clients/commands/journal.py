@@ -115,9 +115,9 @@ def _as_json(record: Record) -> str:
 )
 def restore(directory: Path, out: Path, at: str | None) -> None:
     """Write the dataset to an N-Quads file, as it is now or was at a time."""
-    from triplewire.broker.journal import restore as restoring  # noqa: PLC0415
+    from triplewire.broker.journal import backup  # noqa: PLC0415
 
-    done = restoring.restore(directory, out, None if at is None else _moment(at))
+    done = backup.restore(directory, out, None if at is None else _moment(at))
     print(f"{out}: {done.quads} quads, as after record {done.sequence}", file=sys.stderr)
     if done.doubt:
         print(

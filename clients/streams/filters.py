@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from pyoxigraph import Quad, QueryBoolean, Store
 
 from triplewire.broker.errors import UnsupportedMediaType
-from triplewire.broker.wire.item_rdf import iris_of, quads_in
+from triplewire.broker.wire.item_bodies import iris_of, quads_in
 from triplewire.broker.wire.items import Item
 from triplewire.broker.wire.media import rdf_format
 

@@ -14,7 +14,7 @@ from triplewire.broker.model import Update
 from triplewire.broker.rights import Scope
 from triplewire.broker.telemetry.logs import tell
 from triplewire.broker.wire.marked_text import MARK
-from triplewire.broker.wire.quads import count_quads, encode_quad_delta
+from triplewire.broker.wire.results import count_quads, encode_quad_delta
 from triplewire.gates.http.request import FORM, MAY_WAIT
 from triplewire.gates.http.response import JSON_TYPE, SEQUENCE, Later, Reply
 

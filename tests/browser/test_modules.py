@@ -9,8 +9,7 @@ import pytest
 
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.jsap.forced_bindings import bind
-from triplewire.jsap.forms import form
-from triplewire.jsap.lexical import XSD
+from triplewire.jsap.lexical import XSD, form
 from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import ForcedBinding
 

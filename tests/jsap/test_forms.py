@@ -7,8 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.jsap.check_entries import is_valid
-from triplewire.jsap.forms import form
-from triplewire.jsap.lexical import XSD
+from triplewire.jsap.lexical import XSD, form
 
 DATATYPES = (
     "boolean",

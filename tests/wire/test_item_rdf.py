@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pyoxigraph import RdfFormat
 
-from triplewire.broker.wire.item_rdf import iris_of, quads_in
+from triplewire.broker.wire.item_bodies import iris_of, quads_in
 
 
 def test_all_iris_of_a_triple():

@@ -11,8 +11,7 @@ from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, Triple
 from support.deltas import EX, XSD, examples, quads
 
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.wire.quads import encode_quad_delta
-from triplewire.broker.wire.results import decode_term
+from triplewire.broker.wire.results import decode_term, encode_quad_delta
 
 S, P, G = (NamedNode(f"{EX}{name}") for name in "spg")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.broker.wire.syntax_hints import toml_of
+from triplewire.broker.wire.marked_text import toml_of
 from triplewire.jsap.documents import MalformedProfile, parse
 
 

@@ -29,7 +29,7 @@ from decimal import Decimal
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from triplewire.broker.wire.syntax_hints import toml_of
+from triplewire.broker.wire.marked_text import toml_of
 from triplewire.clients.historic.errors import MappingError, Problems
 from triplewire.clients.historic.lexical import IRI, LANGUAGE_TAG, RDF, XSD
 from triplewire.clients.historic.plan import (

@@ -24,7 +24,7 @@ import pyoxigraph
 from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, Store
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.wire.item_rdf import iris_of, quads_in
+from triplewire.broker.wire.item_bodies import iris_of, quads_in
 
 from .ask_filter import ask_of
 

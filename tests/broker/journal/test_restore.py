@@ -6,8 +6,8 @@ import pytest
 from support.deltas import record, replacements
 
 from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.backup import Restored, restore
 from triplewire.broker.journal.quad_lines import read_lines
-from triplewire.broker.journal.restore import Restored, restore
 
 
 def test_any_moment(journal, tmp_path):
