@@ -18,10 +18,9 @@ from .templates import Constant, Template, Variable
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from triplewire.broker.model import Term
+    from triplewire.broker.model import GraphName, Term
 
     from .staged import StagedChanges
-    from .templates import Graph
 
 _OPTIONAL = re.compile(r"\{\s*OPTIONAL\s*(\{[^{}]*\})\s*\}", re.IGNORECASE)
 _MOST = 1000  # quads that the solutions make; what has more is for who can be ended
@@ -59,11 +58,11 @@ class Lookup:
         return Lookup(self.pattern.bind(constants), self.optional)
 
     def solutions(
-        self, overlay: StagedChanges, graph: Graph, each: int
+        self, staged: StagedChanges, graph: GraphName, each: int
     ) -> list[Mapping[str, Term | None]] | None:
         """What the variables are in each solution over one graph; None where many quads would be made, `each` of one."""
         ((subject, predicate, object_, _),) = self.pattern.quads
-        found = overlay.matching(
+        found = staged.matching(
             subject,
             None if isinstance(predicate, Variable) else predicate,
             None if isinstance(object_, Variable) else object_,

@@ -76,10 +76,19 @@ class Modify:
     lookup: Lookup | None = None  # what the pattern is, if it is so simple
 
     @property
+    def templates(self) -> list[Template]:
+        """Those of DELETE and INSERT that it has."""
+        return [template for template in (self.delete, self.insert) if template is not None]
+
+    @property
     def variables(self) -> tuple[str, ...]:
         """The variables whose values the templates need."""
-        templates = [template for template in (self.delete, self.insert) if template is not None]
-        return tuple(dict.fromkeys(name for template in templates for name in template.variables))
+        return tuple(dict.fromkeys(name for template in self.templates for name in template.variables))
+
+    @property
+    def names_dataset(self) -> bool:
+        """Whether it has WITH or USING."""
+        return self.with_graph is not None or bool(self.using or self.using_named)
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +156,7 @@ class OperationReader:
         self._prefixes = dict(prefixes)
         self._declared = tuple(prefixes.items())
         self._base_iri = base_iri
-        self._shapes: OrderedDict[Shape, _Pattern | None] = OrderedDict()
+        self._shapes: OrderedDict[Shape, _Form | None] = OrderedDict()
 
     def read(self, sparql: str) -> tuple[str, tuple[Operation, ...]] | None:
         """The prologue and the operations of an update, declarations anywhere; None where it is not one.
@@ -157,35 +166,33 @@ class OperationReader:
         """
         sparql = in_full(sparql, self._declared)
         found = shape(sparql)
-        if found is not None:
-            pattern = self._pattern(found[0])
-            if pattern is not None:
-                try:
-                    return pattern.prologue, pattern.operations(found[1])
-                except ValueError:
-                    pass  # one of the constants is for Oxigraph's reader
+        if found is not None and (form := self._form(found[0])) is not None:
+            try:
+                return form.prologue, form.operations(found[1])
+            except ValueError:
+                pass  # one of the constants is for Oxigraph's reader
         return read_operations(with_one_prologue(sparql), self._prefixes, self._base_iri)
 
     def prepared(self, sparql: str) -> tuple[PreparedUpdate, tuple[str, ...]] | None:
         """What carries out an update at once, and its constants; None where nothing like it was read, or it takes more."""
         found = shape(in_full(sparql, self._declared))
-        pattern = None if found is None else self._shapes.get(found[0])
-        if found is None or pattern is None or pattern.prepared is None:
+        form = None if found is None else self._shapes.get(found[0])
+        if found is None or form is None or form.prepared is None:
             return None
         self._shapes.move_to_end(found[0])
-        return pattern.prepared, found[1]
+        return form.prepared, found[1]
 
-    def _pattern(self, shape: Shape) -> _Pattern | None:
+    def _form(self, shape: Shape) -> _Form | None:
         if shape in self._shapes:
             self._shapes.move_to_end(shape)
             return self._shapes[shape]
-        pattern = self._shapes[shape] = self._read(shape)
+        form = self._shapes[shape] = self._read(shape)
         if len(self._shapes) > _SHAPES:
             self._shapes.popitem(last=False)
-        return pattern
+        return form
 
-    def _read(self, shape: Shape) -> _Pattern | None:
-        # Declarations between operations have no place in the walk: such a shape has no pattern.
+    def _read(self, shape: Shape) -> _Form | None:
+        # Declarations between operations have no place in the walk: such a shape has no form.
         text = shape.filled(mark(kind, number) for number, kind in enumerate(shape.kinds))
         try:
             read = read_operations(text, self._prefixes, self._base_iri)
@@ -193,11 +200,11 @@ class OperationReader:
             return None
         if read is None or has_mark(read[0]):
             return None
-        return _Pattern.of(*read, self._base_iri)
+        return _Form.of(*read, self._base_iri)
 
 
 @dataclass(frozen=True, slots=True)
-class _Pattern:
+class _Form:
     """Operations with places for the constants of a text; their patterns' texts come in parts."""
 
     prologue: str
@@ -205,17 +212,17 @@ class _Pattern:
     prepared: PreparedUpdate | None = None
 
     @classmethod
-    def of(cls, prologue: str, operations: Sequence[Operation], base_iri: str) -> _Pattern | None:
+    def of(cls, prologue: str, operations: Sequence[Operation], base_iri: str) -> _Form | None:
         """None where there is another kind of operation, which is read in no time."""
         parts: list[tuple[Data | Modify, list[str | int]]] = []
         for operation in operations:
-            if not isinstance(operation, Data | Modify):
-                return None
             if isinstance(operation, Modify):
                 lookup = Lookup.read(operation.where, operation.prologue, base_iri)
                 parts.append((replace(operation, lookup=lookup), split_at_marks(operation.where)))
-            else:
+            elif isinstance(operation, Data):
                 parts.append((operation, []))
+            else:
+                return None
         return cls(prologue, tuple(parts), _prepared(parts[0][0]) if len(parts) == 1 else None)
 
     def operations(self, constants: Sequence[str]) -> tuple[Operation, ...]:
@@ -229,9 +236,7 @@ class _Pattern:
 
 def _prepared(operation: Data | Modify) -> PreparedUpdate | None:
     """None for data, too: to have that parsed takes less time."""
-    if isinstance(operation, Data) or operation.lookup is None:
-        return None
-    if operation.with_graph is not None or operation.using or operation.using_named:
+    if isinstance(operation, Data) or operation.lookup is None or operation.names_dataset:
         return None
     return PreparedUpdate.of(operation.lookup, operation.delete, operation.insert)
 
@@ -301,8 +306,8 @@ class _Reader:
                 if mine & labels:
                     raise _NotAnUpdateError
                 labels |= mine
-            if self._at < len(self._tokens):
-                self._symbol(";")
+            if self._at < len(self._tokens) and self._next().text != ";":
+                raise _NotAnUpdateError
         return found
 
     def _declarations(self) -> None:
@@ -329,7 +334,7 @@ class _Reader:
                 if self._word("DELETE"):
                     return self._delete(graph)
                 self._expect("INSERT")
-                return self._modify(graph, None)
+                return self._where(graph, None, self._template())
             case "CLEAR" | "DROP" as kind:
                 return self._clear(drop=kind == "DROP")
             case "CREATE":
@@ -347,7 +352,7 @@ class _Reader:
     def _insert(self) -> Operation:
         if self._word("DATA"):
             return Data(insert=True, template=self._template(variables=False))
-        return self._modify(None, None)
+        return self._where(None, None, self._template())
 
     def _delete(self, graph: NamedNode | None) -> Operation:
         if self._word("DATA"):
@@ -356,13 +361,8 @@ class _Reader:
             start = self._at
             template = self._template(blanks=False)
             return Modify(template, None, self._text(start), graph, prologue=self._used(start))
-        template = self._template(blanks=False)
-        if self._word("INSERT"):
-            return self._modify(graph, template)
-        return self._where(graph, template, None)
-
-    def _modify(self, graph: NamedNode | None, delete: Template | None) -> Operation:
-        return self._where(graph, delete, self._template())
+        delete = self._template(blanks=False)
+        return self._where(graph, delete, self._template() if self._word("INSERT") else None)
 
     def _where(self, graph: NamedNode | None, delete: Template | None, insert: Template | None) -> Modify:
         using: list[NamedNode] = []
@@ -446,8 +446,4 @@ class _Reader:
 
     def _expect(self, word: str) -> None:
         if not self._word(word):
-            raise _NotAnUpdateError
-
-    def _symbol(self, symbol: str) -> None:
-        if self._next().text != symbol:
             raise _NotAnUpdateError

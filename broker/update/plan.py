@@ -1,6 +1,6 @@
 """What an update will change, exactly, before anything is written (`Store.update` says nothing of it).
 
-Theory of operation.  Each operation is turned into the quads that it deletes and inserts, on an overlay over the store:
+Theory of operation.  Each operation is turned into the quads that it deletes and inserts, staged over the store:
 what is already so is no change, and several operations net out.  Only the solutions of WHERE need the store's engine:
 
 - The first pattern of a request sees the store as it is: it is asked as a SELECT of the variables that the templates
@@ -19,7 +19,7 @@ from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, QuerySolutions
+from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, QuerySolutions
 
 from triplewire.broker.errors import RequestError, RequestTooLarge
 from triplewire.broker.readers.rehearsal import BLANK, NOTE, rehearsed
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     from triplewire.broker.sparql.long_values import LongValues
 
     from .operations import GraphRef, Operation
-    from .templates import Template
 
     Solution = Mapping[str, Term | None]
     Solve = Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]
@@ -99,7 +98,7 @@ class UpdatePlan:
         self._operations = operations
         self._options = options
         self._rights = rights
-        self._overlay = StagedChanges(store, rights, self._pause)
+        self._staged = StagedChanges(store, rights, self._pause)
         self._rehearsed: dict[int, list[Solution]] | None = None
 
     def delta(self) -> QuadDelta:
@@ -116,42 +115,52 @@ class UpdatePlan:
                 raise RequestTooLarge(
                     "so many rows of VALUES must be in the first operation that has a WHERE"
                 ) from None
-            rehearsal = _Rehearsal(self._prologue, self._operations, self._options)
-            self._rehearsed = rehearsal.solutions(self._rehearse)
-            self._overlay = StagedChanges(self._store, self._rights, self._pause)
+            self._rehearsed = self._rehearsal()
+            self._staged = StagedChanges(self._store, self._rights, self._pause)
             return self._net()
+
+    def _rehearsal(self) -> dict[int, list[Solution]]:
+        """Have Oxigraph carry the request out and take it back: the solutions that came by, by their operation's place."""
+        parts = [_written(number, one, self._options) for number, one in enumerate(self._operations)]
+        try:
+            rows = self._rehearse(f"{self._prologue} {' ; '.join(parts)}", self._options)
+        except RuntimeError as error:
+            raise _failed(f"{error!s:.300}") from error
+        noted: dict[int, list[Solution]] = defaultdict(list)
+        for number, *values in rows:
+            assert isinstance(number, Literal)
+            check_lengths(values)
+            place = int(number.value)
+            pairs = zip(_noted_names(self._operations[place]), values, strict=True)
+            noted[place].append({name: None if value == _UNBOUND else value for name, value in pairs})
+        return dict(noted)
 
     def _net(self) -> QuadDelta:
         for number, operation in enumerate(self._operations):
-            self._carry_out(number, operation)
-        return self._overlay.delta()
-
-    def _carry_out(self, number: int, operation: Operation) -> None:
-        match operation:
-            case Data():
-                self._data(number, operation)
-            case Modify():
-                self._modify(number, operation)
-            case Clear():
-                self._clear(operation)
-            case Create():
-                self._create(operation)
-            case Transfer():
-                self._transfer(operation)
-            case Load():
-                raise AssertionError("documents are fetched before a plan is made")
+            match operation:
+                case Data():
+                    self._data(number, operation)
+                case Modify():
+                    self._modify(number, operation)
+                case Clear():
+                    self._clear(operation)
+                case Create():
+                    self._create(operation)
+                case Transfer():
+                    self._transfer(operation)
+                case Load():
+                    raise AssertionError("documents are fetched before a plan is made")
+        return self._staged.delta()
 
     def _data(self, number: int, operation: Data) -> None:
-        template = operation.template
-        if self._rehearsed is not None and template.blanks:
+        values: Solution = {}
+        if self._rehearsed is not None and operation.template.blanks:
             (values,) = self._rehearsed[number]
-        else:
-            values = _with_blanks({}, template)
-        quads = template.fill(values, DefaultGraph())
+        quads = operation.template.fill(values, DefaultGraph())
         if operation.insert:
-            self._overlay.insert(quads)
+            self._staged.insert(quads)
         else:
-            self._overlay.delete(quads)
+            self._staged.delete(quads)
 
     def _modify(self, number: int, operation: Modify) -> None:
         default = operation.with_graph or DefaultGraph()
@@ -160,10 +169,9 @@ class UpdatePlan:
         if delete is not None and insert is not None:
             solutions = list(solutions)
         if delete is not None:
-            self._overlay.delete(quad for row in solutions for quad in delete.fill(row, default))
+            self._staged.delete(quad for row in solutions for quad in delete.fill(row, default))
         if insert is not None:
-            filled = (_with_blanks(row, insert) for row in solutions)
-            self._overlay.insert(quad for row in filled for quad in insert.fill(row, default))
+            self._staged.insert(quad for row in solutions for quad in insert.fill(row, default))
 
     def _solutions(self, number: int, operation: Modify) -> Iterable[Solution]:
         if self._rehearsed is not None:
@@ -171,7 +179,7 @@ class UpdatePlan:
         found = self._looked_up(operation)
         if found is not None:
             return found
-        if not self._overlay.is_empty:
+        if not self._staged.is_empty:
             raise _NeedsRehearsalError
         return self._select(operation)
 
@@ -180,8 +188,8 @@ class UpdatePlan:
             return None
         if operation.seen is not None or operation.using or operation.using_named:
             return None
-        each = sum(len(one.quads) for one in (operation.delete, operation.insert) if one is not None)
-        return operation.lookup.solutions(self._overlay, operation.with_graph or DefaultGraph(), each)
+        each = sum(len(one.quads) for one in operation.templates)
+        return operation.lookup.solutions(self._staged, operation.with_graph or DefaultGraph(), each)
 
     def _select(self, operation: Modify) -> Iterator[Solution]:
         variables = operation.variables
@@ -207,7 +215,7 @@ class UpdatePlan:
 
     def _clear(self, operation: Clear) -> None:
         if isinstance(operation.target, All):
-            targets: list[Any] = list(self._overlay.named_graphs())
+            targets: list[Any] = list(self._staged.named_graphs())
             if operation.target is All.ALL:
                 targets.append(DefaultGraph())
         else:
@@ -216,127 +224,90 @@ class UpdatePlan:
                 self._must_be_there(operation.target)
         for graph in targets:
             if operation.drop:
-                self._overlay.drop(graph)
+                self._staged.drop(graph)
             else:
-                self._overlay.clear(graph)
+                self._staged.clear(graph)
 
     def _create(self, operation: Create) -> None:
-        if self._overlay.has_graph(operation.graph) and not operation.silent:
-            raise RequestError(
-                f"the update failed: the graph {operation.graph} already exists", code="update_failed"
-            )
-        self._overlay.create(operation.graph)
+        if self._staged.has_graph(operation.graph) and not operation.silent:
+            raise _failed(f"the graph {operation.graph} already exists")
+        self._staged.create(operation.graph)
 
     def _transfer(self, operation: Transfer) -> None:
         """SPARQL 1.1 Update, 3.2.3 to 3.2.5; a graph onto itself is nothing at all."""
         source, target = operation.source, operation.target
         if source == target:
             return
-        quads = [_moved(quad, target) for quad in self._overlay.quads(source)]
+        quads = [
+            Quad(quad.subject, quad.predicate, quad.object, target) for quad in self._staged.quads(source)
+        ]
         if operation.kind != "ADD":
-            self._overlay.drop(target)
-        self._overlay.insert(quads)
+            self._staged.drop(target)
+        self._staged.insert(quads)
         if operation.kind == "MOVE":
             if not operation.silent:
                 self._must_be_there(source)
-            self._overlay.drop(source)
+            self._staged.drop(source)
 
     def _must_be_there(self, graph: GraphRef) -> None:
-        if not self._overlay.has_graph(graph):
-            raise RequestError(f"the update failed: the graph {graph} does not exist", code="update_failed")
+        if not self._staged.has_graph(graph):
+            raise _failed(f"the graph {graph} does not exist")
 
 
-def _moved(quad: pyoxigraph.Quad, graph: GraphRef) -> pyoxigraph.Quad:
-    return type(quad)(quad.subject, quad.predicate, quad.object, graph)
+def _failed(reason: str) -> RequestError:
+    return RequestError(f"the update failed: {reason}", code="update_failed")
 
 
-def _with_blanks(solution: Solution, template: Template) -> Solution:
-    if not template.blanks:
-        return solution
-    fresh: dict[str, Term | None] = {name: BlankNode() for name in template.blanks if name not in solution}
-    return {**solution, **fresh}
+def _written(number: int, operation: Operation, options: Mapping[str, Any]) -> str:
+    """An operation as it stands in a rehearsal; `number` is its place in the request."""
+    match operation:
+        case Modify():
+            return _noting(number, operation, options)
+        case Data(insert=True, template=template) if template.blanks:
+            return _noting(number, Modify(None, template, "{}"), options)
+        case Data(insert, template):
+            return f"{'INSERT' if insert else 'DELETE'} DATA {{ {template.text('')} }}"
+        case Clear(target, drop, silent):
+            return f"{'DROP' if drop else 'CLEAR'} {_silent(silent)} {_graph(target)}"
+        case Create(graph, silent):
+            return f"CREATE {_silent(silent)} {_graph(graph)}"
+        case Transfer(kind, source, target, silent):
+            return f"{kind} {_silent(silent)} {_graph(source)} TO {_graph(target)}"
+        case Load():
+            raise AssertionError("documents are fetched before a plan is made")
 
 
-class _Rehearsal:
-    """The request as Oxigraph carries it out and takes it back, and the solutions that came by."""
+def _noting(number: int, operation: Modify, options: Mapping[str, Any]) -> str:
+    """The operation with a WHERE that makes its blank nodes and writes down each solution."""
+    blanks = operation.insert.blanks if operation.insert is not None else ()
+    made = [f"BIND({BLANK}({place}) AS ?{_BLANK_VARIABLE}{name[1:]})" for place, name in enumerate(blanks)]
+    values = [f"COALESCE(?{name}, <{_UNBOUND.value}>)" for name in operation.variables]
+    values += [f"?{_BLANK_VARIABLE}{name[1:]}" for name in blanks]
+    arguments = ", ".join([str(number), *values])
+    names = " ".join(f"?{name}" for name in operation.variables) or "(1 AS ?triplewire_solution)"
+    note = f"BIND({NOTE}({arguments}) AS ?triplewire_noted)"
+    parts = [f"WITH {operation.with_graph}"] if operation.with_graph is not None else []
+    if operation.delete is not None:
+        parts.append(f"DELETE {{ {operation.delete.text('')} }}")
+    if operation.insert is not None:
+        parts.append(f"INSERT {{ {operation.insert.text(_BLANK_VARIABLE)} }}")
+    using, where = _dataset(operation, options["base_iri"])
+    where = ordered_pattern(where, operation.prologue, options.get("prefixes", ()))
+    parts += using
+    parts.append(f"WHERE {{ {{ SELECT {names} WHERE {where} }} {' '.join(made)} {note} }}")
+    return " ".join(parts)
 
-    def __init__(self, prologue: str, operations: Sequence[Operation], options: Mapping[str, Any]) -> None:
-        self._prologue = prologue
-        self._operations = operations
-        self._options = options
 
-    def solutions(self, rehearse: Solve) -> dict[int, list[Solution]]:
-        """For each Modify, by its place in the request."""
-        parts = [self._written(number, operation) for number, operation in enumerate(self._operations)]
-        try:
-            rows = rehearse(f"{self._prologue} {' ; '.join(parts)}", self._options)
-        except RuntimeError as error:
-            raise RequestError(f"the update failed: {error!s:.300}", code="update_failed") from error
-        noted: dict[int, list[Solution]] = defaultdict(list)
-        for number, *values in rows:
-            assert isinstance(number, Literal)
-            check_lengths(values)
-            place = int(number.value)
-            pairs = zip(_noted_names(self._operations[place]), values, strict=True)
-            noted[place].append({name: None if value == _UNBOUND else value for name, value in pairs})
-        return dict(noted)
-
-    def _written(self, number: int, operation: Operation) -> str:
-        match operation:
-            case Modify():
-                return self._modify(number, operation)
-            case Data() if operation.insert and operation.template.blanks:
-                return self._modify(number, Modify(None, operation.template, "{}"))
-            case Data():
-                return (
-                    f"{'INSERT' if operation.insert else 'DELETE'} DATA {{ {operation.template.text('')} }}"
-                )
-            case Clear():
-                target = (
-                    operation.target.value if isinstance(operation.target, All) else _graph(operation.target)
-                )
-                return f"{'DROP' if operation.drop else 'CLEAR'} {_silent(operation.silent)} {target}"
-            case Create():
-                return f"CREATE {_silent(operation.silent)} {_graph(operation.graph)}"
-            case Transfer():
-                source, target = _graph(operation.source), _graph(operation.target)
-                return f"{operation.kind} {_silent(operation.silent)} {source} TO {target}"
-            case Load():
-                raise AssertionError("documents are fetched before a plan is made")
-
-    def _modify(self, number: int, operation: Modify) -> str:
-        blanks = operation.insert.blanks if operation.insert is not None else ()
-        made = [
-            f"BIND({BLANK}({place}) AS ?{_BLANK_VARIABLE}{name[1:]})" for place, name in enumerate(blanks)
-        ]
-        values = [f"COALESCE(?{name}, <{_UNBOUND.value}>)" for name in operation.variables]
-        values += [f"?{_BLANK_VARIABLE}{name[1:]}" for name in blanks]
-        arguments = ", ".join([str(number), *values])
-        names = " ".join(f"?{name}" for name in operation.variables) or "(1 AS ?triplewire_solution)"
-        note = f"BIND({NOTE}({arguments}) AS ?triplewire_noted)"
-        parts = [f"WITH {operation.with_graph}"] if operation.with_graph is not None else []
-        if operation.delete is not None:
-            parts.append(f"DELETE {{ {operation.delete.text('')} }}")
-        if operation.insert is not None:
-            parts.append(f"INSERT {{ {operation.insert.text(_BLANK_VARIABLE)} }}")
-        using, where = self._dataset(operation)
-        where = ordered_pattern(where, operation.prologue, self._options.get("prefixes", ()))
-        parts += using
-        parts.append(f"WHERE {{ {{ SELECT {names} WHERE {where} }} {' '.join(made)} {note} }}")
-        return " ".join(parts)
-
-    def _dataset(self, operation: Modify) -> tuple[list[str], str]:
-        """USING and USING NAMED, and the pattern."""
-        default, named = operation.using, operation.using_named
-        if operation.seen is not None:
-            if DefaultGraph() in operation.seen.default:  # which USING has no name for
-                base_iri = self._options["base_iri"]
-                return [], only_named(operation.where, operation.prologue, base_iri, operation.seen.named)
-            default = tuple(graph for graph in operation.seen.default if isinstance(graph, NamedNode))
-            default, named = default or (NOWHERE,), operation.seen.named
-        return [f"USING {graph}" for graph in default] + [
-            f"USING NAMED {graph}" for graph in named
-        ], operation.where
+def _dataset(operation: Modify, base_iri: str) -> tuple[list[str], str]:
+    """USING and USING NAMED, and the pattern."""
+    default, named = operation.using, operation.using_named
+    if operation.seen is not None:
+        if DefaultGraph() in operation.seen.default:  # which USING has no name for
+            return [], only_named(operation.where, operation.prologue, base_iri, operation.seen.named)
+        default = tuple(graph for graph in operation.seen.default if isinstance(graph, NamedNode))
+        default, named = default or (NOWHERE,), operation.seen.named
+    using = [f"USING {graph}" for graph in default] + [f"USING NAMED {graph}" for graph in named]
+    return using, operation.where
 
 
 def _noted_names(operation: Operation) -> tuple[str, ...]:
@@ -350,5 +321,7 @@ def _silent(silent: bool) -> str:
     return "SILENT" if silent else ""
 
 
-def _graph(graph: GraphRef) -> str:
+def _graph(graph: GraphRef | All) -> str:
+    if isinstance(graph, All):
+        return graph.value
     return f"GRAPH {graph}" if isinstance(graph, NamedNode) else "DEFAULT"

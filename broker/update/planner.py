@@ -36,7 +36,7 @@ from .staged import StagedChanges
 from .templates import Template, parsed_quads, plain_data
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterable, Mapping
+    from collections.abc import Callable, Generator, Mapping
 
     from pyoxigraph import Quad
 
@@ -45,12 +45,12 @@ if TYPE_CHECKING:
 
     from .operations import Operation
 
+# The body is cut at the text's last brace, so what has another operation in it is not plain.
 _PLAIN = re.compile(
     r"\s*+(?P<prologue>(?:PREFIX\s+[^\s:{}<>]*+:\s*<[^<>\s]*>\s*+|BASE\s*<[^<>\s]*>\s*+)*+)"
     r"(?P<kind>INSERT|DELETE)\s+DATA\s*\{(?P<body>.*)\}\s*(?:;\s*)?",
     re.IGNORECASE | re.DOTALL,
 )
-# The body is cut at the text's last brace, so what has another operation in it is not plain.
 _FEW = 100  # quads of data for which there is a shorter way
 _DEFAULT = DefaultGraph()
 _EXISTS = "urn:x-triplewire:only-parsed"
@@ -110,8 +110,9 @@ class Planner:
             self._parse(with_one_prologue(update.sparql))
             raise SparqlSyntaxError("Parsing failed: this form of update is not read here")
         prologue, operations = read
-        if self._evaluators is not None and self._evaluators.hurried:
-            _check_short(operations)
+        is_hurried = self._evaluators is not None and self._evaluators.hurried
+        if is_hurried and not all(isinstance(one, Data | Modify) for one in operations):
+            raise NotAtOnce  # the others may go through all of a graph, or load one
         rights = update.rights
         judged = [restricted(_over(one, update), rights) for one in operations]
         try:
@@ -150,30 +151,30 @@ class Planner:
         rights = write.rights
         merges = write.edit is GraphEdit.MERGE
         check(graph, rights.may_append if merges else rights.may_write, "written")
-        overlay = StagedChanges(store, rights, self._pause)
+        staged = StagedChanges(store, rights, self._pause)
         told = rights.may_read(name_of(graph))
-        if write.edit is GraphEdit.DROP and told and not overlay.has_graph(graph):
+        if write.edit is GraphEdit.DROP and told and not staged.has_graph(graph):
             raise GraphNotFound(f"there is no graph <{write.graph}>")
-        if write.edit is not GraphEdit.MERGE:
-            overlay.drop(graph)
+        if not merges:
+            staged.drop(graph)
         if write.edit is not GraphEdit.DROP:
             if isinstance(graph, NamedNode):
-                overlay.create(graph)
+                staged.create(graph)
             # As TriG: to make each quad again, in its graph, takes ten times as long as to parse it
             name = "" if write.graph is None else str(graph)
             with contextlib.closing(parsed_quads((name, "{", write.triples, "\n}"), self._base_iri)) as quads:
-                overlay.insert(quads)
-        return overlay.delta()
+                staged.insert(quads)
+        return staged.delta()
 
     def _whole(self, store: pyoxigraph.Store, write: GraphWrite) -> QuadDelta:
-        overlay = StagedChanges(store, write.rights, self._pause)
+        staged = StagedChanges(store, write.rights, self._pause)
         if write.edit is not GraphEdit.MERGE:
             restricted(Clear(All.ALL, drop=True, silent=True), write.rights)
-            graphs: list[Any] = [DefaultGraph(), *overlay.named_graphs()]
+            graphs: list[Any] = [DefaultGraph(), *staged.named_graphs()]
             for graph in graphs:
-                overlay.drop(graph)
-        overlay.insert(pyoxigraph.parse(write.triples, format=RdfFormat.N_QUADS, rename_blank_nodes=True))
-        return overlay.delta()
+                staged.drop(graph)
+        staged.insert(pyoxigraph.parse(write.triples, format=RdfFormat.N_QUADS, rename_blank_nodes=True))
+        return staged.delta()
 
     def plain(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
         """What an update will change that is one block of data; None for any other.  Raises RequestError."""
@@ -187,13 +188,13 @@ class Planner:
                 stored = canonical(quads)
                 if {quad.graph_name for quad in stored} <= {_DEFAULT}:
                     return QuadDelta(frozenset([quad for quad in stored if quad not in store]), frozenset())
-            overlay = StagedChanges(store, update.rights, self._pause)
-            (overlay.insert if insert else overlay.delete)(chain(quads, rest))
+            staged = StagedChanges(store, update.rights, self._pause)
+            (staged.insert if insert else staged.delete)(chain(quads, rest))
         except SparqlSyntaxError:
             return None
         finally:
             rest.close()
-        return overlay.delta()
+        return staged.delta()
 
     def _parse(self, sparql: str) -> None:
         """Have Oxigraph say what is wrong with a text, and carry out nothing of it.
@@ -244,12 +245,6 @@ def _names(declared: str) -> tuple[str, ...]:
     return tuple(token.text for token in tokens(declared) if token.kind == "pname")
 
 
-def _check_short(operations: Iterable[Operation]) -> None:
-    """Raises NotAtOnce where one of them may go through all of a graph, or load one."""
-    if not all(isinstance(one, Data | Modify) for one in operations):
-        raise NotAtOnce
-
-
 def _end_of_prologue(sparql: str) -> int:
     skip = 0
     for token in tokens(sparql):
@@ -276,7 +271,7 @@ def _over(operation: Operation, update: Update) -> Operation:
     """The operation over the protocol's dataset, which stands for USING and USING NAMED."""
     if not isinstance(operation, Modify) or not (update.using_graphs or update.using_named_graphs):
         return operation
-    if operation.with_graph is not None or operation.using or operation.using_named:
+    if operation.names_dataset:
         raise MalformedRequest(
             "the update has USING or WITH and the request has using-graph-uri: "
             "the dataset must be given in one place (SPARQL 1.1 Protocol 2.2.3)"

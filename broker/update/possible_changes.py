@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import pyoxigraph
-from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Triple
+from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Candidates, GraphEdit, QuadPattern, Query
@@ -37,23 +37,11 @@ if TYPE_CHECKING:
     from triplewire.broker.model import Bindings, GraphName, GraphWrite, Term, Update
 
     from .operations import Operation
-    from .templates import Template
 
 NOTHING = Candidates(frozenset())
 _ANY = NamedNode("urn:x-triplewire:any")
-# What has other solutions each time, or may have, and what the query would carry out a second time.
-_VOLATILE = (
-    "RAND",
-    "UUID",
-    "STRUUID",
-    "NOW",
-    "BNODE",
-    "LIMIT",
-    "OFFSET",
-    "SAMPLE",
-    "GROUP_CONCAT",
-    "SERVICE",
-)
+# What has other solutions each time, or may have.
+_VOLATILE = ("RAND", "UUID", "STRUUID", "NOW", "BNODE", "LIMIT", "OFFSET", "SAMPLE", "GROUP_CONCAT")
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,9 +64,8 @@ class CandidateReader:
 
     def update(self, sparql: str) -> Foreseen | None:
         """What an update can change; None where it is not understood."""
-        if (
-            "<<" in sparql or "{|" in sparql
-        ):  # what that says about triples depends on the store's version of RDF
+        # What these say about triples depends on the store's version of RDF
+        if "<<" in sparql or "{|" in sparql:
             return None
         try:
             plain = plain_data_quads(sparql, self._declared, self._base_iri)
@@ -110,7 +97,7 @@ class CandidateReader:
             return None
         default, named = update.using_graphs, update.using_named_graphs
         if default or named:
-            if first.with_graph is not None or first.using or first.using_named:
+            if first.names_dataset:
                 return None
         elif first.using or first.using_named:
             default = tuple(graph.value for graph in first.using)
@@ -129,12 +116,8 @@ class CandidateReader:
         assert first is not None, "there was a question"
         solutions = [dict(zip(answer.vars, row, strict=True)) for row in answer.rows]
         default = first.with_graph or DefaultGraph()
-        templates = [template for template in (first.delete, first.insert) if template is not None]
         quads = {
-            quad
-            for template in templates
-            for values in solutions
-            for quad in template.fill(_with_blanks(values, template), default)
+            quad for one in first.templates for values in solutions for quad in one.fill(values, default)
         }
         return self._quads(quads) | foreseen.rest
 
@@ -164,13 +147,11 @@ class CandidateReader:
     def _operation(self, operation: Operation) -> Candidates:
         match operation:
             case Data():
-                template = operation.template
-                return self._quads(template.fill(_with_blanks({}, template), DefaultGraph()))
+                return self._quads(operation.template.fill({}, DefaultGraph()))
             case Modify():
                 return Candidates(frozenset(self._made(operation)))
             case Clear():
-                target = operation.target
-                return self._graphs([target] if not isinstance(target, All) else [None])
+                return self._graphs([None if isinstance(operation.target, All) else operation.target])
             case Create():
                 return Candidates(frozenset(), frozenset({operation.graph}))
             case Transfer():
@@ -181,8 +162,8 @@ class CandidateReader:
 
     def _made(self, operation: Modify) -> Iterator[QuadPattern]:
         default = operation.with_graph or DefaultGraph()
-        for template in (operation.delete, operation.insert):
-            for subject, predicate, object_, graph in () if template is None else template.quads:
+        for template in operation.templates:
+            for subject, predicate, object_, graph in template.quads:
                 place = default if isinstance(graph, DefaultGraph) else _known(graph)
                 yield QuadPattern(_known(subject), _known(predicate), _known(object_), self._graph(place))  # type: ignore[arg-type]  # IRIs where there must be
 
@@ -215,12 +196,6 @@ def _known(place: object) -> Term | None:
     return place if isinstance(place, NamedNode) else None
 
 
-def _with_blanks(values: Mapping[str, Term | None], template: Template) -> Mapping[str, Term | None]:
-    if not template.blanks:
-        return values
-    return {**values, **{name: BlankNode() for name in template.blanks}}
-
-
 def _united(each: Iterable[Candidates]) -> Candidates:
     found = NOTHING
     for one in each:
@@ -232,7 +207,7 @@ def _is_settled(where: str) -> bool:
     """Whether a pattern has the same solutions whenever it is asked, as far as one can tell."""
     before = None
     for token in tokens(where):
-        if token.is_word(*_VOLATILE):
+        if token.is_word(*_VOLATILE, "SERVICE"):  # which the query would carry out a second time
             return False
         if token.text == "(" and before is not None and before.kind in {"iri", "pname"}:
             return False  # a function that may do anything

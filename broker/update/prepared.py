@@ -88,13 +88,9 @@ class _Layout:
         if template is None:
             return ()
         found = tuple([self.triple(quad) for quad in template.quads])
-        self._literals.update(
-            [
-                triple[2]
-                for triple, quad in zip(found, template.quads, strict=True)
-                if isinstance(quad[2], Constant | Literal)
-            ]
-        )
+        for _, _, object_, _ in template.quads:
+            if isinstance(object_, Constant | Literal):
+                self._literals.add(self.slot(object_))
         return found
 
     def triple(self, quad: Sequence[Place]) -> Triple:
@@ -114,10 +110,8 @@ class _Layout:
 
     def slots(self) -> _Slots:
         known = tuple([None if isinstance(place, Constant | Variable) else place for place in self._slots])
-        constants = tuple(
-            [(slot, place) for place, slot in self._slots.items() if isinstance(place, Constant)]
-        )
-        return _Slots(known, constants, tuple(self._literals))  # type: ignore[arg-type]
+        constants = [(slot, place) for place, slot in self._slots.items() if isinstance(place, Constant)]
+        return _Slots(known, tuple(constants), tuple(self._literals))  # type: ignore[arg-type]
 
 
 @dataclass(frozen=True, slots=True)

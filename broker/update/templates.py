@@ -26,10 +26,8 @@ from triplewire.broker.sparql.long_texts import PIECE, Encoded, joined, mentions
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 
-    from triplewire.broker.model import Term
+    from triplewire.broker.model import GraphName, Term
     from triplewire.broker.sparql.lexer import Token
-
-Graph: TypeAlias = NamedNode | BlankNode | DefaultGraph
 
 # Random, so that no data can name a variable.
 _MARK = f"urn:x-triplewire:{secrets.token_hex(8)}:"
@@ -44,6 +42,7 @@ _NUMBERS = (
 _DOUBLE = NamedNode("http://www.w3.org/2001/XMLSchema#double")
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 _ESCAPED = {"t": "\t", "b": "\b", "n": "\n", "r": "\r", "f": "\f", '"': '"', "'": "'", "\\": "\\"}
+_DECLARING = ("PREFIX", "BASE", "VERSION")
 _DIRECTIVE = re.compile(r"\b(?:PREFIX|BASE|VERSION)\b|@(?:prefix|base|version)\b", re.IGNORECASE)
 
 
@@ -154,15 +153,14 @@ class Template:
         Raises:
             SparqlSyntaxError: Oxigraph's reader refuses it.
         """
-        if _may_declare(body) and any(_is_directive(token) for token in tokens(body)):
+        if mentions(body, *_DECLARING) and any(_is_directive(token) for token in tokens(body)):
             raise SparqlSyntaxError("Parsing failed: a template has no declarations")
         text = splice(body, _repairs(body))
         names: dict[str, str] = {}
         variables: dict[str, None] = {}
         found: list[Any] = read_quads(text, prologue, base_iri)
-        place = lru_cache(maxsize=256)(
-            partial(_place, names=names, variables=variables)
-        )  # equal terms are kept once
+        # Equal terms are kept once
+        place = lru_cache(maxsize=256)(partial(_place, names=names, variables=variables))
         for number, quad in enumerate(found):
             found[number] = (
                 place(quad.subject),
@@ -173,7 +171,7 @@ class Template:
         return cls(tuple(found), tuple(variables), tuple(names.values()))
 
     @classmethod
-    def of(cls, quads: Iterable[Quad], graph: Graph) -> Template:
+    def of(cls, quads: Iterable[Quad], graph: GraphName) -> Template:
         """Given triples, in one graph."""
         names: dict[str, str] = {}
         found = [
@@ -194,8 +192,13 @@ class Template:
         ]
         return Template(tuple(quads), self.variables, self.blanks)  # type: ignore[arg-type]
 
-    def fill(self, values: Mapping[str, Term | None], default: Graph) -> Iterator[Quad]:
-        """The quads of one solution; one that is ill-formed or has an unbound place is left out (Update, 3.1.3)."""
+    def fill(self, values: Mapping[str, Term | None], default: GraphName) -> Iterator[Quad]:
+        """The quads of one solution; one that is ill-formed or has an unbound place is left out (Update, 3.1.3).
+
+        Blank nodes are new ones, unless `values` has them.
+        """
+        if self.blanks:
+            values = {**values, **{name: BlankNode() for name in self.blanks if name not in values}}
         for subject, predicate, object_, graph in self.quads:
             s, p, o = _filled(subject, values), _filled(predicate, values), _filled(object_, values)
             g = default if isinstance(graph, DefaultGraph) else _filled(graph, values)
@@ -246,7 +249,7 @@ def plain_data(body: str) -> str | None:
 
     Plain is: no directive, and either no brace at all or one GRAPH block around everything.
     """
-    if _may_declare(body) and any(_DIRECTIVE.search(piece) for piece in pieces(body)):
+    if mentions(body, *_DECLARING) and any(_DIRECTIVE.search(piece) for piece in pieces(body)):
         return None
     braces = occurrences(body, "{"), occurrences(body, "}")
     if braces == (0, 0):
@@ -259,16 +262,8 @@ def plain_data(body: str) -> str | None:
 _ONE_GRAPH = re.compile(r"\s*GRAPH\s*(?:<[^<>\s]*>|[^\s<>{}\"'#:]*:[^\s<>{}\"'#]*)\s*\{", re.IGNORECASE)
 
 
-def _may_declare(body: str) -> bool:
-    return mentions(body, "PREFIX", "BASE", "VERSION")
-
-
 def _is_directive(token: Token) -> bool:
-    return token.is_word("PREFIX", "BASE", "VERSION") or token.text.lower() in {
-        "@prefix",
-        "@base",
-        "@version",
-    }
+    return token.is_word(*_DECLARING) or token.text.lower() in {"@prefix", "@base", "@version"}
 
 
 def _with_dot(body: str) -> str:
@@ -345,11 +340,10 @@ def _unquoted(text: str) -> str:
     value = text[marks:-marks]
     if "\\" not in value:
         return value
-    return _ESCAPE.sub(lambda found: _ESCAPED.get(found[1]) or _refuse(value), value)
-
-
-def _refuse(value: str) -> str:
-    raise ValueError(value)
+    try:
+        return _ESCAPE.sub(lambda found: _ESCAPED[found[1]], value)
+    except KeyError:
+        raise ValueError(value) from None
 
 
 _HOLDERS = frozenset({Constant, _Composed})

@@ -1,4 +1,4 @@
-"""Net changes: an overlay looks like a copy of the store that is written into."""
+"""Net changes: an staged looks like a copy of the store that is written into."""
 
 from __future__ import annotations
 
@@ -41,53 +41,53 @@ class AnOverlayIsACopy(RuleBasedStateMachine):
     def start(self, quads, named):
         self.store, self.copy = store_of(quads, named), store_of(quads, named)
         self.before = World.of(self.store)
-        self.overlay = StagedChanges(self.store)
+        self.staged = StagedChanges(self.store)
 
     @rule(quads=some)
     def insert(self, quads):
-        self.overlay.insert(iter(quads))
+        self.staged.insert(iter(quads))
         self.copy.extend(quads)
 
     @rule(quads=some)
     def delete(self, quads):
-        self.overlay.delete(iter(quads))
+        self.staged.delete(iter(quads))
         for quad in quads:
             self.copy.remove(quad)
 
     @rule(graph=graphs)
     def create(self, graph):
-        self.overlay.create(graph)
+        self.staged.create(graph)
         self.copy.add_graph(graph)
 
     @rule(graph=graphs)
     def drop(self, graph):
-        self.overlay.drop(graph)
+        self.staged.drop(graph)
         self.copy.remove_graph(graph)
 
     @rule()
     def drop_the_default_graph(self):
-        self.overlay.drop(DefaultGraph())
+        self.staged.drop(DefaultGraph())
         self.copy.clear_graph(DefaultGraph())
 
     @invariant()
     def it_shows_what_the_copy_holds(self):
         for graph in (DefaultGraph(), *NAMED, BlankNode("g")):
-            shown = self.overlay.quads(graph)
+            shown = self.staged.quads(graph)
             assert len(shown) == len(set(shown))
             assert set(shown) == set(self.copy.quads_for_pattern(None, None, None, graph))
-        assert {*self.overlay.named_graphs()} - {BlankNode("g")} == {*self.copy.named_graphs()} - {
+        assert {*self.staged.named_graphs()} - {BlankNode("g")} == {*self.copy.named_graphs()} - {
             BlankNode("g")
         }
         for graph in NAMED:
-            assert self.overlay.has_graph(graph) == self.copy.contains_named_graph(graph)
-        assert self.overlay.has_graph(DefaultGraph())
+            assert self.staged.has_graph(graph) == self.copy.contains_named_graph(graph)
+        assert self.staged.has_graph(DefaultGraph())
 
     @invariant()
     def its_delta_is_exact(self):
-        delta, after = self.overlay.delta(), World.of(self.copy)
+        delta, after = self.staged.delta(), World.of(self.copy)
         assert delta.inserted == after.quads - self.before.quads
         assert delta.deleted == self.before.quads - after.quads
-        assert self.overlay.is_empty == (not delta)
+        assert self.staged.is_empty == (not delta)
         assert World.of(self.store) == self.before
         written = store_of(self.before.quads, (graph for graph in self.before.graphs if graph in NAMED))
         write_delta(written, delta)
@@ -102,41 +102,41 @@ TestAnOverlayIsACopy.settings = examples(150)
 def test_there_and_back_is_no_change():
     """A quad that goes and comes back, and one that comes and goes; so with graphs."""
     old, new = Quad(S, P, Literal("old")), Quad(S, P, Literal("new"))
-    overlay = StagedChanges(store_of([old], [G]))
-    overlay.delete([old])
-    overlay.insert([new])
-    assert overlay.delta() == QuadDelta(frozenset([new]), frozenset([old]))
-    overlay.insert([old])
-    overlay.delete([new])
-    overlay.drop(G)
-    overlay.create(G)
-    overlay.create(H)
-    overlay.drop(H)
-    assert overlay.is_empty
-    assert not overlay.delta()
+    staged = StagedChanges(store_of([old], [G]))
+    staged.delete([old])
+    staged.insert([new])
+    assert staged.delta() == QuadDelta(frozenset([new]), frozenset([old]))
+    staged.insert([old])
+    staged.delete([new])
+    staged.drop(G)
+    staged.create(G)
+    staged.create(H)
+    staged.drop(H)
+    assert staged.is_empty
+    assert not staged.delta()
 
 
 def test_a_graph_comes_with_its_first_quad():
     """It is not named apart; without a quad it is."""
-    overlay = StagedChanges(store_of([]))
-    overlay.insert([Quad(S, P, P, G)])
-    overlay.create(H)
-    assert overlay.delta() == QuadDelta(frozenset([Quad(S, P, P, G)]), frozenset(), frozenset([H]))
+    staged = StagedChanges(store_of([]))
+    staged.insert([Quad(S, P, P, G)])
+    staged.create(H)
+    assert staged.delta() == QuadDelta(frozenset([Quad(S, P, P, G)]), frozenset(), frozenset([H]))
 
 
 def test_a_graph_stays_when_its_last_quad_goes():
     """As Oxigraph keeps it: also one that came in the same request."""
-    overlay = StagedChanges(store_of([]))
-    overlay.insert([Quad(S, P, P, G)])
-    overlay.delete([Quad(S, P, P, G)])
-    assert overlay.delta() == QuadDelta(frozenset(), frozenset(), frozenset([G]))
+    staged = StagedChanges(store_of([]))
+    staged.insert([Quad(S, P, P, G)])
+    staged.delete([Quad(S, P, P, G)])
+    assert staged.delta() == QuadDelta(frozenset(), frozenset(), frozenset([G]))
 
 
 def test_the_store_may_hold_another_form():
     """What is deleted is what is stored, not what was written."""
-    overlay = StagedChanges(store_of([Quad(S, P, Literal(1))]))
-    overlay.delete([Quad(S, P, Literal("01", datatype=NamedNode(f"{XSD}integer")))])
-    assert overlay.delta().deleted == {Quad(S, P, Literal(1))}
+    staged = StagedChanges(store_of([Quad(S, P, Literal(1))]))
+    staged.delete([Quad(S, P, Literal("01", datatype=NamedNode(f"{XSD}integer")))])
+    assert staged.delta().deleted == {Quad(S, P, Literal(1))}
 
 
 def test_the_same_where_the_quads_are_packed(monkeypatch):
