@@ -401,7 +401,6 @@ class Dataset(Protocol):
     @property
     def match(self) -> Match:
         """Finds quads; good until the next write.  Only of a store that tells its changes."""
-        ...
 
     def evaluate(
         self, query: Query, given: Sequence[Given] | None = None, place: int | None = None
@@ -415,9 +414,3 @@ class Dataset(Protocol):
             RequestError: the query can't be evaluated.
             EngineError: the store failed.
         """
-        ...
-
-
-def bag(rows: Iterable[Row]) -> Counter[Row]:
-    """Rows with their multiplicities."""
-    return Counter(rows)

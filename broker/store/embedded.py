@@ -1,5 +1,9 @@
 """The dataset, embedded: Oxigraph in memory or on disk.
 
+Queries are checked here, and refused: each becomes a `Question` in `_checked_question` before Oxigraph sees it.  Only
+`look_up` goes past that, as it reads its few patterns itself.  The `Store` protocol is shared with the remote store
+(`broker/remote_store/store.py`).
+
 A pyoxigraph iterator is bound to the thread that made it (another thread's touch aborts the process), so none leaves
 the function that made it: answers leave as `Bindings`, or as finished bytes written into a sink.  Queries may run on
 any thread, on a snapshot; writes come from the core thread only (concurrent updates on disk lose updates).
@@ -44,6 +48,7 @@ from triplewire.spu.analysis.ordering import ordered
 
 from .engine_errors import told
 from .evaluation import bindings, evaluated
+from .evaluators import CopiedDataset
 from .repeats import Repeats
 
 if TYPE_CHECKING:
@@ -56,7 +61,7 @@ if TYPE_CHECKING:
     from triplewire.broker.runtime.threads import FairLock
     from triplewire.broker.wire.media import AnswerFormat
 
-    from .evaluators import CopiedDataset, Evaluators
+    from .evaluators import Evaluators
 
 _IRI = re.compile(r'[A-Za-z][A-Za-z0-9+.-]*:[^<>"{}|^`\\\x00-\x20]*')
 _REMEMBERED_CHARS = 4096
@@ -71,7 +76,6 @@ class Sink(Protocol):
 
     def write(self, data: bytes) -> int:
         """Take some bytes; raises where nobody wants them any more."""
-        ...
 
     def check(self) -> None:
         """Raises where nobody wants the answer any more, or it takes too long."""
@@ -100,13 +104,11 @@ class Store(Protocol):
     @property
     def match(self) -> Match:
         """See `model.Dataset`."""
-        ...
 
     def evaluate(
         self, query: Query, given: Sequence[Given] | None = None, place: int | None = None
     ) -> Bindings:
         """See `model.Dataset`."""
-        ...
 
     def answer(self, query: Query, choose: Choose, sink: Sink) -> None:
         """Write the answer into `sink` in the format that `choose` picks for its form."""
@@ -116,11 +118,9 @@ class Store(Protocol):
 
     def apply(self, update: Update, before: Before = nobody) -> QuadDelta | None:
         """Carry out an update, all or nothing; None where the exact change is not known."""
-        ...
 
     def write_graph(self, write: GraphWrite, before: Before = nobody) -> bool:
         """Carry out a Graph Store operation, all or nothing; whether the graph is new."""
-        ...
 
     def replay(self, change: Replay, before: Before = nobody) -> None:
         """Carry out a change that was made elsewhere."""
@@ -128,25 +128,20 @@ class Store(Protocol):
     @property
     def sequence(self) -> int | None:
         """The number of the journal's last record; None where there is no journal."""
-        ...
 
     def has_graph(self, graph: str, check: Check = unbounded) -> bool:
         """Whether the named graph is there; for reader threads, `check` as that of a `Sink`."""
-        ...
 
     @property
     def quiet(self) -> FairLock:
         """Held by the core thread while it handles a request."""
-        ...
 
     def hurry(self, *, hurried: bool) -> bool:
         """Begin nothing any more that is not surely short, but raise NotAtOnce; False where nothing here is."""
-        ...
 
     @property
     def answers_when_synced(self) -> bool:
         """Whether what was written must be made safe from a loss of power (`sync`) before it is answered."""
-        ...
 
     def sync(self) -> None:
         """Make what was written safe from a loss of power; on any thread."""
@@ -186,15 +181,11 @@ class EmbeddedStore:
         self._sparql = sparql
         self._limits = limits
         self._prefixes = tuple(sparql.prefixes.items())
-        self._asked = lru_cache(maxsize=1024)(self._read)
+        self._remembered = lru_cache(maxsize=1024)(self._checked_question)
         self._queries = PreparedQueries(sparql)
         self.repeats = Repeats(dataset.kept)
-        self._planner = Planner(
-            sparql.base_iri,
-            sparql.prefixes,
-            lambda url: load_document(url, limits),
-            evaluators,
-        )
+        load = partial(load_document, limits=limits)
+        self._planner = Planner(sparql.base_iri, sparql.prefixes, load, evaluators)
 
     @property
     def quiet(self) -> FairLock:
@@ -236,9 +227,8 @@ class EmbeddedStore:
         `check` is called while that waits for answers, and may raise.  Raises StoreError.
         """
         assert self.evaluators is not None
-        found = self.evaluators.copy(partial(self._as_of, self.now), check, undo)
-        found.now = self.now
-        return found
+        copy = self.evaluators.pool.reserve(undo)
+        return CopiedDataset(partial(self._as_of, self.now), copy, self._limits, check, self.now)
 
     def _as_of(self, moment: int, query: Query) -> Question:
         question = self._question(query)
@@ -279,16 +269,16 @@ class EmbeddedStore:
         """See `Store`; the exact change.  Raises RequestError or StoreError; then nothing has changed."""
         self.dataset.recover()
         if update.key and self.repeats.knows(update.key):
-            delta: QuadDelta | None = QuadDelta(frozenset(), frozenset())
+            delta = QuadDelta(frozenset(), frozenset())
         else:
-            delta = self._planner.prepared(self.dataset.store, update)
-        if delta is None:
             delta = self._planned(update)
         self._write(delta, before, update.key)
         self.repeats.done(update.key)
         return delta
 
     def _planned(self, update: Update) -> QuadDelta:
+        if (prepared := self._planner.prepared(self.dataset.store, update)) is not None:
+            return prepared
         text, rows = without_rows(update.sparql) or (update.sparql, None)
         check_update(text, self._limits)
         for graph in (*update.using_graphs, *update.using_named_graphs):
@@ -400,26 +390,27 @@ class EmbeddedStore:
 
     def _question(self, query: Query) -> Question:
         # Units ask the same again and again, with other keys.
-        return self._asked(query) if len(query.sparql) <= _REMEMBERED_CHARS else self._read(query)
+        is_short = len(query.sparql) <= _REMEMBERED_CHARS
+        return self._remembered(query) if is_short else self._checked_question(query)
 
-    def _read(self, query: Query) -> Question:
+    def _checked_question(self, query: Query) -> Question:
+        """The query as Oxigraph takes it.  Raises RequestError where it is refused."""
+        config = self._sparql
         check_query(query.sparql, self._limits)
         check_jena(query.sparql)
-        text = allow_remote(query.sparql, self._sparql)
+        text = allow_remote(query.sparql, config)
         default, named = self._dataset(query, text)
-        with told(query.sparql, self._sparql.prefixes):
-            text = with_ordered_star(text, self._sparql.base_iri, self._prefixes)
-        text = ordered(text, self._sparql.prefixes)
-        sparql = self._sparql
-        form = "" if self.evaluators is None else form_of(text)
+        with told(query.sparql, config.prefixes):
+            text = with_ordered_star(text, config.base_iri, self._prefixes)
+        text = ordered(text, config.prefixes)
         return Question(
             text,
-            sparql.base_iri,
-            sparql.prefixes,
+            config.base_iri,
+            config.prefixes,
             default,
             named,
-            sparql.union_default_graph,
-            form,
+            config.union_default_graph,
+            form="" if self.evaluators is None else form_of(text),
             reads_clock=reads_clock(text),
         )
 

@@ -20,7 +20,7 @@ _CLASSES = re.compile(r"\[['_]")  # Oxigraph lists the character classes that co
 
 
 @contextmanager
-def told(sparql: str, prefixes: Iterable[str] = (), *, update: bool = False) -> Iterator[None]:
+def told(sparql: str, prefixes: Iterable[str], *, update: bool = False) -> Iterator[None]:
     """What Oxigraph raises over this text, as ours; `prefixes` are known without a declaration.
 
     Raises:
@@ -31,17 +31,21 @@ def told(sparql: str, prefixes: Iterable[str] = (), *, update: bool = False) -> 
     try:
         yield
     except SyntaxError as error:
-        raise syntax_error(error, sparql, prefixes, update=update) from error
+        raise _syntax_error(error, sparql, prefixes, update=update) from error
     except MemoryError as error:
         if not update:
             raise
         raise TermTooLong from error
     except (RuntimeError, OSError, ValueError) as error:
-        raise _failed(error, "the update" if update else "the query") from error
+        what = "update" if update else "query"
+        # Evaluation refuses what the text asks for (an unknown function, a graph that is there already); I/O is ours.
+        if isinstance(error, OSError):
+            raise StoreError(f"the {what} failed in the store: {_clip(str(error))}") from error
+        raise RequestError(f"the {what} failed: {_clip(str(error))}", code=f"{what}_failed") from error
 
 
-def syntax_error(
-    error: SyntaxError, sparql: str, prefixes: Iterable[str] = (), *, update: bool = False
+def _syntax_error(
+    error: SyntaxError, sparql: str, prefixes: Iterable[str], *, update: bool
 ) -> SparqlSyntaxError:
     """Oxigraph's error as ours: short, with its place; first whether the text went to the wrong path.
 
@@ -77,17 +81,6 @@ def _hint(sparql: str, *, update: bool) -> str:
     if update == is_update(sparql):
         return ""
     return "an update is expected here; " if update else "this is an update, where a query is expected; "
-
-
-def _failed(error: Exception, what: str) -> RequestError | StoreError:
-    """Evaluation refuses what the text asks for (an unknown function, a graph that is there already); I/O is ours."""
-    if isinstance(error, OSError):
-        return StoreError(f"{what} failed in the store: {_short(error)}")
-    return RequestError(f"{what} failed: {_short(error)}", code=f"{what.removeprefix('the ')}_failed")
-
-
-def _short(error: Exception) -> str:
-    return _clip(str(error))
 
 
 def _clip(text: str) -> str:

@@ -18,7 +18,7 @@ from triplewire.broker.wire.media import JSON, N_TRIPLES
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from pyoxigraph import QueryTriples
+    from pyoxigraph import Quad, QueryTriples, Triple
 
     from triplewire.broker.model import Given, QueryForm, Row
     from triplewire.broker.readers.question import Question
@@ -79,12 +79,12 @@ def bindings(
     if isinstance(result, QuerySolutions):
         variables = tuple(variable.value for variable in result.variables)
         return Bindings(variables, tuple(_bounded(map(tuple, result), most_rows, within_s)))
-    triples = ((triple.subject, triple.predicate, triple.object) for triple in result)
-    return _graph(_bounded(triples, most_rows, within_s))
+    return _graph(result, most_rows, within_s)
 
 
-def _graph(triples: Iterable[Row]) -> Bindings:
-    return Bindings(("subject", "predicate", "object"), tuple(dict.fromkeys(triples)))
+def _graph(triples: Iterable[Triple | Quad], most_rows: int, within_s: float | None = None) -> Bindings:
+    rows = _bounded(((one.subject, one.predicate, one.object) for one in triples), most_rows, within_s)
+    return Bindings(("subject", "predicate", "object"), tuple(dict.fromkeys(rows)))
 
 
 def _bounded(rows: Iterable[Row], most: int, within_s: float | None) -> Iterable[Row]:
@@ -141,9 +141,5 @@ class Rows:
         data = b"".join(self._parts)
         self._parts = []
         if self._is_graph:
-            quads = pyoxigraph.parse(data, format=RdfFormat.N_TRIPLES)
-            return _graph(
-                _bounded(((one.subject, one.predicate, one.object) for one in quads), most_rows, None)
-            )
-        result = pyoxigraph.parse_query_results(data, format=QueryResultsFormat.JSON)
-        return bindings(result, most_rows)
+            return _graph(pyoxigraph.parse(data, format=RdfFormat.N_TRIPLES), most_rows)
+        return bindings(pyoxigraph.parse_query_results(data, format=QueryResultsFormat.JSON), most_rows)

@@ -9,12 +9,11 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from pyoxigraph import QuerySolutions
-
 from triplewire.broker.errors import DeadlineExceeded, NotAtOnce, OverBudget, RequestTooLarge
 from triplewire.broker.readers.question import Question
 from triplewire.broker.readers.rehearsal import rehearsed
 from triplewire.broker.sparql.budget import Budget, form_of
+from triplewire.broker.update.plan import solved
 
 from .engine_errors import told
 from .evaluation import Rows, bindings, evaluated, in_time
@@ -26,7 +25,7 @@ if TYPE_CHECKING:
 
     from triplewire.broker.config import LimitsConfig
     from triplewire.broker.dataset.dataset import Dataset
-    from triplewire.broker.model import Bindings, Given, Match, QuadDelta, Query, Term
+    from triplewire.broker.model import Bindings, Given, Match, Query, Term
     from triplewire.broker.readers.pool import ReaderProcesses
     from triplewire.broker.readers.process import StoreCopy
     from triplewire.broker.readers.question import Check
@@ -128,9 +127,7 @@ class Evaluators:
             if budget.allows(form, sparql, None, live + len(update) // 2 if is_rehearsal else live):
                 if is_rehearsal:
                     return rehearsed(self._dataset.store, sparql, options)
-                found = self._dataset.store.query(sparql, **options)
-                assert isinstance(found, QuerySolutions)
-                return list(in_time(found, until - began))
+                return list(in_time(solved(self._dataset.store, sparql, options), until - began))
             rows = Rows(self._limits.answer_bytes, "limits.answer_bytes")
             self._ask(Question(sparql, dataset=options, is_rehearsal=is_rehearsal), rows, until)
             return rows.noted() if is_rehearsal else rows.bindings(sys.maxsize).rows
@@ -165,25 +162,24 @@ class Evaluators:
         with self.away():
             self.pool.answer(question, rows.choose, rows, check)
 
-    def copy(
-        self, question_of: Callable[[Query], Question], check: Check, undo: QuadDelta | None
-    ) -> CopiedDataset:
-        """See `EmbeddedStore.copy`."""
-        return CopiedDataset(question_of, self.pool.reserve(undo), self._limits, check)
-
 
 class CopiedDataset:
     """One moment's dataset, in a process of its own: for units that are evaluated beside the core."""
 
     def __init__(
-        self, question_of: Callable[[Query], Question], copy: StoreCopy, limits: LimitsConfig, check: Check
+        self,
+        question_of: Callable[[Query], Question],
+        copy: StoreCopy,
+        limits: LimitsConfig,
+        check: Check,
+        now: int,
     ) -> None:
         """`check` is called while answers are waited for."""
         self._question_of = question_of
         self._copy = copy
         self._limits = limits
         self._check = check
-        self.now = 0
+        self.now = now
         self.close = copy.close
 
     @property

@@ -24,9 +24,8 @@ if TYPE_CHECKING:
 log = logging.getLogger("triplewire.broker.dataset")
 
 _NAME = "repeats.json"
-_MOST_NAMES = (
-    10_000  # a program that begins anew has another name; the one that was heard last is forgotten last
-)
+# A program that begins anew has another name; the one that was heard last is forgotten last.
+_MOST_NAMES = 10_000
 _RECORDS = 10_000  # that a start reads
 
 
@@ -81,12 +80,11 @@ class Repeats:
         self._last.update(known)
 
     def _write(self, kept: Kept, sequence: int) -> None:
+        path = kept.directory / _NAME
         try:
-            write_replaced(
-                kept.directory / _NAME, json.dumps({"record": sequence, "last": self._last}).encode()
-            )
+            write_replaced(path, json.dumps({"record": sequence, "last": self._last}).encode())
         except OSError as error:
-            raise StoreError(f"{kept.directory / _NAME} can't be written: {error.strerror}") from error
+            raise StoreError(f"{path} can't be written: {error.strerror}") from error
         self._held = sequence
 
     def _read(self, kept: Kept) -> None:

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import Literal, NamedNode, Quad
 
-from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, Query, QueryForm, bag
+from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, Query, QueryForm
 
 VARS = ("x",)
 rows = st.lists(st.tuples(st.none() | st.integers(0, 3).map(Literal)), max_size=8)
@@ -62,7 +62,7 @@ def test_first_results_are_the_answer_in_its_order(found):
     """Everything is added to nothing; equal rows stand together."""
     answer = Bindings(VARS, tuple(found))
     first = BindingsDelta.first(answer)
-    assert first.apply(Counter()) == answer.bag() == bag(found)
+    assert first.apply(Counter()) == answer.bag() == Counter(found)
     assert list(first.added) == list(dict.fromkeys(found))
     assert not first.removed
     assert bool(first) == bool(found)
