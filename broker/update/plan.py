@@ -75,14 +75,14 @@ class _NeedsRehearsalError(Exception):
 
 
 class UpdatePlan:
-    """One request's operations over one store; `options` are what the store's query and update are called with."""
+    """One request's operations over one store."""
 
     def __init__(  # noqa: PLR0913, PLR0917 - all that it depends on
         self,
         store: pyoxigraph.Store,
         prologue: str,
         operations: Sequence[Operation],
-        options: Mapping[str, Any],
+        base_iri: str,
         rights: Rights = ALL,
         solving: Solving | None = None,
     ) -> None:
@@ -96,7 +96,7 @@ class UpdatePlan:
         self._store = store
         self._prologue = prologue
         self._operations = operations
-        self._options = options
+        self._base_iri = base_iri
         self._rights = rights
         self._staged = StagedChanges(store, rights, self._pause)
         self._rehearsed: dict[int, list[Solution]] | None = None
@@ -121,9 +121,9 @@ class UpdatePlan:
 
     def _rehearsal(self) -> dict[int, list[Solution]]:
         """Have Oxigraph carry the request out and take it back: the solutions that came by, by their operation's place."""
-        parts = [_written(number, one, self._options) for number, one in enumerate(self._operations)]
+        parts = [_written(number, one, self._base_iri) for number, one in enumerate(self._operations)]
         try:
-            rows = self._rehearse(f"{self._prologue} {' ; '.join(parts)}", self._options)
+            rows = self._rehearse(f"{self._prologue} {' ; '.join(parts)}", {"base_iri": self._base_iri})
         except RuntimeError as error:
             raise _failed(f"{error!s:.300}") from error
         noted: dict[int, list[Solution]] = defaultdict(list)
@@ -194,7 +194,7 @@ class UpdatePlan:
     def _select(self, operation: Modify) -> Iterator[Solution]:
         variables = operation.variables
         names = " ".join([f"?{name}" for name in variables]) or "(1 AS ?solution)"
-        options = dict(self._options)
+        options: dict[str, Any] = {"base_iri": self._base_iri}
         if operation.seen is not None:
             options["default_graph"] = list(operation.seen.default)
             options["named_graphs"] = list(operation.seen.named)
@@ -204,7 +204,7 @@ class UpdatePlan:
         elif operation.with_graph is not None:
             options["default_graph"] = operation.with_graph
         for where in [operation.where] if self._rows is None else self._rows.parts(operation.where):
-            joined = ordered_pattern(where, operation.prologue, options.get("prefixes", ()))
+            joined = ordered_pattern(where, operation.prologue)
             try:
                 found = self._solve(f"{operation.prologue} SELECT {names} WHERE {joined}", options)
             except SyntaxError:  # perhaps Oxigraph reads the name of a prefix where we don't
@@ -258,13 +258,13 @@ def _failed(reason: str) -> RequestError:
     return RequestError(f"the update failed: {reason}", code="update_failed")
 
 
-def _written(number: int, operation: Operation, options: Mapping[str, Any]) -> str:
+def _written(number: int, operation: Operation, base_iri: str) -> str:
     """An operation as it stands in a rehearsal; `number` is its place in the request."""
     match operation:
         case Modify():
-            return _noting(number, operation, options)
+            return _noting(number, operation, base_iri)
         case Data(insert=True, template=template) if template.blanks:
-            return _noting(number, Modify(None, template, "{}"), options)
+            return _noting(number, Modify(None, template, "{}"), base_iri)
         case Data(insert, template):
             return f"{'INSERT' if insert else 'DELETE'} DATA {{ {template.text('')} }}"
         case Clear(target, drop, silent):
@@ -277,7 +277,7 @@ def _written(number: int, operation: Operation, options: Mapping[str, Any]) -> s
             raise AssertionError("documents are fetched before a plan is made")
 
 
-def _noting(number: int, operation: Modify, options: Mapping[str, Any]) -> str:
+def _noting(number: int, operation: Modify, base_iri: str) -> str:
     """The operation with a WHERE that makes its blank nodes and writes down each solution."""
     blanks = operation.insert.blanks if operation.insert is not None else ()
     made = [f"BIND({BLANK}({place}) AS ?{_BLANK_VARIABLE}{name[1:]})" for place, name in enumerate(blanks)]
@@ -291,8 +291,8 @@ def _noting(number: int, operation: Modify, options: Mapping[str, Any]) -> str:
         parts.append(f"DELETE {{ {operation.delete.text('')} }}")
     if operation.insert is not None:
         parts.append(f"INSERT {{ {operation.insert.text(_BLANK_VARIABLE)} }}")
-    using, where = _dataset(operation, options["base_iri"])
-    where = ordered_pattern(where, operation.prologue, options.get("prefixes", ()))
+    using, where = _dataset(operation, base_iri)
+    where = ordered_pattern(where, operation.prologue)
     parts += using
     parts.append(f"WHERE {{ {{ SELECT {names} WHERE {where} }} {' '.join(made)} {note} }}")
     return " ".join(parts)

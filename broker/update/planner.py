@@ -74,7 +74,6 @@ class Planner:
         self._base_iri = base_iri
         self._prefixes = dict(prefixes)
         self._declared = declarations(prefixes)
-        self._options: dict[str, Any] = {"base_iri": base_iri}
         self._reader = OperationReader(prefixes, base_iri)
 
     def prepared(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
@@ -121,7 +120,7 @@ class Planner:
             if self._evaluators is not None:
                 solve = self._evaluators.solver(update.sparql)
                 solving = Solving(solve, partial(solve, is_rehearsal=True), self._pause, rows)
-            return UpdatePlan(store, prologue, ready, self._options, rights, solving).delta()
+            return UpdatePlan(store, prologue, ready, self._base_iri, rights, solving).delta()
         except SyntaxError:
             self._parse(with_one_prologue(update.sparql))  # for the position in the sender's own text
             raise

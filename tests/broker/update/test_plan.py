@@ -28,7 +28,7 @@ DATA = """
 def planned(store: Store, text: str):
     """The delta; None where the text is no update by our reading."""
     read = READER.read(text)
-    return None if read is None else UpdatePlan(store, *read, {"base_iri": BASE}).delta()
+    return None if read is None else UpdatePlan(store, *read, BASE).delta()
 
 
 def copy_of(store: Store) -> Store:
@@ -209,9 +209,7 @@ def test_what_is_looked_up_is_what_oxigraph_finds(data, texts):
     read = READER.read(text)
     if read is not None:
         with suppress(SyntaxError):
-            UpdatePlan(
-                store, *read, {"base_iri": BASE}, solving=Solving(asked_nothing, asked_nothing)
-            ).delta()
+            UpdatePlan(store, *read, BASE, solving=Solving(asked_nothing, asked_nothing)).delta()
 
 
 def test_functions_are_evaluated_once():
