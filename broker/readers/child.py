@@ -17,25 +17,9 @@ from pyoxigraph import BlankNode, QueryBoolean, QueryResultsFormat, QuerySolutio
 
 from triplewire.broker.model import QueryForm
 
+from . import wire
 from .backlog import write_change
 from .rehearsal import rehearsed
-from .wire import (
-    CHANGES,
-    DATA,
-    END,
-    ERROR,
-    FORGET,
-    FORM,
-    FORMAT,
-    FULL,
-    LIKELY,
-    MEMORY,
-    PANIC,
-    QUESTION,
-    REHEARSAL,
-    REOPEN,
-    ChannelClosed,
-)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -82,27 +66,31 @@ class Child:
         try:
             while True:
                 self._take(*self._channel.receive())
-        except ChannelClosed:
+        except wire.ChannelClosed:
             os._exit(0)
+        # The iterators of the answer die here, on the thread that made them, if at all.
+        except MemoryError:
+            self._last((wire.MEMORY, b""))
         except BaseException as error:  # noqa: BLE001 - a panic of Oxigraph is one; it is told
-            self._end(error)
+            told = f"{type(error).__name__}: {error!s:.300}"
+            self._last((wire.PANIC, told.encode(errors="backslashreplace")))
 
     def _take(self, kind: int, payload: bytes) -> None:
-        if kind == QUESTION:
+        if kind == wire.QUESTION:
             self._answer(*pickle.loads(payload))  # noqa: S301 - the broker's own
-        elif kind == REHEARSAL:
+        elif kind == wire.REHEARSAL:
             self._rehearse(*pickle.loads(payload)[:4])  # noqa: S301 - the broker's own
-        elif kind == CHANGES:
+        elif kind == wire.CHANGES:
             try:
                 store = self._opened()
                 with self._limit.lifted():
                     write_change(store, payload)
             except (OSError, RuntimeError):  # also where its own files could be opened for reading only
-                self._last((FULL, b""))
-        elif kind == REOPEN:
+                self._last((wire.FULL, b""))
+        elif kind == wire.REOPEN:
             self._store = None
         else:
-            assert kind == FORGET, f"a frame of kind {kind} came instead of a question"
+            assert kind == wire.FORGET, f"a frame of kind {kind} came instead of a question"
 
     def _opened(self) -> pyoxigraph.Store:
         if self._store is None:
@@ -131,13 +119,13 @@ class Child:
                 format_ = writer.format_for(_form(result))
                 if format_ is not None:
                     result.serialize(writer, format_)  # type: ignore[arg-type]  # write() and flush() are enough
-                    writer.end((END, b""))
+                    writer.send((wire.END, b""))
                 return
             except MemoryError:
                 raise  # it is no question's failure alone: this process may have lost more than the answer
             except FAILURES as error:
                 if not (left and _are_gone(error) and writer.starts_anew()):
-                    writer.end(_error(error))
+                    writer.send(_error(error))
                     return
             self._store = None
             time.sleep(_PAUSE_S)
@@ -149,25 +137,17 @@ class Child:
         try:
             noted = rehearsed(self._opened(), text, options)
         except FAILURES as error:
-            writer.end(_error(error))
+            writer.send(_error(error))
             return
         if writer.format_for(QueryForm.SELECT) is not None:
             pickle.dump(noted, writer)
-            writer.end((END, b""))
+            writer.send((wire.END, b""))
 
     def _take_own_chance(self) -> None:
         """Have blank nodes, UUID() and RAND() be others than in the broker and its other copies."""
         for _ in range(_SEEDED_BYTES // _NODE_BYTES + 1):
             BlankNode()
         self._has_own_chance = True
-
-    def _end(self, error: BaseException) -> NoReturn:
-        # The iterators of the answer die here, on the thread that made them, if at all.
-        if isinstance(error, MemoryError):
-            frame: Frame = (MEMORY, b"")
-        else:
-            frame = (PANIC, f"{type(error).__name__}: {error!s:.300}".encode(errors="backslashreplace"))
-        self._last(frame)
 
     def _last(self, frame: Frame) -> NoReturn:
         try:
@@ -178,7 +158,7 @@ class Child:
 
 def _error(error: Exception) -> Frame:
     failure = next(known.__name__ for known in FAILURES if isinstance(error, known))
-    return ERROR, f"{failure}\n{error}".encode(errors="backslashreplace")
+    return wire.ERROR, f"{failure}\n{error}".encode(errors="backslashreplace")
 
 
 class _Writer:
@@ -199,13 +179,13 @@ class _Writer:
         if form.value == self._told:
             return _format(self._name)
         if form.value == self._likely:
-            self._first = [(LIKELY, b"")]
+            self._first = [(wire.LIKELY, b"")]
             return _format(self._name)
-        self._channel.send((FORM, form.value.encode()))
+        self._channel.send((wire.FORM, form.value.encode()))
         kind, self._name = self._channel.receive()
-        if kind == FORGET:
+        if kind == wire.FORGET:
             return None
-        assert kind == FORMAT, f"a frame of kind {kind} came instead of a format"
+        assert kind == wire.FORMAT, f"a frame of kind {kind} came instead of a format"
         self._told = form.value
         return _format(self._name)
 
@@ -218,23 +198,20 @@ class _Writer:
         self._parts.append(data)
         self._size += len(data)
         if self._size >= _FRAME_BYTES:
-            self._send()
+            self.send()
         return len(data)
 
     def flush(self) -> None:
         """Nothing: frames are sent when they are full."""
 
-    def end(self, frame: Frame) -> None:
-        """Send what is left and the last frame, in one go."""
-        self._send(frame)
-
-    def _send(self, *last: Frame) -> None:
-        data: list[Frame] = [(DATA, b"".join(self._parts))] if self._parts else []
+    def send(self, *last: Frame) -> None:
+        """Send what was written, and the answer's last frame if it has come to that, in one go."""
+        data: list[Frame] = [(wire.DATA, b"".join(self._parts))] if self._parts else []
         frames = (*self._first, *data, *last)
         self._first, self._parts, self._size, self._has_sent = [], [], 0, True
         try:
             self._channel.send(*frames)
-        except ChannelClosed:
+        except wire.ChannelClosed:
             os._exit(0)  # Oxigraph would make an error of its own of it
 
 

@@ -117,7 +117,7 @@ class Usage:
 
 
 def touched_bytes(pid: int) -> int:
-    """About the same, and at once: all that a process ever wrote to for the first time."""
+    """About its `private_bytes`, and at once: all that a process ever wrote to for the first time."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text("ascii").rpartition(")")[2].split()
     except OSError:

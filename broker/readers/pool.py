@@ -88,24 +88,21 @@ class ReaderProcesses:
             EngineError: Oxigraph panicked, or no process can be made.
             ShuttingDown: `close` was called.
         """
-        # Where a process has no room for what was written, the next one finds it in the broker's files
-        while not self._answered(question, choose, sink, check):
+        while True:
+            process, before = self._taken(check)
+            try:
+                process.answer(question, before, choose, sink, self._usage.watched(process.pid, check))
+            except (NoRoom, Unsorted):
+                pass  # the next process finds what was written in the broker's files, or sorts in another way
+            except BrokerError as error:
+                if process.has_died and self._closed:
+                    raise ShuttingDown("the broker is shutting down") from error
+                raise
+            else:
+                return
+            finally:
+                self._give_back(process)
             check()
-
-    def _answered(self, question: Question, choose: Choose, sink: Sink, check: Check) -> bool:
-        process, before = self._taken(check)
-        try:
-            process.answer(question, before, choose, sink, self._usage.watched(process.pid, check))
-        except (NoRoom, Unsorted):
-            return False
-        except BrokerError as error:
-            if process.has_died and self._closed:
-                raise ShuttingDown("the broker is shutting down") from error
-            raise
-        else:
-            return True
-        finally:
-            self._give_back(process)
 
     def reserve(self, undo: QuadDelta | None = None) -> StoreCopy:
         """On the core thread, while it holds `quiet`: a process that sees the dataset as it is now, whatever comes.
@@ -120,26 +117,19 @@ class ReaderProcesses:
             deltas = process.backlog.take() if process is not None else []
             self._starting += process is None
             self._reserved += 1
-        before = None
-        if process is not None:
-            process.has_died = not process.is_alive
-            before = None if process.has_died else self._source.catch_up(process, deltas)
-            if before is None:
-                process.is_stale = True
-                self._give_back(process)
+        try:
+            before = None if process is None else self._caught_up(process, deltas)
+            if process is None or before is None:
                 with self._changed:
-                    self._starting += 1
-        if before is None:
-            try:
+                    self._starting += process is not None
                 process, before = self._started(None), ()
-            except BaseException:
-                with self._changed:
-                    self._reserved -= 1
-                raise
-        assert process is not None
+        except BaseException:
+            with self._changed:
+                self._reserved -= 1
+            raise
         copy = StoreCopy(process, before, self._release)
         try:
-            self._source.freeze(copy, undo)
+            copy.freeze(undo, has_own_store=self._source.shares_memory or process.folder is not None)
         except BaseException:
             copy.close()
             raise
@@ -165,16 +155,21 @@ class ReaderProcesses:
                     return self._started(partial(self._check_unless_idle, check)), ()
                 except _IdleAgain:
                     continue
-            before = None
-            try:
-                process.has_died = not process.is_alive
-                before = None if process.has_died else self._source.catch_up(process, deltas)
-            finally:
-                if before is None:
-                    process.is_stale = True
-                    self._give_back(process)
+            before = self._caught_up(process, deltas)
             if before is not None:
                 return process, before
+
+    def _caught_up(self, process: ReaderProcess, deltas: list[QuadDelta]) -> tuple[Frame, ...] | None:
+        """What an idle process must be sent first; None where it is dead or too far behind, and has been let go of."""
+        before = None
+        try:
+            process.has_died = not process.is_alive
+            before = None if process.has_died else self._source.catch_up(process, deltas)
+        finally:
+            if before is None:
+                process.is_stale = True
+                self._give_back(process)
+        return before
 
     def _check_unless_idle(self, check: Check) -> None:
         """Somebody else's process is free before another one could be made: during a large write that takes long."""
@@ -267,8 +262,7 @@ class ReaderProcesses:
             if self._living or self._closed:
                 return
             self._starting += 1
-        process = self._started(None)
-        self._give_back(process)
+        self._give_back(self._started(None))
 
     def told(self, delta: QuadDelta) -> None:
         """This was written; called while `quiet` is held, before the write is acknowledged.  Cheap."""

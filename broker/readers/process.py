@@ -9,40 +9,28 @@ import time
 from collections import deque
 from typing import TYPE_CHECKING
 
-from triplewire.broker.errors import EngineError, OverBudget, RequestError, StoreError
+from triplewire.broker.errors import EngineError, MalformedRequest, OverBudget, RequestError, StoreError
 from triplewire.broker.model import QueryForm
 from triplewire.broker.sparql.budget import form_of
 from triplewire.broker.sparql.sorting import by_kind_first, sorts
 
+from . import wire
+from .backlog import encode_change
 from .child import FAILURES, format_name
 from .forking import ended, how
-from .wire import (
-    DATA,
-    END,
-    ERROR,
-    FORGET,
-    FORM,
-    FORMAT,
-    FULL,
-    LIKELY,
-    MEMORY,
-    POLL_S,
-    QUESTION,
-    REHEARSAL,
-    Channel,
-    ChannelClosed,
-)
+from .question import Boolean, Question
 
 if TYPE_CHECKING:
     import socket
     from collections.abc import Callable
     from pathlib import Path
 
+    from triplewire.broker.model import QuadDelta
     from triplewire.broker.wire.media import AnswerFormat
 
     from .backlog import Backlog
     from .forking import Process
-    from .question import Check, Choose, Question, Sink
+    from .question import Check, Choose, Sink
     from .wire import Frame
 
 _FAILURES = {failure.__name__: failure for failure in FAILURES}
@@ -78,8 +66,8 @@ class ReaderProcess:
         folder: Path | None = None,
     ) -> None:
         """`folder` has files for it alone, which go with it."""
-        end.settimeout(POLL_S)
-        self._channel = Channel(end)
+        end.settimeout(wire.POLL_S)
+        self._channel = wire.Channel(end)
         self._process = process
         self._memory_bytes = memory_bytes
         self.backlog = backlog
@@ -120,7 +108,7 @@ class ReaderProcess:
             question = question.reworded(by_kind_first(question.text))
         try:
             self._ask(question, before, choose, sink, check)
-        except ChannelClosed:
+        except wire.ChannelClosed:
             status = ended(self._process)
             if status == -signal.SIGPROF:
                 raise OverBudget(f"the answer takes more than {question.cpu_s:g} s") from None
@@ -143,23 +131,25 @@ class ReaderProcess:
         asked = pickle.dumps(
             (question.text, question.options(), form.value if likely else "", name, question.cpu_s)
         )
-        channel.send(*before, (REHEARSAL if question.is_rehearsal else QUESTION, asked), check=check)
+        channel.send(
+            *before, (wire.REHEARSAL if question.is_rehearsal else wire.QUESTION, asked), check=check
+        )
         kind, payload = channel.receive(check)
         self._has_begun = True
-        if kind == FORM:
+        if kind == wire.FORM:
             self._choose(QueryForm(payload.decode()), choose, sink, check)
-        elif kind == LIKELY:
+        elif kind == wire.LIKELY:
             assert likely is not None
             sink.start(form, likely)
         else:
             raise self._failure(kind, payload)
         while True:
             kind, payload = channel.receive(check)
-            if kind != DATA:
+            if kind != wire.DATA:
                 break
             check()
             sink.write(payload)
-        if kind != END:
+        if kind != wire.END:
             raise self._failure(kind, payload)
         self.is_idle = True
 
@@ -170,20 +160,20 @@ class ReaderProcess:
             sink.start(form, format_)
             name = format_name(format_.writer)
         except BaseException:
-            self._channel.send((FORGET, b""), check=check)
+            self._channel.send((wire.FORGET, b""), check=check)
             self.is_idle = True
             raise
-        self._channel.send((FORMAT, name), check=check)
+        self._channel.send((wire.FORMAT, name), check=check)
 
     def _failure(self, kind: int, payload: bytes) -> Exception:
-        if kind == ERROR:
+        if kind == wire.ERROR:
             self.is_idle = True
             name, _, message = payload.decode().partition("\n")
             return _FAILURES[name](message)
         self.has_died = True
-        if kind == FULL:
+        if kind == wire.FULL:
             return NoRoom("a process for queries has no room for what was written")
-        if kind == MEMORY:
+        if kind == wire.MEMORY:
             return self._died("MemoryError")
         return EngineError(f"internal error: a query failed in the engine ({payload.decode()})")
 
@@ -225,20 +215,30 @@ class StoreCopy:
         self._before = before
         self._give_back = give_back
 
-    @property
-    def has_own_files(self) -> bool:
-        """Whether nothing that the broker writes can be seen in them."""
-        return self._process.folder is not None
+    def freeze(self, undo: QuadDelta | None, *, has_own_store: bool) -> None:
+        """Have it see this moment, or that before the change `undo`; `quiet` is held.
+
+        Without a store of its own it reads the broker's files, which it opens at its first question: that is asked now.
+
+        Raises:
+            StoreError: it can't.
+        """
+        if not has_own_store:
+            if undo is not None:
+                raise StoreError("a store on disk can't look back")
+            sink = Boolean()
+            self.answer(Question("ASK {}"), sink.choose, sink, lambda: None)
+        elif undo is not None:
+            try:
+                self._before += ((wire.CHANGES, encode_change([undo.undone()])),)
+            except MalformedRequest as error:
+                raise StoreError(f"a copy can't look back: {error.description}") from error
+            self._process.is_stale = True  # it is of no use to others
 
     def answer(self, question: Question, choose: Choose, sink: Sink, check: Check) -> None:
         """See `ReaderProcesses.answer`; where it raises, there may be no more answers."""
         before, self._before = self._before, ()
         self._process.answer(question, before, choose, sink, check)
-
-    def tell(self, frame: Frame) -> None:
-        """Send this before the next question; then the process is of no use to others."""
-        self._before = (*self._before, frame)
-        self._process.is_stale = True
 
     def close(self) -> None:
         """Let others have the process."""

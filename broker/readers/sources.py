@@ -22,7 +22,6 @@ from .child import Child
 from .forking import fork, held
 from .memory import MemoryLimit
 from .process import ReaderProcess
-from .question import Boolean, Question
 from .wire import CHANGES, REOPEN
 
 if TYPE_CHECKING:
@@ -34,7 +33,6 @@ if TYPE_CHECKING:
     from triplewire.broker.model import QuadDelta
     from triplewire.broker.runtime.threads import FairLock
 
-    from .process import StoreCopy
     from .question import Check
     from .wire import Channel, Frame
 
@@ -71,13 +69,6 @@ class Source(Protocol):
         """What a process must be sent that has not seen these changes; None where a new one is the better way."""
         ...
 
-    def freeze(self, copy: StoreCopy, undo: QuadDelta | None) -> None:
-        """Have a process see this moment, or that before the change `undo`; `quiet` is held.
-
-        Raises:
-            StoreError: it can't.
-        """
-
 
 class ForkedStore:
     """A store in memory; each process is a copy of this one."""
@@ -111,11 +102,6 @@ class ForkedStore:
         del process
         return _changes(deltas, _QUAD_S, _FORK_FACTOR * self._fork_s)
 
-    def freeze(self, copy: StoreCopy, undo: QuadDelta | None) -> None:
-        """See `Source`."""
-        if undo is not None:
-            _look_back(copy, undo)
-
 
 def _changes(deltas: list[QuadDelta], quad_s: float, within_s: float) -> tuple[Frame, ...] | None:
     """What tells a process of them; None where that would take longer."""
@@ -134,13 +120,6 @@ def _changes(deltas: list[QuadDelta], quad_s: float, within_s: float) -> tuple[F
         return None
 
 
-def _look_back(copy: StoreCopy, undo: QuadDelta) -> None:
-    try:
-        copy.tell((CHANGES, encode_change([undo.undone()])))
-    except MalformedRequest as error:
-        raise StoreError(f"a copy can't look back: {error.description}") from error
-
-
 class OpenedStore:
     """A store on disk; each process is a new one that opens files, as a copy can't have RocksDB's threads.
 
@@ -150,10 +129,8 @@ class OpenedStore:
 
     shares_memory = False
 
-    def __init__(
-        self, path: Path, quiet: FairLock | None = None, store: Callable[[], pyoxigraph.Store] | None = None
-    ) -> None:
-        """Without `store` the broker's files are read; `quiet` is held by whoever writes into it."""
+    def __init__(self, path: Path, quiet: FairLock, store: Callable[[], pyoxigraph.Store]) -> None:
+        """`store` is in the files at `path`; `quiet` is held by whoever writes into it."""
         self._path = path
         self._quiet = quiet
         self._store = store
@@ -181,15 +158,13 @@ class OpenedStore:
             raise StoreError(f"no process can be made: {error.strerror}") from error
         finally:
             its.close()
-        with contextlib.nullcontext() if check is None or self._quiet is None else held(self._quiet, check):
+        with contextlib.nullcontext() if check is None else held(self._quiet, check):
             has_own = self._back_up(folder)
             backlog = Backlog(pending if has_own else None)
             join(ReaderProcess(process, ours, backlog, memory_bytes, folder if has_own else None))
 
     def _back_up(self, folder: Path) -> bool:
         """Whether there are files for one process alone now."""
-        if self._store is None:
-            return False
         store = self._store()  # where there is none, the files can't be believed either
         try:
             folder.parent.mkdir(exist_ok=True)
@@ -204,14 +179,3 @@ class OpenedStore:
         if process.folder is None:
             return ((REOPEN, b""),) if deltas else ()
         return _changes(deltas, _DISK_QUAD_S, _OPEN_S)
-
-    def freeze(self, copy: StoreCopy, undo: QuadDelta | None) -> None:
-        """See `Source`.  The broker's files are opened at the first question."""
-        if copy.has_own_files:
-            if undo is not None:
-                _look_back(copy, undo)
-            return
-        if undo is not None:
-            raise StoreError("a store on disk can't look back")
-        sink = Boolean()
-        copy.answer(Question("ASK {}"), sink.choose, sink, lambda: None)

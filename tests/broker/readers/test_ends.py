@@ -177,7 +177,7 @@ def test_files_that_are_not_there(tmp_path):
     import pyoxigraph
 
     world = World(tmp_path / "store", [])
-    world.source._path, world.source._store = tmp_path / "other", None
+    world.source._path, world.source._back_up = tmp_path / "other", lambda _: False
     with pytest.raises(OSError, match="No such file"):
         world.answer("ASK {}")
     store = pyoxigraph.Store(str(tmp_path / "other"))
