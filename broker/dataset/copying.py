@@ -6,6 +6,8 @@ so the broker goes on beside it.
 
 from __future__ import annotations
 
+import shutil
+from contextlib import contextmanager
 from typing import IO, TYPE_CHECKING
 
 import pyoxigraph
@@ -18,7 +20,7 @@ from triplewire.broker.model import QuadDelta
 from .delta_writer import write_delta
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Iterator
 
     from pyoxigraph import BlankNode, NamedNode
 
@@ -26,19 +28,16 @@ if TYPE_CHECKING:
 _BLOCK_BYTES = 4 * 1024 * 1024
 
 
-def copy_of(store: pyoxigraph.Store, check: Callable[[], None]) -> tuple[pyoxigraph.Store, int]:
-    """The copy, and how many quads it has.  `check` is called now and then, and stops the copying by raising.
+def copy_of(store: pyoxigraph.Store, check: Callable[[], None]) -> pyoxigraph.Store:
+    """The copy.  `check` is called now and then, and stops the copying by raising.
 
     Raises:
         StoreError: Oxigraph failed.
     """
-
-    def read(loader: _Loader) -> list[NamedNode | BlankNode]:
+    with _loading(check) as loader:
         graphs = list(store.named_graphs())
         store.dump(loader, format=RdfFormat.N_QUADS)  # type: ignore[arg-type]  # write() and flush() are enough
-        return graphs
-
-    return _filled(read, check)
+        return loader.finish(graphs)
 
 
 def copy_from(
@@ -49,29 +48,17 @@ def copy_from(
     Raises:
         StoreError: Oxigraph failed.
     """
-
-    def read(loader: _Loader) -> Iterable[NamedNode | BlankNode]:
-        while data := file.read(_BLOCK_BYTES):
-            loader.write(data)
-        return graphs
-
-    return _filled(read, check)[0]
+    with _loading(check) as loader:
+        shutil.copyfileobj(file, loader, _BLOCK_BYTES)
+        return loader.finish(graphs)
 
 
-def _filled(
-    read: Callable[[_Loader], Iterable[NamedNode | BlankNode]], check: Callable[[], None]
-) -> tuple[pyoxigraph.Store, int]:
-    """A store with what `read` writes, and the graphs that it returns."""
-    copy = pyoxigraph.Store()
-    loader = _Loader(copy, check)
+@contextmanager
+def _loading(check: Callable[[], None]) -> Iterator[_Loader]:
     try:
-        graphs = read(loader)
-        loader.close()
-        for graph in graphs:  # those without a quad are in no line
-            copy.add_graph(graph)
+        yield _Loader(check)
     except (OSError, RuntimeError, SyntaxError, ValueError) as error:
         raise StoreError(f"the store could not be copied: {error!s:.300}") from error
-    return copy, loader.quads
 
 
 def bring_forward(store: pyoxigraph.Store, deltas: Iterable[QuadDelta]) -> int:
@@ -97,11 +84,10 @@ def difference(old: pyoxigraph.Store, new: pyoxigraph.Store) -> QuadDelta:
 
 
 class _Loader:
-    """A binary file to Oxigraph, that loads what is written."""
+    """A binary file to Oxigraph, that loads what is written into a new store."""
 
-    def __init__(self, store: pyoxigraph.Store, check: Callable[[], None]) -> None:
-        self.quads = 0
-        self._store = store
+    def __init__(self, check: Callable[[], None]) -> None:
+        self._store = pyoxigraph.Store()
         self._check = check
         self._parts: list[bytes] = []
         self._size = 0
@@ -115,11 +101,14 @@ class _Loader:
         return len(data)
 
     def flush(self) -> None:
-        """Nothing: `close` does it."""
+        """Nothing: `finish` does it."""
 
-    def close(self) -> None:
-        """Load what is left."""
+    def finish(self, graphs: Iterable[NamedNode | BlankNode]) -> pyoxigraph.Store:
+        """The store, with what is left to load, and with these graphs: those without a quad are in no line."""
         self._load()
+        for graph in graphs:
+            self._store.add_graph(graph)
+        return self._store
 
     def _load(self) -> None:
         self._check()
@@ -130,4 +119,3 @@ class _Loader:
         plain, labeled = by_blank_nodes(whole)
         load_plain(self._store, plain)
         load_labeled(self._store, labeled)
-        self.quads += whole.count(b"\n")

@@ -30,18 +30,10 @@ from triplewire.broker.journal.snapshot_writer import Draft, write_draft
 from triplewire.broker.readers.forking import FILE, run_forked
 from triplewire.broker.runtime.threads import FairLock
 
+from . import disk
 from .churn import Churn
 from .copying import copy_from, copy_of
 from .delta_writer import with_implied, write_alone, write_delta
-from .disk import (
-    catch_up,
-    check_room,
-    open_for_reading,
-    open_store,
-    read_position,
-    remove_position,
-    write_position,
-)
 from .keeping import Keeper
 
 if TYPE_CHECKING:
@@ -195,10 +187,10 @@ class Dataset:
         self._failed = True
         if self._refused_delta is None:
             self._refused_delta = delta
-            position = read_position(kept.directory)
+            position = disk.read_position(kept.directory)
             if position is not None:
                 self._replay_from = position.sequence
-            remove_position(kept.directory)
+            disk.remove_position(kept.directory)
             self._store = self._believed(self._store)
             for swapped in self._swapped:
                 swapped()
@@ -228,17 +220,17 @@ class Dataset:
             raise StoreError(self._refused or "the store is opened again in a moment")
         path = kept.directory / "store"
         try:
-            check_room(path)
+            disk.check_room(path)
         except OSError as error:
             raise StoreError(f"the store can't be opened again: {error}") from error
-        position, refused = read_position(kept.directory), self._refused_delta
+        position, refused = disk.read_position(kept.directory), self._refused_delta
         began = time.monotonic()
         store = self._store = None
         gc.collect()  # the files are let go of with the last reference
         try:
-            store = open_store(path)
+            store = disk.open_store(path)
             with kept.journal.read(self._replay_from if position is None else position.sequence) as reader:
-                catch_up(store, reader)
+                disk.catch_up(store, reader)
             if refused is not None:
                 write_delta(store, refused.undone())
         except StoreError as error:
@@ -248,7 +240,7 @@ class Dataset:
             log.warning("= the store was opened again after a failure")
             return
         if store is None:  # else some records were carried out anew, and what is there is an old state
-            self._store = self._believed(open_for_reading(path))
+            self._store = self._believed(disk.open_for_reading(path))
         store = None  # it has the files
         # Others want the core, too: however many updates come, it tries for a fifth of its time
         self._revive_at = time.monotonic() + 4 * (time.monotonic() - began)
@@ -458,10 +450,10 @@ class Dataset:
         kept.journal.sync()  # the store must not be ahead of it
         try:
             self.store.flush()
-            write_position(kept.directory, sequence)
+            disk.write_position(kept.directory, sequence)
         except OSError as error:
             self._failed = True
-            raise StoreError(f"flushing the store failed: {' '.join(str(error).split())[:300]}") from error
+            raise disk.failure("flushing the store failed", error) from error
         self._flushed = sequence
 
     def snapshot(self) -> int:
@@ -474,8 +466,7 @@ class Dataset:
             raise StoreError("nothing is kept: there is no directory (store.data)")
         began = time.monotonic()
         self.flush()  # the journal lets go of what the store's files may lack
-        kept = self.kept
-        made = checkpoint(kept.journal, self.store, kept.config, time.time(), self._draft)
+        made = checkpoint(self.kept.journal, self.store, self.kept.config, time.time(), self._draft)
         self.upkeep.snapshots += 1
         self.upkeep.snapshot_s = time.monotonic() - began
         return made.manifest.sequence
@@ -493,9 +484,7 @@ class Dataset:
                 self.store.optimize()
             except OSError as error:
                 self._failed = True
-                raise StoreError(
-                    f"compacting the store failed: {' '.join(str(error).split())[:300]}"
-                ) from error
+                raise disk.failure("compacting the store failed", error) from error
             self.churn.renewed(dead)
         else:
             self._swap(dead)
@@ -541,7 +530,7 @@ class Dataset:
 
     def _copy(self) -> pyoxigraph.Store:
         if not self.is_copied:
-            return copy_of(self.store, self._check)[0]
+            return copy_of(self.store, self._check)
         # Beside the data, where there is room; without a name, so that nothing is left of it however this process ends
         folder = self.kept.directory if self.kept is not None else None
         try:
@@ -605,13 +594,12 @@ class Dataset:
                     self.flush()
             finally:
                 kept, self.kept = self.kept, None
-                self._store = self._retired = (
-                    None  # Oxigraph has no close: the last reference lets its files go
-                )
+                # Oxigraph has no close: the last reference lets its files go
+                self._store = self._retired = None
                 if kept is not None:
                     kept.journal.close()
                     if kept.flush_s is not None and self._refused_delta is None:
-                        write_position(kept.directory, self._flushed, ended_well=True)
+                        disk.write_position(kept.directory, self._flushed, ended_well=True)
 
 
 def _free_bytes(directory: Path) -> int | None:

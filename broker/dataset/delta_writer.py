@@ -16,7 +16,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.quad_lines import graphs_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     import pyoxigraph
     from pyoxigraph import Quad
@@ -71,7 +71,8 @@ def write_alone(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         for quad in delta.deleted:
             store.remove(quad)
         if len(delta.inserted) > _FEW:
-            for some in _in_parts(delta.inserted):
+            rest = iter(delta.inserted)
+            while some := list(islice(rest, _PART)):
                 store.extend(some)
         else:
             for quad in delta.inserted:
@@ -84,11 +85,6 @@ def write_alone(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         for quad in delta.deleted:
             store.add(quad)
         raise StoreError(f"the store could not be written: {error!s:.300}") from error
-
-
-def _in_parts(quads: Iterable[Quad]) -> Iterator[list[Quad]]:
-    rest = iter(quads)
-    return iter(lambda: list(islice(rest, _PART)), [])
 
 
 def _write_mixed(store: pyoxigraph.Store, delta: QuadDelta) -> None:
@@ -125,7 +121,7 @@ def _operations(delta: QuadDelta) -> tuple[list[str], Functions]:
         deleted = _data(quad for quad in delta.deleted if _is_plain(quad))
         inserted = _data(quad for quad in delta.inserted if _is_plain(quad))
         if odd_deleted or odd_inserted:
-            operations, functions = _odd(odd_deleted, odd_inserted)
+            operations, functions = _by_variables(odd_deleted, odd_inserted)
     if deleted:
         operations.append(f"DELETE DATA {{ {deleted} }}")
     if inserted:
@@ -150,28 +146,19 @@ def _pattern(triple: str, graph: object, name: str) -> str:
     return f"{triple} ." if isinstance(graph, DefaultGraph) else f"GRAPH {name} {{ {triple} }}"
 
 
-def _odd(deleted: Sequence[Quad], inserted: Sequence[Quad]) -> tuple[list[str], Functions]:
-    terms = {
-        term: f"?t{number}"
-        for number, term in enumerate(
-            dict.fromkeys(
-                term
-                for quad in (*deleted, *inserted)
-                for term in (quad.subject, quad.object, quad.graph_name)
-                if not isinstance(term, NamedNode | Literal | DefaultGraph)
-            )
+def _by_variables(deleted: Sequence[Quad], inserted: Sequence[Quad]) -> tuple[list[str], Functions]:
+    """One operation: constants as they are, and a variable for each term that needs one; by rows where those are many."""
+    terms = list(
+        dict.fromkeys(
+            term
+            for quad in (*deleted, *inserted)
+            for term in (quad.subject, quad.object, quad.graph_name)
+            if not isinstance(term, NamedNode | Literal | DefaultGraph)
         )
-    }
-    if len(terms) <= _VARIABLES:
-        return _by_variables(deleted, inserted, terms)
-    return _by_rows(deleted, inserted)
-
-
-def _by_variables(
-    deleted: Sequence[Quad], inserted: Sequence[Quad], variables: dict[Any, str]
-) -> tuple[list[str], Functions]:
-    """One operation: constants as they are, and a variable for each term that needs one."""
-    terms = list(variables)
+    )
+    if len(terms) > _VARIABLES:
+        return _by_rows(deleted, inserted)
+    variables: dict[object, str] = {term: f"?t{number}" for number, term in enumerate(terms)}
 
     def name(term: object) -> str:
         return variables.get(term) or str(term)
@@ -186,9 +173,7 @@ def _by_variables(
             for quad in quads
         )
 
-    bound = " ".join(
-        f"BIND({_TERM}({number}) AS {variable})" for number, variable in enumerate(variables.values())
-    )
+    bound = " ".join(f"BIND({_TERM}({number}) AS ?t{number})" for number in range(len(terms)))
     operation = f"DELETE {{ {template(deleted)} }} INSERT {{ {template(inserted)} }} WHERE {{ {bound} }}"
     return [operation], {_TERM: lambda number: terms[int(number.value)]}
 

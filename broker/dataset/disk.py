@@ -41,7 +41,7 @@ def open_store(path: Path) -> pyoxigraph.Store:
         path.mkdir(parents=True, exist_ok=True)
         return pyoxigraph.Store(str(path))
     except OSError as error:
-        raise _failed(path, error) from error
+        raise failure(f"the store in {path} can't be opened", error) from error
 
 
 def check_room(path: Path) -> None:
@@ -73,8 +73,9 @@ def catch_up(store: pyoxigraph.Store, records: Iterable[Record]) -> None:
         write_delta(store, record.delta())
 
 
-def _failed(path: Path, error: OSError) -> StoreError:
-    return StoreError(f"the store in {path} can't be opened: {' '.join(str(error).split())[:300]}")
+def failure(what: str, error: OSError) -> StoreError:
+    """What failed, and RocksDB's words for it in one short line."""
+    return StoreError(f"{what}: {' '.join(str(error).split())[:300]}")
 
 
 @dataclass(frozen=True, slots=True)

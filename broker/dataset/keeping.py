@@ -63,19 +63,12 @@ class Keeper:
         try:
             work()
         except Exception as error:
-            reason = (
-                error.description
-                if isinstance(error, StoreError)
-                else f"{type(error).__name__}: {error!s:.300}"
-            )
+            reason = f"{type(error).__name__}: {error!s:.300}"
+            if isinstance(error, StoreError):
+                reason = error.description
             if reason != self.problems.get(part):
-                log.log(
-                    logging.ERROR,
-                    "! %s failed: %s",
-                    what,
-                    reason,
-                    exc_info=not isinstance(error, StoreError | OSError),
-                )
+                is_bug = not isinstance(error, StoreError | OSError)
+                log.log(logging.ERROR, "! %s failed: %s", what, reason, exc_info=is_bug)
             self.problems[part] = reason
             self._dataset.upkeep.failures += 1
             return False

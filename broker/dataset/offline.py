@@ -23,7 +23,6 @@ from .opening import open_dataset
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
-    from types import TracebackType
 
     from pyoxigraph import RdfFormat
 
@@ -31,23 +30,18 @@ CLIENT = "load"
 _AT_ONCE = 10_000
 
 
-def engine_of(directory: Path) -> str:
-    """The engine whose files are there; the one in memory where there are none."""
-    return "disk" if (directory / "store").is_dir() else "memory"
-
-
 class OfflineLoad:
     """Holds the directory while files are loaded; a context manager."""
 
     def __init__(self, directory: Path, engine: str | None = None) -> None:
-        """Opens the directory.
+        """Opens the directory; without `engine`, with the one whose files are there, or the one in memory.
 
         Raises:
             StoreError: a broker has it, or its files can't be read or written.
             JournalDamaged: what is kept can't be trusted.
         """
         self._directory = directory
-        engine = engine or engine_of(directory)
+        engine = engine or ("disk" if (directory / "store").is_dir() else "memory")
         self._dataset = open_dataset(StoreConfig(data=str(directory), engine=engine), JournalConfig())
         assert self._dataset.kept is not None
         journal = self._dataset.kept.journal
@@ -103,9 +97,7 @@ class OfflineLoad:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         try:
             if self._loaded:
                 self._dataset.snapshot()

@@ -94,8 +94,8 @@ def _in_memory(directory: Path, journal: Journal, config: JournalConfig) -> pyox
     path = directory / "store"
     if not _has_history(directory, journal) and path.is_dir():
         log.info("= %s came without a journal: it is read into memory", path)
-        store, quads = copy_of(open_store(path), lambda: None)
-        if quads:
+        store = copy_of(open_store(path), lambda: None)
+        if len(store):
             checkpoint(journal, store, config, time.time())
         return store
     store = pyoxigraph.Store()

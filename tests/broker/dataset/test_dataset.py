@@ -66,9 +66,9 @@ def test_a_copy_is_what_was_copied(first, second):
     dataset = in_memory()
     for delta in first.deltas:
         dataset.write(delta)
-    copy, quads = copy_of(dataset.store, lambda: None)
+    copy = copy_of(dataset.store, lambda: None)
     assert World.of(copy) == first.worlds[-1]
-    assert quads == len(first.worlds[-1].quads)
+    assert len(copy) == len(first.worlds[-1].quads)
     for delta in second.deltas:
         dataset.write(delta)
     assert World.of(copy) == first.worlds[-1]
@@ -194,7 +194,7 @@ def test_what_the_disk_engine_refused_and_kept_is_taken_back(tmp_path, monkeypat
     dataset.flush()
     with monkeypatch.context() as broken:
         broken.setattr(module.Dataset, "_put", refused)
-        broken.setattr(module, "check_room", full)
+        broken.setattr(module.disk, "check_room", full)
         with pytest.raises(StoreError, match="full"):
             dataset.write(replacement(2))
         with pytest.raises(StoreError, match="not open"):  # what it has must not be read

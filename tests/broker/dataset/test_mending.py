@@ -142,7 +142,7 @@ def test_an_old_state_is_not_read(tmp_path, monkeypatch):
 
     with monkeypatch.context() as failure:
         failure.setattr(module.Dataset, "_put", refuse)
-        failure.setattr(module, "catch_up", begun)
+        failure.setattr(module.disk, "catch_up", begun)
         with pytest.raises(StoreError, match="full"):
             dataset.write(replacement(6))
         with pytest.raises(StoreError, match="not open"):
