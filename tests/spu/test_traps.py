@@ -161,7 +161,8 @@ def each_key_counts_its_rows(monkeypatch):
     def wrong(self, dataset):
         bag = Counter()
         for keys in self._keys:
-            answer = dataset.evaluate(self._asked, keys)
+            query, place = self._restricted(tuple(keys))
+            answer = dataset.evaluate(query, [keys], place)
             self.places = {name: place for place, name in enumerate(answer.vars)}
             bag.update(answer.rows)
         return bag
