@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left, bisect_right
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from .numbers import NEAR, asked, holds, number
@@ -23,41 +24,24 @@ if TYPE_CHECKING:
     from .numbers import Number
 
 
+@dataclass(slots=True)
 class Case:
     """One query of a shape: its constants, its columns of the general query, and their names; what its rows meet.
 
     It is looked up so often that it knows its hash.
     """
 
-    __slots__ = ("_hash", "columns", "conditions", "constants", "names")
+    _hash: int = field(init=False, repr=False)  # the first to be compared
+    constants: tuple[Term, ...]
+    columns: tuple[Variable | Term, ...]
+    names: tuple[str, ...]
+    conditions: tuple[Condition, ...] = ()
 
-    def __init__(
-        self,
-        constants: tuple[Term, ...],
-        columns: tuple[Variable | Term, ...],
-        names: tuple[str, ...],
-        conditions: tuple[Condition, ...] = (),
-    ) -> None:
-        self.constants = constants
-        self.columns = columns
-        self.names = names
-        self.conditions = conditions
-        self._hash = hash((constants, columns, names, conditions))
+    def __post_init__(self) -> None:
+        self._hash = hash((self.constants, self.columns, self.names, self.conditions))
 
     def __hash__(self) -> int:
         return self._hash
-
-    def __eq__(self, other: object) -> bool:
-        if self is other:
-            return True
-        return (
-            isinstance(other, Case)
-            and self._hash == other._hash
-            and self.constants == other.constants
-            and self.columns == other.columns
-            and self.names == other.names
-            and self.conditions == other.conditions
-        )
 
 
 class Cases:
@@ -187,10 +171,9 @@ class _Sorted:
             return
         if value.exact is not None:
             yield from self._exact.met(value.exact, operator)
-            yield from self._doubles.met_nearly(value.near, operator, term)
         else:
             yield from self._exact.met_nearly(value.near, operator, term)
-            yield from self._doubles.met_nearly(value.near, operator, term)
+        yield from self._doubles.met_nearly(value.near, operator, term)
 
 
 class _List:

@@ -20,15 +20,14 @@ if TYPE_CHECKING:
 
     from triplewire.broker.model import Query
     from triplewire.spu.analysis.analysis import Analysis
-    from triplewire.spu.analysis.occurrence import Occurrence, Place
+    from triplewire.spu.analysis.occurrence import Occurrence
     from triplewire.spu.analysis.timing import Timing
     from triplewire.spu.units.unit import Spu
 
 
 EVERY_CHANGE = "every change"
-EVERY_S = (
-    10.0  # how often an answer is looked at whose next change by time is not foreseen, if nothing else is set
-)
+# How often an answer is looked at whose next change by time is not foreseen, if nothing else is set.
+EVERY_S = 10.0
 _UNITS = ((86400, "d"), (3600, "h"), (60, "min"), (1, "s"))
 # The ways, as short words: see `choice`.
 METHODS = ("joined", "keyed", "counted", "grouped", "sliced", "constructed", "whole")
@@ -81,8 +80,8 @@ def by_time(timing: Timing | None, sparql: str, every_s: float) -> str:
     assert clock is not None, "it has a timing"
     found = [f"NOW() is ?{name}{_later(after)}" for name, after in sorted(clock.turnings) if timing.sources]
     found += [f"a new {part} begins" for part in sorted({period.part for period in timing.periods})]
-    words = [f"; changes with time when {' or '.join(found)}"] if found else []
-    return "".join([*words, *([] if timing.foreseen else [f"; looked at every {every_s:g} s"])])
+    words = f"; changes with time when {' or '.join(found)}" if found else ""
+    return words if timing.foreseen else f"{words}; looked at every {every_s:g} s"
 
 
 def _later(after: int) -> str:
@@ -123,11 +122,8 @@ def explanation(
     if analyse is None:
         return Explanation(explained(None, None), (EVERY_CHANGE,))
     found = analyse(query)
-    if found.anything:
-        return Explanation(explain(found, analyse, every_s), (EVERY_CHANGE,))
-    return Explanation(
-        explain(found, analyse, every_s), tuple(dict.fromkeys(map(_pattern, found.occurrences)))
-    )
+    patterns = [EVERY_CHANGE] if found.anything else map(_pattern, found.occurrences)
+    return Explanation(explain(found, analyse, every_s), tuple(dict.fromkeys(patterns)))
 
 
 def _pattern(occurrence: Occurrence) -> str:
@@ -137,8 +133,4 @@ def _pattern(occurrence: Occurrence) -> str:
         names = [f"<{graph.value}>" for graph in sorted(occurrence.graphs.named, key=str)]
         where = "in " + " or ".join([*(["the default graph"] if occurrence.graphs.unnamed else []), *names])
     places = (occurrence.subject, occurrence.predicate, occurrence.object)
-    return f"{' '.join(map(_place, places))} {where}"
-
-
-def _place(place: Place) -> str:
-    return "_" if place is None else str(place)
+    return " ".join([*("_" if place is None else str(place) for place in places), where])

@@ -76,22 +76,15 @@ def holds(term: Term | None, comparison: str, with_: Term) -> bool:
         left, right = number(term), number(with_)
     except ValueError:
         return asked(term, comparison, with_)
-    if left is None:
-        return False if right is not None else asked(term, comparison, with_)
-    if right is None or is_near(left, right):
+    if right is None:
         return asked(term, comparison, with_)
+    if left is None:
+        return False
     if left.exact is not None and right.exact is not None:
         return bool(OPERATORS[comparison](left.exact, right.exact))
+    if math.isclose(left.near, right.near, rel_tol=NEAR):  # rounding could decide
+        return asked(term, comparison, with_)
     return bool(OPERATORS[comparison](left.near, right.near))
-
-
-def is_near(left: Number, right: Number) -> bool:
-    """Whether rounding could decide between the two."""
-    if left.exact is not None and right.exact is not None:
-        return False
-    if left.near == right.near:
-        return True
-    return math.isclose(left.near, right.near, rel_tol=NEAR)
 
 
 @lru_cache(maxsize=4096)

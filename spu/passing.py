@@ -18,6 +18,7 @@ from triplewire.broker.sparql.now import written
 from triplewire.spu.analysis.timing import sources_of
 
 from .moments import SECOND, Moments
+from .numbers import XSD
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator
@@ -50,7 +51,7 @@ class ClockDependence:
         self._analyse = analyse
         self._every = int(every_s * SECOND)
         self._plan = plan
-        self._planned: int | None = None
+        self.first: int | None = None  # the moment that was planned; read on any thread
         self._moments = Moments(timing.later)
         self._look: int | None = None
         self._stops = 0
@@ -93,19 +94,14 @@ class ClockDependence:
         self._stops -= 1
         self.planned()
 
-    @property
-    def first(self) -> int | None:
-        """The moment that was planned; on any thread."""
-        return self._planned
-
     def planned(self, *, anew: bool = False) -> None:
         """Say when there is something to do, where that is earlier than was said; or `anew`, as that was forgotten."""
         if anew:
-            self._planned = None
-        first = self.next
-        if first is not None and (self._planned is None or first < self._planned):
-            self._planned = first
-            self._plan(first)
+            self.first = None
+        due = self.next
+        if due is not None and (self.first is None or due < self.first):
+            self.first = due
+            self._plan(due)
 
     # --- times ------------------------------------------------------------------------------------------------------
 
@@ -213,9 +209,8 @@ def _anywhere(source: Source) -> str:
 
 
 def _times(source: Source, since: str) -> str:
-    xsd = "http://www.w3.org/2001/XMLSchema#"
     # A comparison without an answer is that of a time without a zone, or of no time
-    kinds = f"<{xsd}dateTime>, <{xsd}date>, <{xsd}string>"
+    kinds = f"<{XSD}dateTime>, <{XSD}date>, <{XSD}string>"
     return (
         f"SELECT DISTINCT ?time {{ {_anywhere(source)}"
         f" FILTER(COALESCE(?time >= {since}, DATATYPE(?time) IN ({kinds}))) }}"

@@ -49,21 +49,6 @@ class Mask(NamedTuple):
     object: Term | None
     graph: GraphPlace
 
-    def matches(self, quad: Quad) -> bool:
-        """Whether the quad meets it."""
-        return (
-            self.subject in {None, quad.subject}
-            and self.predicate in {None, quad.predicate}
-            and self.object in {None, quad.object}
-            and self.graph in _graphs(quad)
-        )
-
-
-def _graphs(quad: Quad) -> tuple[GraphPlace, ...]:
-    if isinstance(quad.graph_name, DefaultGraph):
-        return (Graphs.DEFAULT, Graphs.ANY)
-    return (quad.graph_name, Graphs.NAMED, Graphs.ANY)
-
 
 class Router(Generic[K]):
     """Keys by the masks they were added with; adding and removing cost as much as there are masks."""
@@ -73,9 +58,6 @@ class Router(Generic[K]):
         # How many masks there are of each combination of places, so that no other is looked up.
         self._combinations: Counter[_Combination] = Counter()
         self._partly: dict[_Combination, dict[_Part, _PartIndex[K]]] = {}
-
-    def __len__(self) -> int:
-        return len(self._keys)
 
     def add(self, key: K, masks: Iterable[Mask]) -> None:
         """From now on, what meets one of `masks` leads to `key`."""

@@ -108,9 +108,8 @@ class Best(Generic[V]):
         self._greatest = greatest
         self._kind = kind
         self._floor = None if floor is None else ordered(floor).key
-        self._beyond: list[
-            tuple[Any, V, int]
-        ] = []  # sorted by the key; of equal ones the first stays the first
+        # Sorted by the key; of equal ones the first stays the first.
+        self._beyond: list[tuple[Any, V, int]] = []
         self._there: dict[V, int] = {}  # some of those on the floor
 
     def change(self, term: Term | None, thing: V, count: int) -> None:

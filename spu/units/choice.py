@@ -25,7 +25,7 @@ from .construct import taken_apart
 from .constructed import ConstructedSpu
 from .grouped import GroupedSpu
 from .joined import JoinedRows
-from .keyed import KeyedRows
+from .keyed import WHOLE_IN_KEYS, KeyedRows
 from .reached import TouchedKeys
 from .shaped import ShapedSpu
 from .sliced import SlicedSpu, without_slice
@@ -118,10 +118,9 @@ def _shaped(
         is_select = form is QueryForm.SELECT and general.group_keys is None
         return _kept(general) if is_select and shared is None else None
     if lifted:
-        whole_in_keys = _WHOLE_SHAPE_IN_KEYS
-        return (
-            ShapedSpu(_way(general, most_rows, whole_in_keys), lifted, form) if _is_keyed(general) else None
-        )
+        if not _is_keyed(general):
+            return None
+        return ShapedSpu(_way(general, most_rows, _WHOLE_SHAPE_IN_KEYS), lifted, form)
     return ShapedSpu(_way(general, most_rows), (), form) if _is_mostly_keyed(general) else None
 
 
@@ -149,14 +148,14 @@ def _kept(general: Analysis) -> GroupedSpu | None:
     return GroupedSpu(general, (key,), TouchedKeys(general, key), ())
 
 
-def _way(analysis: Analysis, most_rows: int, whole_in_keys: int | None = None) -> Changes:
+def _way(analysis: Analysis, most_rows: int, whole_in_keys: int = WHOLE_IN_KEYS) -> Changes:
     pattern = analysis.pattern
     if pattern is not None and analysis.is_plain and len(pattern.triples) <= _MOST_JOINED:
         compared = analysis.compared
         if compared is not None:
             joined = JoinedRows(pattern, most_rows)
             return TimedRows(joined, KeyedRows(analysis), compared) if compared else joined
-    return KeyedRows(analysis) if whole_in_keys is None else KeyedRows(analysis, whole_in_keys)
+    return KeyedRows(analysis, whole_in_keys)
 
 
 def _is_keyed(analysis: Analysis) -> bool:
@@ -169,7 +168,6 @@ def _is_mostly_keyed(analysis: Analysis) -> bool:
     return (
         not analysis.anything
         and not analysis.wellness
-        and bool(analysis.occurrences)
         and any(one.columns for one in analysis.occurrences)
         and not any(one.closure and one.is_any for one in analysis.occurrences)
         and "<<" not in analysis.query.sparql

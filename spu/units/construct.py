@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from pyoxigraph import BlankNode, NamedNode, Triple
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from triplewire.broker.sparql.lexer import Token
 
 _MARK = "urn:x-triplewire:variable:"
-_VARS = ("subject", "predicate", "object")
+TRIPLE_VARS = ("subject", "predicate", "object")
 _MAKERS = frozenset({"[", "(", "<<", "{|", "~"})  # each makes a blank node, or can
 
 
@@ -81,13 +81,13 @@ def taken_apart(query: Query) -> tuple[Query, Template] | None:
     return solutions, Template(Query(template), tuple(used), has_blanks=has_blanks)
 
 
+@dataclass(frozen=True, slots=True)
 class StableConstruct:
     """A CONSTRUCT query with blank nodes in its template, evaluated by its solutions."""
 
-    def __init__(self, query: Query, solutions: Query, template: Template) -> None:
-        self._query = query
-        self._solutions = solutions
-        self._template = template
+    query: Query
+    solutions: Query
+    template: Template
 
     @classmethod
     def of(cls, query: Query) -> StableConstruct | None:
@@ -102,17 +102,17 @@ class StableConstruct:
             BrokerError: the query can't be evaluated.
         """
         try:
-            self._template.read(dataset)
-            answer = dataset.evaluate(self._solutions)
+            self.template.read(dataset)
+            answer = dataset.evaluate(self.solutions)
         except RequestError:
-            return dataset.evaluate(self._query)  # what is wrong is told of the sender's own text
+            return dataset.evaluate(self.query)  # what is wrong is told of the sender's own text
         seen: Counter[Row] = Counter()
         triples: dict[Row, None] = {}
         for row in answer.rows:
             seen[row] += 1
             values = dict(zip(answer.vars, row, strict=True))
-            triples.update(dict.fromkeys(self._template.filled(values, seen[row])))
-        return Bindings(_VARS, tuple(triples))
+            triples.update(dict.fromkeys(self.template.filled(values, seen[row])))
+        return Bindings(TRIPLE_VARS, tuple(triples))
 
 
 def _numbered(template: tuple[Row, ...]) -> tuple[Row, ...]:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Bindings, BindingsDelta, QueryForm
 
+from .construct import TRIPLE_VARS
 from .shaped import ShapedSpu
 
 if TYPE_CHECKING:
@@ -22,8 +23,6 @@ if TYPE_CHECKING:
 
     from .construct import Template
     from .unit import Changes
-
-_NAMES = ("subject", "predicate", "object")
 
 
 class Made(NamedTuple):
@@ -47,28 +46,20 @@ class ConstructedSpu(ShapedSpu):
         self._made: Made | None = None
         self._missed: list[tuple[Counter[Row], Counter[Row], Mapping[str, int]]] = []
 
-    @property
-    def can_begin(self) -> bool:
-        """See `ShapedSpu`."""
-        return True
-
     def load(self, query: Query, case: Case, dataset: Dataset) -> Made:  # noqa: ARG002 - there is one case
         """See `ShapedSpu`."""
         if self._made is not None:
             return self._made
-        answer = self._evaluate(dataset)
+        try:
+            self._template.read(dataset)
+            answer = dataset.evaluate(self._solutions)
+        except RequestError:
+            dataset.evaluate(self._query)  # what is wrong is told of the sender's own text
+            raise
         made = Made(Counter(), Counter())
         places = {name: place for place, name in enumerate(answer.vars)}
         self._count(Counter(answer.rows), places, made.triples, made.seen, 1)
         return made
-
-    def _evaluate(self, dataset: Dataset) -> Bindings:
-        try:
-            self._template.read(dataset)
-            return dataset.evaluate(self._solutions)
-        except RequestError:
-            dataset.evaluate(self._query)  # what is wrong is told of the sender's own text
-            raise
 
     def take(self, case: Case, loaded: Made, dataset: Dataset) -> Bindings:  # noqa: ARG002 - there is one case
         """See `ShapedSpu`."""
@@ -77,7 +68,7 @@ class ConstructedSpu(ShapedSpu):
             missed, self._missed = self._missed, []
             for came, went, places in missed:
                 self._change(self._made, came, went, places)
-        return Bindings(_NAMES, tuple(self._made.triples))
+        return Bindings(TRIPLE_VARS, tuple(self._made.triples))
 
     def after(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
         """See `ShapedSpu`."""
@@ -106,7 +97,7 @@ class ConstructedSpu(ShapedSpu):
             elif was + count == 0:
                 removed[triple] = 1
                 del made.triples[triple]
-        return BindingsDelta(_NAMES, added, removed)
+        return BindingsDelta(TRIPLE_VARS, added, removed)
 
     def _count(
         self, rows: Counter[Row], places: Mapping[str, int], into: Counter[Row], seen: Counter[Row], sign: int

@@ -68,6 +68,7 @@ class GroupedSpu(ShapedSpu):
         super().__init__(solutions, lifted, QueryForm.SELECT)
         aggregates = general.aggregates
         self._measures = None if aggregates is None else Measures(aggregates)
+        self.is_counted = aggregates is not None and all(one.function == "COUNT" for one in aggregates)
         self._lifted = tuple(map(Variable, lifted))
         self._keys = tuple(key for key in keys if key.value not in lifted)
         self.keys = keys
@@ -86,13 +87,6 @@ class GroupedSpu(ShapedSpu):
         # Of cases that are wanted, and about to be loaded.
         self._missed: dict[Case, dict[Key, Solutions]] = {}
         self._costs = Costs()
-
-    @property
-    def is_counted(self) -> bool:
-        """Whether it only counts."""
-        return self._measures is not None and all(
-            one.function == "COUNT" for one in self._measures.aggregates
-        )
 
     def leave(self, case: Case) -> None:
         """See `ShapedSpu`."""

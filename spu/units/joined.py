@@ -98,7 +98,8 @@ class JoinedRows:
         )
         graphs = pattern.graphs
         self._graphs = graphs
-        self._patterns = len(pattern.triples)
+        how = "one pattern" if len(pattern.triples) == 1 else "joined from the change outwards"
+        self.words = f"{how}, no query needed"
         self._each = graphs.is_each
         slots = {name: slot for slot, name in enumerate(names)}
         shown = {name: slot for name, slot in slots.items() if not name.startswith("_:")}
@@ -118,12 +119,6 @@ class JoinedRows:
         for predicate in {predicate for predicate, _ in starts}:
             own = [start for known, start in starts if known == predicate and known is not None]
             self._starts[predicate] = [*own, *for_any]
-
-    @property
-    def words(self) -> str:
-        """See `Changes`."""
-        how = "one pattern" if self._patterns == 1 else "joined from the change outwards"
-        return f"{how}, no query needed"
 
     def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
         """See `Changes`."""

@@ -34,8 +34,8 @@ class NaiveSpu:
     def first(self, dataset: Dataset) -> Bindings:
         """See `Spu`; evaluated once, so that NOW() or RAND() give every subscriber the same first results."""
         if self._answer is None:
-            self._keep(self._evaluate(dataset))
-        assert self._answer is not None
+            self._answer = self._evaluate(dataset)
+            self._bag = self._answer.bag()
         return self._answer
 
     def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
@@ -44,15 +44,10 @@ class NaiveSpu:
     def after(self, delta: QuadDelta | None, dataset: Dataset) -> BindingsDelta:  # noqa: ARG002 - any change is looked at
         """See `Spu`."""
         answer = self._evaluate(dataset)
-        previous = self._bag
         if self._answer is not None and answer.rows == self._answer.rows:
             return BindingsDelta(answer.vars, Counter(), Counter())
-        self._keep(answer)
+        previous, self._answer, self._bag = self._bag, answer, answer.bag()
         return BindingsDelta.between(answer.vars, previous, self._bag)
-
-    def _keep(self, answer: Bindings) -> None:
-        self._answer = answer
-        self._bag = answer.bag()
 
     def _evaluate(self, dataset: Dataset) -> Bindings:
         if self._construct is not None:

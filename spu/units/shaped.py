@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from itertools import chain
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from pyoxigraph import Literal, Variable
 
@@ -24,6 +24,9 @@ if TYPE_CHECKING:
     from triplewire.spu.analysis.analysis import Analysis
 
     from .unit import Changes
+
+    # The columns of a case, and their names.
+    Shown: TypeAlias = tuple[tuple[Variable | Term, ...], tuple[str, ...]]
 
 _TRUE, _FALSE = (Literal(True),), (Literal(False),)
 _BOOLEAN = ("boolean",)
@@ -39,19 +42,13 @@ class ShapedSpu:
 
     def __init__(self, changes: Changes, lifted: tuple[str, ...], form: QueryForm) -> None:
         self.way = changes
+        # Whether a case can be followed before what it needs is `load`ed.
+        self.can_begin = form is not QueryForm.ASK
         self._form = form
         self._cases = Cases(lifted)
-        self._columns: dict[
-            tuple[tuple[Variable | Term, ...], tuple[str, ...]],
-            tuple[tuple[Variable | Term, ...], tuple[str, ...]],
-        ] = {}
+        self._columns: dict[Shown, Shown] = {}
         # Of ASK: the query, and whether it was true.
         self._truths: dict[Case, tuple[Query, bool]] = {}
-
-    @property
-    def can_begin(self) -> bool:
-        """Whether a case can be followed before what it needs is `load`ed."""
-        return self._form is QueryForm.SELECT
 
     def load(self, query: Query, case: Case, dataset: Dataset) -> Any:
         """What has to be known of a case, as of one moment's dataset; on any thread.  Raises BrokerError.
@@ -74,9 +71,7 @@ class ShapedSpu:
             return Case((), *self._alike(analysis.projected, analysis.projected))
         return Case(lifted.constants, *self._alike(lifted.columns, analysis.projected), lifted.conditions)
 
-    def _alike(
-        self, columns: tuple[Variable | Term, ...], projected: tuple[Variable, ...]
-    ) -> tuple[tuple[Variable | Term, ...], tuple[str, ...]]:
+    def _alike(self, columns: tuple[Variable | Term, ...], projected: tuple[Variable, ...]) -> Shown:
         """Columns and names, once for all cases that have the same."""
         found = columns, tuple(variable.value for variable in projected)
         if len(self._columns) < _FEW:

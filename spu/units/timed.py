@@ -39,11 +39,7 @@ class TimedRows:
         self._conditions = conditions
         self._then = 0
         self.places: Mapping[str, int] = joined.places
-
-    @property
-    def words(self) -> str:
-        """See `Changes`."""
-        return self._joined.words
+        self.words = joined.words
 
     def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
         """See `Changes`."""

@@ -7,6 +7,7 @@ sums of doubles, whose last digit depends on the order, and values of several ki
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeAlias
 
 from pyoxigraph import Literal
@@ -156,17 +157,13 @@ def _changed(extreme: Extreme | None, term: Term, count: int) -> Extreme | None:
     return extreme
 
 
+@dataclass(slots=True, eq=False)
 class Group:
     """The rows that were told of a group; how many solutions it has, and their totals, as soon as it has changed."""
 
-    __slots__ = ("rows", "size", "totals")
-
-    def __init__(
-        self, rows: tuple[Row, ...] = (), size: int | None = None, totals: tuple[Totals, ...] = ()
-    ) -> None:
-        self.rows = rows
-        self.size = size
-        self.totals = totals
+    rows: tuple[Row, ...] = ()
+    size: int | None = None
+    totals: tuple[Totals, ...] = ()
 
 
 class Measures:
@@ -197,13 +194,12 @@ class Measures:
     def group(self, rows: tuple[Row, ...], measured: Row) -> Group:
         """From the columns behind the query's own."""
         size, *rest = measured
-        assert isinstance(size, Literal), "it is a number"
         totals = []
         for functions in self._functions:
             width = len(measuring(functions, ""))
             totals.append(Totals.measured(functions, rest[:width]))
             rest = rest[width:]
-        return Group(rows, int(size.value), tuple(totals))
+        return Group(rows, _whole(size), tuple(totals))
 
     def nothing(self) -> Group:
         """Without solutions."""

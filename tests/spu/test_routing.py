@@ -34,6 +34,18 @@ PLACES = (
 patterns_of_quads = st.builds(QuadPattern, *(st.none() | st.sampled_from(terms) for terms in PLACES))
 
 
+def matches(mask, quad):
+    """Whether the quad meets the mask, without any index."""
+    is_default = isinstance(quad.graph_name, DefaultGraph)
+    places = (Graphs.DEFAULT, Graphs.ANY) if is_default else (quad.graph_name, Graphs.NAMED, Graphs.ANY)
+    return (
+        mask.subject in {None, quad.subject}
+        and mask.predicate in {None, quad.predicate}
+        and mask.object in {None, quad.object}
+        and mask.graph in places
+    )
+
+
 def quads_of(pattern):
     """All quads of a pattern, over the few terms that there are."""
     places = (terms if known is None else [known] for known, terms in zip(pattern, PLACES, strict=True))
@@ -53,12 +65,12 @@ def test_it_finds_what_looking_at_all_of_them_finds(patterns, changed, data):
     expected = {
         key
         for key, own in enumerate(patterns)
-        if key not in gone and any(mask.matches(quad) for mask in own for quad in changed)
+        if key not in gone and any(matches(mask, quad) for mask in own for quad in changed)
     }
     assert set(router.touched(changed)) == expected
     for key in set(range(len(patterns))) - gone:
         router.remove(key, patterns[key])
-    assert len(router) == 0
+    assert len(router._keys) == 0
     assert not router.touched(changed)
 
 
@@ -80,7 +92,7 @@ def test_removing_what_is_not_there_is_nothing():
     router.remove("x", [mask])
     router.add("x", [mask, mask])
     router.remove("x", [mask, mask])
-    assert len(router) == 0
+    assert len(router._keys) == 0
 
 
 @settings(max_examples=examples(500))
@@ -109,7 +121,7 @@ def test_patterns_of_quads_lead_to_all_that_one_of_their_quads_leads_to(patterns
 
 def could_meet(pattern, mask):
     """Whether some quad is of the pattern and meets the mask."""
-    return any(mask.matches(quad) for quad in quads_of(pattern))
+    return any(matches(mask, quad) for quad in quads_of(pattern))
 
 
 def test_a_mask_that_comes_later_is_found():
