@@ -25,8 +25,7 @@ import pyoxigraph
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.checkpoint import checkpoint
-from triplewire.broker.journal.snapshot_writer import Draft, write_draft
+from triplewire.broker.journal.snapshot_writer import Draft, checkpoint, write_draft
 from triplewire.broker.readers.forking import FILE, run_forked
 from triplewire.broker.runtime.threads import FairLock
 

@@ -15,12 +15,11 @@ from typing import TYPE_CHECKING
 
 import pyoxigraph
 
-from triplewire.broker.journal.checkpoint import checkpoint
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.reader import JournalReader
 from triplewire.broker.journal.recovery import recover
 from triplewire.broker.journal.snapshot import remove_snapshot, snapshot_sequences
-from triplewire.broker.journal.snapshot_writer import write_draft
+from triplewire.broker.journal.snapshot_writer import checkpoint, write_draft
 
 from .churn import Churn
 from .copying import copy_of

@@ -13,7 +13,7 @@ dataset of ten o'clock be found from a snapshot of noon.
 Records are numbered from 1; a sequence number stands for the dataset after that record, 0 for the dataset before all.
 
 - `Journal` appends (journal.py), `JournalReader` reads and follows (reader.py).
-- `checkpoint` writes a snapshot and lets old files go (checkpoint.py).
+- `checkpoint` writes a snapshot and lets old files go (snapshot_writer.py).
 - `past` makes the dataset of any moment again, and `recover` fills an empty store with it (recovery.py).
 - `verify`, `dump` and `restore` are for tools (inspection.py, backup.py); they need no lock and change nothing.
 

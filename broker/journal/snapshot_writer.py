@@ -1,30 +1,47 @@
-"""Writing a snapshot of a live store, on any thread, while another one writes into the store."""
+"""Writes a snapshot of a live store while another thread writes into it, and lets go of what that makes dispensable."""
 
 from __future__ import annotations
 
 import hashlib
 import shutil
+import time
 import zlib
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from pyoxigraph import RdfFormat
 
-from triplewire.broker.errors import StoreError
+from triplewire.broker.errors import JournalDamaged, StoreError
 
 from .files import sync_folder, write_synced
 from .quad_lines import graph_text
-from .snapshot import FOLDER, GZIP, MANIFEST, Manifest, Part, Snapshot, remove_snapshot, snapshot_path
+from .snapshot import (
+    FOLDER,
+    GZIP,
+    MANIFEST,
+    Manifest,
+    Part,
+    Snapshot,
+    remove_snapshot,
+    snapshot_path,
+    snapshot_sequences,
+)
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from pathlib import Path
 
     import pyoxigraph
+
+    from triplewire.broker.config import JournalConfig
+
+    from .journal import Journal
 
 # A part is loaded in one piece: large enough for the loader's speed, small enough for memory.
 _PART_BYTES = 16 * 1024 * 1024
 # Oxigraph gives 8 KiB at a time; each Python step on them would hold up the other threads.
 _BLOCK_BYTES = 1024 * 1024
+_SETTLE_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,3 +163,55 @@ class _Parts:
 
 def _failed(path: Path, error: OSError) -> StoreError:
     return StoreError(f"a snapshot can't be written: {error} ({path})")
+
+
+def checkpoint(
+    journal: Journal,
+    store: pyoxigraph.Store,
+    config: JournalConfig,
+    now: float,
+    make: Callable[[Path, pyoxigraph.Store, int], Draft] = write_draft,
+) -> Snapshot:
+    """Write a snapshot, let the oldest go, and drop segments that are not needed any more.
+
+    One at a time, on any thread but the writer's, while updates go on.  `make` is `write_draft`, or does the same in
+    another way.
+
+    Raises:
+        StoreError: it can't be written; the snapshots and segments are as they were.
+    """
+    appended_bytes = journal.appended_bytes
+    sequence = journal.settled_sequence
+    try:
+        snapshot = Snapshot.checked(journal.directory, sequence)
+    except JournalDamaged:  # there is none of this number yet, or no whole one
+        snapshot = None
+    snapshot = snapshot or _publish(journal, make(journal.directory, store, sequence), now)
+    for old in snapshot_sequences(journal.directory)[: -max(config.snapshots_kept, 1)]:
+        remove_snapshot(journal.directory, old)
+    journal.snapshot_made(appended_bytes)
+    journal.retain(now)
+    return snapshot
+
+
+def _publish(journal: Journal, draft: Draft, now: float) -> Snapshot:
+    try:
+        until = _last_held(journal)
+        journal.sync()  # what the snapshot may hold must not be lost from the journal behind it
+        return draft.publish(until, max(int(now * 1000), journal.last_time_ms))
+    except StoreError:
+        draft.discard()
+        raise
+
+
+def _last_held(journal: Journal) -> int:
+    """The last record that the store can have had when the draft was done."""
+    until = journal.last_sequence
+    deadline = time.monotonic() + _SETTLE_S
+    while journal.settled_sequence < until <= journal.last_sequence:
+        if time.monotonic() > deadline:
+            raise StoreError(
+                f"record {until} of the journal was not settled in {_SETTLE_S:.0f} s; no snapshot is made"
+            )
+        time.sleep(0.001)
+    return min(until, journal.settled_sequence)

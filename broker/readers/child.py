@@ -116,7 +116,7 @@ class Child:
         for left in reversed(range(self._attempts)):
             try:
                 result = self._opened().query(text, **options)
-                format_ = writer.format_for(_form(result))
+                format_ = writer.format_for(form_of_result(result))
                 if format_ is not None:
                     result.serialize(writer, format_)  # type: ignore[arg-type]  # write() and flush() are enough
                     writer.send((wire.END, b""))
@@ -220,7 +220,8 @@ def _are_gone(error: Exception) -> bool:
     return isinstance(error, OSError | RuntimeError) and any(sign in str(error) for sign in _SIGNS)
 
 
-def _form(result: _Result) -> QueryForm:
+def form_of_result(result: _Result) -> QueryForm:
+    """That of the query which Oxigraph answered so."""
     if isinstance(result, QuerySolutions):
         return QueryForm.SELECT
     return QueryForm.ASK if isinstance(result, QueryBoolean) else QueryForm.CONSTRUCT

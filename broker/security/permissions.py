@@ -59,11 +59,6 @@ class Permissions:
         self._path = path
         self._table = _Table() if path is None else _read(path)
 
-    @classmethod
-    def read(cls, path: Path | None) -> Permissions:
-        """See the constructor; of no file where `path` is None."""
-        return cls(path)
-
     def reread(self) -> bool:
         """Read the file again; whether the permissions are now its.  If it is wrong, that is logged, and they stay."""
         if self._path is None:

@@ -13,8 +13,8 @@ from triplewire.gates.relay.protocol.tickets import TrackerKey
 from triplewire.gates.relay.tracker.access import TrackerAccess, judging
 from triplewire.gates.relay.tracker.app import Tracker
 from triplewire.gates.relay.tracker.registry import Registry
+from triplewire.gates.relay.tracker.routes import page_routes
 from triplewire.gates.relay.tracker.tracking import Tracking
-from triplewire.gates.relay.tracker.web_page import page_routes
 from triplewire.gates.tls import Certificate
 
 from . import programs

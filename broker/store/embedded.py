@@ -19,7 +19,7 @@ from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 import pyoxigraph
-from pyoxigraph import DefaultGraph, NamedNode, QueryBoolean, QuerySolutions, QueryTriples, RdfFormat
+from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 
 from triplewire.broker.dataset.delta_writer import with_implied
 from triplewire.broker.errors import GraphNotFound, MalformedRequest, StoreError
@@ -33,6 +33,7 @@ from triplewire.broker.model import (
     Replay,
     Update,
 )
+from triplewire.broker.readers.child import form_of_result
 from triplewire.broker.readers.question import Question
 from triplewire.broker.rights import DEFAULT, visible
 from triplewire.broker.sparql.budget import form_of
@@ -248,7 +249,7 @@ class EmbeddedStore:
         question = self._question(query)
         with told(query.sparql, self._sparql.prefixes):
             result = self.dataset.store.query(question.text, **question.options())
-        form = _form(result)
+        form = form_of_result(result)
         format_ = choose(form)
         sink.start(form, format_)
         with told(query.sparql, self._sparql.prefixes):
@@ -480,9 +481,3 @@ def _in_graphs(quads: str) -> str:
     return " ".join(
         f"{graph} {{ {' '.join(some)} }}" if graph else " ".join(some) for graph, some in found.items()
     )
-
-
-def _form(result: QuerySolutions | QueryBoolean | QueryTriples) -> QueryForm:
-    if isinstance(result, QuerySolutions):
-        return QueryForm.SELECT
-    return QueryForm.ASK if isinstance(result, QueryBoolean) else QueryForm.CONSTRUCT

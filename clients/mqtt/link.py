@@ -25,7 +25,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from triplewire.clients.protocol.backoff import Backoff
-from triplewire.clients.protocol.finishing import finished
+from triplewire.clients.protocol.closing import finished
 from triplewire.clients.settings import ClientSettings
 
 try:

@@ -16,7 +16,7 @@ from triplewire.broker.errors import BrokerRefused
 from triplewire.clients import AsyncProducer
 from triplewire.clients.mqtt.link import MqttLink
 from triplewire.clients.mqtt.settings import MqttSettings
-from triplewire.clients.protocol.finishing import finished
+from triplewire.clients.protocol.closing import finished
 from triplewire.conf.persistence import persistently
 
 from .formats import Formats

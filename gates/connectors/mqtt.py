@@ -14,7 +14,7 @@ from paho.mqtt.properties import Properties
 from triplewire.clients.auth.server_login import password_of, tls_of
 from triplewire.clients.mqtt.link import MqttLink
 from triplewire.clients.mqtt.settings import MqttSettings, Tls
-from triplewire.clients.protocol.finishing import finished
+from triplewire.clients.protocol.closing import finished
 from triplewire.clients.settings import ClientSettings
 
 from .input import Away, Message

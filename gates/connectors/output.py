@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
 from triplewire.broker.errors import Overloaded, StoreError
 from triplewire.broker.wire.results import encode_term
 from triplewire.clients.protocol.backoff import Backoff
-from triplewire.clients.protocol.finishing import finished
+from triplewire.clients.protocol.closing import finished
 from triplewire.clients.settings import ClientSettings
 from triplewire.gates.subscribers.held_query import HeldQuery
 

@@ -43,7 +43,7 @@ def build_info(prefix: str) -> Metric:
     return info
 
 
-def figure(name: str, meaning: str, value: float, *, grows: bool) -> Metric:
-    """One number without labels; the name of what only `grows` ends in `_total`."""
-    family = CounterMetricFamily if grows else GaugeMetricFamily
+def figure(name: str, meaning: str, value: float) -> Metric:
+    """One number without labels; as Prometheus has it, the name of what only grows ends in `_total`."""
+    family = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
     return family(name.removesuffix("_total"), meaning, value=float(value))

@@ -80,12 +80,12 @@ def ordered(sparql: str, prefixes: Iterable[str] = ()) -> str:
     return sparql
 
 
-def ordered_pattern(where: str, prologue: str = "", prefixes: Iterable[str] = ()) -> str:
+def ordered_pattern(where: str, prologue: str = "") -> str:
     """The same for what stands behind WHERE, from its `{` to its `}`; `prologue` declares more prefixes."""
     if "EXISTS" not in where.upper():
         return where
     before = f"{prologue} ASK "
-    return ordered(f"{before}{where}", prefixes)[len(before) :]
+    return ordered(f"{before}{where}")[len(before) :]
 
 
 def restrictable(sparql: str, known: Collection[str], prefixes: Iterable[str] = ()) -> Restrictable:

@@ -19,7 +19,7 @@ from support.running_tracker import FakeNodes, RunningTracker
 from support.secured import SecuredBroker
 
 from triplewire.gates.relay.overlays.paths import fastest
-from triplewire.gates.relay.tracker.web_page import overlay_assets
+from triplewire.gates.relay.tracker.routes import overlay_assets
 
 pytestmark = pytest.mark.xdist_group("browser")
 HERE = Path(__file__).parent

@@ -15,34 +15,33 @@ if TYPE_CHECKING:
     from prometheus_client import Metric
 
 
-# Where it is in the state, its name, whether it only grows, and what it is.
+# Where it is in the state, its name, and what it is.
 _FIGURES = (
-    ("nodes", "nodes", False, "Nodes that are alive"),
-    ("listeners", "listeners", False, "Nodes that listen for instructions"),
-    ("streams", "streams", False, "Streams that have nodes"),
-    ("members", "members", False, "Nodes in streams, counted in each"),
-    ("links", "links", False, "Pairs of nodes that are neighbours in some stream"),
-    ("collecting", "collecting", False, "Streams whose nodes only tell what they have, as after a start"),
-    ("statuses", "statuses_total", True, "Statuses that were taken"),
-    ("late", "late_statuses_total", True, "Statuses that came after a newer one, and changed nothing"),
-    ("joins", "joins_total", True, "Times a node came into a stream"),
-    ("leaves", "leaves_total", True, "Times a node left a stream"),
+    ("nodes", "nodes", "Nodes that are alive"),
+    ("listeners", "listeners", "Nodes that listen for instructions"),
+    ("streams", "streams", "Streams that have nodes"),
+    ("members", "members", "Nodes in streams, counted in each"),
+    ("links", "links", "Pairs of nodes that are neighbours in some stream"),
+    ("collecting", "collecting", "Streams whose nodes only tell what they have, as after a start"),
+    ("statuses", "statuses_total", "Statuses that were taken"),
+    ("late", "late_statuses_total", "Statuses that came after a newer one, and changed nothing"),
+    ("joins", "joins_total", "Times a node came into a stream"),
+    ("leaves", "leaves_total", "Times a node left a stream"),
     (
         "put_off",
         "joins_put_off_total",
-        True,
         "Times a node would come into a stream too often, and was not let in yet",
     ),
-    ("gone", "gone_total", True, "Nodes that fell silent"),
-    ("changes", "changes_total", True, "Times that a node's neighbours in a stream became others"),
-    ("instructed", "instructions_total", True, "Instructions that nodes were given"),
-    ("signed", "signed_total", True, "Tickets and certificates that were signed"),
-    ("proofs", "proofs_total", True, "Proofs of publishing nodes that were verified"),
-    ("unproven", "unproven_total", True, "Certificates refused, as the node did not prove to have the key"),
-    ("refused_pairs", "refused_pairs_total", True, "Neighbours that got others, as they had no link"),
-    ("improvements", "improvements_total", True, "Exchanges of links for better ones"),
-    ("sent", "redirects_total", True, "Consumers that were sent to a node"),
-    ("not_sent", "redirects_failed_total", True, "Consumers for whom there was no node"),
+    ("gone", "gone_total", "Nodes that fell silent"),
+    ("changes", "changes_total", "Times that a node's neighbours in a stream became others"),
+    ("instructed", "instructions_total", "Instructions that nodes were given"),
+    ("signed", "signed_total", "Tickets and certificates that were signed"),
+    ("proofs", "proofs_total", "Proofs of publishing nodes that were verified"),
+    ("unproven", "unproven_total", "Certificates refused, as the node did not prove to have the key"),
+    ("refused_pairs", "refused_pairs_total", "Neighbours that got others, as they had no link"),
+    ("improvements", "improvements_total", "Exchanges of links for better ones"),
+    ("sent", "redirects_total", "Consumers that were sent to a node"),
+    ("not_sent", "redirects_failed_total", "Consumers for whom there was no node"),
 )
 
 
@@ -78,8 +77,8 @@ class TrackerMetrics:
         """The figures of this moment (the interface of a Prometheus collector)."""
         state = self._state()
         yield build_info("triplewire_tracker_")
-        for place, name, grows, meaning in _FIGURES:
-            yield figure(f"triplewire_tracker_{name}", meaning, state[place], grows=grows)
+        for place, name, meaning in _FIGURES:
+            yield figure(f"triplewire_tracker_{name}", meaning, state[place])
         refused = CounterMetricFamily(
             "triplewire_tracker_refused", "Requests that were answered by an error", labels=["code"]
         )

@@ -1,4 +1,7 @@
-"""A tracker's routes: what nodes ask of it, where consumers are sent, and what it shows of streams and their overlays."""
+"""A tracker's routes: what nodes ask of it, where consumers are sent, and what it shows of streams and their overlays.
+
+Its page draws each stream's overlay; the modules for that are in page/, and some are those of the broker's page.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,8 @@ import contextlib
 import json
 from collections import OrderedDict
 from dataclasses import asdict
+from functools import cache
+from importlib.resources import files
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote, urlencode
 
@@ -15,6 +20,8 @@ from fastapi import APIRouter, Request, Response
 from triplewire.broker.errors import MalformedRequest, NotFound, Overloaded, RequestTooLarge, TooManyRequests
 from triplewire.gates.relay.overlays.paths import way
 from triplewire.gates.relay.protocol.rate_limits import RateLimits
+from triplewire.gates.web.assets import borrowed
+from triplewire.gates.web.frame import policy_of, serve_page
 
 from .callers import answer, parameter, site
 
@@ -22,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from triplewire.broker.config.overlay import TrackerConfig
+    from triplewire.gates.web.assets import Assets
 
     from .access import TrackerAccess
     from .callers import Callers
@@ -37,6 +45,19 @@ _SHOWN_S: Final = 1.0  # a picture of an overlay is as old as this at most
 # Who is sent on more often at one address is not thought to be so many consumers: it could fill all nodes but its own
 _CONSUMERS_S: Final = 5.0
 _CONSUMERS: Final = 100  # at once
+# What is as on the broker's page: colors, tables, themes, the token.
+_SHARED = (
+    "announce.js",
+    "broker.js",
+    "dom.js",
+    "grid.js",
+    "icon.svg",
+    "session.js",
+    "settings.js",
+    "style.css",
+    "tables.css",
+    "theme.js",
+)
 
 
 def node_routes(
@@ -241,3 +262,19 @@ class OverlayRoutes:
             picture = json.dumps(self._tracking.topology(stream), separators=(",", ":")).encode()
             self._shown[stream] = (now, picture)
         return self._shown[stream][1]
+
+
+@cache
+def overlay_assets() -> Assets:
+    """The page's files."""
+    return borrowed(_SHARED, __package__, "page")
+
+
+def page_routes() -> APIRouter:
+    """The page at / and its files, open to everybody: what they ask for is not."""
+    html = files(__package__).joinpath("overlay.html").read_text(encoding="utf-8")
+    router = APIRouter(include_in_schema=False)
+    serve_page(
+        router, html.replace("__PAGE__", overlay_assets().base), overlay_assets(), lambda _: policy_of()
+    )
+    return router

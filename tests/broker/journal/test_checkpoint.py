@@ -15,11 +15,11 @@ from support.deltas import World, record, replacement, replacements
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal import checkpoint as checkpoint_module
-from triplewire.broker.journal.checkpoint import checkpoint
+from triplewire.broker.journal import snapshot_writer
 from triplewire.broker.journal.recovery import recover
 from triplewire.broker.journal.segment import first_sequences
 from triplewire.broker.journal.snapshot import snapshot_sequences
+from triplewire.broker.journal.snapshot_writer import checkpoint
 
 CONFIG = JournalConfig(segment_bytes=1000, keep_bytes=0, snapshots_kept=2)
 
@@ -84,7 +84,7 @@ def test_it_waits_for_the_record_on_its_way(journal, monkeypatch):
         assert manifest.until == journal.last_sequence
         timer.join()
     record(journal, [replacement(3)], store)
-    monkeypatch.setattr(checkpoint_module, "_SETTLE_S", 0.01)
+    monkeypatch.setattr(snapshot_writer, "_SETTLE_S", 0.01)
     journal.append(replacement(4), "", 0)
     with pytest.raises(StoreError, match="was not settled"):
         checkpoint(journal, store, CONFIG, 0)

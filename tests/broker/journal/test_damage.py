@@ -11,10 +11,10 @@ from support.deltas import World, examples, fresh_directory, histories, record
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged
-from triplewire.broker.journal.checkpoint import checkpoint
 from triplewire.broker.journal.inspection import verify
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.recovery import recover
+from triplewire.broker.journal.snapshot_writer import checkpoint
 
 CONFIG = JournalConfig(segment_bytes=1500, snapshots_kept=2)
 

@@ -13,7 +13,6 @@ from support.deltas import World, examples, fresh_directory, histories, record, 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal import feed
-from triplewire.broker.journal.checkpoint import checkpoint
 from triplewire.broker.journal.feed import (
     Beat,
     FeedParser,
@@ -24,6 +23,7 @@ from triplewire.broker.journal.feed import (
 )
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.quad_lines import WRITER
+from triplewire.broker.journal.snapshot_writer import checkpoint
 
 MOST = 1_000_000
 

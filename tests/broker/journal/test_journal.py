@@ -19,9 +19,9 @@ from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal import journal as journal_module
 from triplewire.broker.journal import segment, segments
-from triplewire.broker.journal.checkpoint import checkpoint
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.segment import first_sequences, segment_path
+from triplewire.broker.journal.snapshot_writer import checkpoint
 from triplewire.broker.telemetry import metrics
 
 CONFIG = JournalConfig(segment_bytes=1000)

@@ -20,7 +20,7 @@ from pathlib import Path
 import pyoxigraph
 from support.deltas import replacement
 from triplewire.broker.dataset.delta_writer import write_delta
-from triplewire.broker.journal.checkpoint import checkpoint
+from triplewire.broker.journal.snapshot_writer import checkpoint
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.recovery import recover

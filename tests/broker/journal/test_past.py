@@ -17,13 +17,12 @@ from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.dataset.offline import OfflineLoad
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import JournalDamaged, StoreError
-from triplewire.broker.journal.checkpoint import checkpoint
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.quad_lines import read_graph, read_lines
 from triplewire.broker.journal.recovery import past
 from triplewire.broker.journal.segment import first_sequences, segment_path
 from triplewire.broker.journal.snapshot import snapshot_sequences
-from triplewire.broker.journal.snapshot_writer import write_draft
+from triplewire.broker.journal.snapshot_writer import checkpoint, write_draft
 
 CONFIG = JournalConfig(segment_bytes=1000, snapshots_kept=1000)
 

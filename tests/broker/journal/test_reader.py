@@ -10,9 +10,9 @@ from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal import reader as reader_module
 from triplewire.broker.journal import record as record_module
-from triplewire.broker.journal.checkpoint import checkpoint
 from triplewire.broker.journal.reader import JournalReader
 from triplewire.broker.journal.segment import first_sequences, segment_path
+from triplewire.broker.journal.snapshot_writer import checkpoint
 
 
 def sequences(reader):

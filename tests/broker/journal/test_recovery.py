@@ -11,10 +11,10 @@ from support.deltas import EX, World, examples, fresh_directory, histories, reco
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.checkpoint import checkpoint
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.recovery import recover
 from triplewire.broker.journal.segment import segment_path
+from triplewire.broker.journal.snapshot_writer import checkpoint
 from triplewire.broker.model import QuadDelta
 
 CONFIG = JournalConfig(segment_bytes=1000)

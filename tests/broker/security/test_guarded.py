@@ -28,7 +28,7 @@ def listed(tmp_path):
     path = tmp_path / "permissions.toml"
     path.write_text("[clients.a]\nscopes = ['query', 'subscribe']\nread = ['urn:one']\n")
     world = World(tmp_path / "security")
-    world.permissions = Permissions.read(path)
+    world.permissions = Permissions(path)
     world.guarded = Guarded(world.tokens, world.permissions, world.revoked, now=world.clock)
     world.write = path.write_text
     return world

@@ -23,12 +23,12 @@ def written(path, text):
 @pytest.fixture
 def permissions(tmp_path):
     """Reads a text as a file of permissions."""
-    return lambda text: Permissions.read(written(tmp_path / "permissions.toml", text))
+    return lambda text: Permissions(written(tmp_path / "permissions.toml", text))
 
 
 def test_the_shipped_example():
     """It can be read, and is what its comments say."""
-    permissions = Permissions.read(SHIPPED)
+    permissions = Permissions(SHIPPED)
     assert permissions.of("anybody") == (
         {Scope.QUERY},
         Rights(frozenset({PUBLIC}), frozenset(), frozenset()),
@@ -60,7 +60,7 @@ def test_the_shipped_example():
 
 def test_without_a_file_everybody_may_all_but_administer():
     """And nobody is listed."""
-    permissions = Permissions.read(None)
+    permissions = Permissions(None)
     assert permissions.of("anybody") == (set(Scope) - {Scope.ADMIN}, ALL)
     assert not permissions.lists("anybody")
     assert permissions.reread()
@@ -160,7 +160,7 @@ def test_what_it_can_t_mean_is_refused(permissions, tmp_path, text, told):
 def test_a_file_that_is_not_there(tmp_path):
     """Is a wrong setting, and no broker that is open."""
     with pytest.raises(ConfigError, match="nowhere"):
-        Permissions.read(tmp_path / "nowhere.toml")
+        Permissions(tmp_path / "nowhere.toml")
 
 
 def test_rereading(permissions, tmp_path):

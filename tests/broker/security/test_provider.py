@@ -88,7 +88,7 @@ async def test_the_whole_authority(provider, tmp_path):
     provider.control(claims={"groups": ["staff", "others"]})
     world = World(tmp_path / "security")
     world.clock.now = time.time()
-    ours = Permissions.read(path)
+    ours = Permissions(path)
     guarded = Guarded(world.tokens, ours, world.revoked, Provider(SecurityConfig(provider=provider.issuer)))
     token = provider.token("query subscribe")
     access = await guarded.access(token)

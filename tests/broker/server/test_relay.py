@@ -19,7 +19,7 @@ from triplewire.broker.server import tracker
 from triplewire.clients.streams import AsyncStreamConsumer, AsyncStreamPublisher, new_item
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.stream.history.history import History
-from triplewire.gates.web.relay_figures import FIGURES
+from triplewire.gates.web.metrics import RELAY_FIGURES
 
 
 @pytest.fixture
@@ -121,14 +121,14 @@ async def test_what_a_relay_tells(relay_of):
         assert health["streams"]["of"]["news"]["followers"] == 1
         assert health["streams"]["of"]["news"]["came"] == health["streams"]["taken"] > 0
         assert {field.name for field in fields(NodeCounts)} <= {
-            place.partition(".")[2] for place, *_ in FIGURES
+            place.partition(".")[2] for place, *_ in RELAY_FIGURES
         }
         page = await client.get(f"{pages(two)}/metrics")
         assert page.headers["content-type"].startswith("text/plain")
         families = {family.name: family for family in text_string_to_metric_families(page.text)}
-        for _, name, grows, _ in FIGURES:
+        for _, name, _ in RELAY_FIGURES:
             family = families[f"triplewire_{name.removesuffix('_total')}"]
-            assert family.type == ("counter" if grows else "gauge")
+            assert family.type == ("counter" if name.endswith("_total") else "gauge")
             assert family.documentation
         assert families["triplewire_relay_items"].samples[0].value == health["streams"]["taken"]
         listed = (await client.get(f"http://{two.places.stream}/streams")).json()

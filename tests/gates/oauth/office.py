@@ -77,7 +77,7 @@ class Office:
         if not path.exists():
             path.write_text(PERMISSIONS.replace('"*"', '["*"]'))
         self.paths = PathsConfig()
-        self.permissions = Permissions.read(path)
+        self.permissions = Permissions(path)
         self.keys = Keys(self.folder / "security", self.security)
         self.tokens = Tokens(self.keys, self.issuer, "triplewire")
         self.clients = Clients(

@@ -116,14 +116,13 @@ def test_every_figure_is_there(kept):
         follower.stop()
     for page in pages:
         check_style(page)
-    own = {f"triplewire_{name}" for place, name, _, _ in _FIGURES if not place.startswith("relay.")}
+    own = {f"triplewire_{name}" for place, name, _ in _FIGURES if not place.startswith("relay.")}
     assert own <= there  # those of an overlay: tests/broker/server/test_relay.py
 
 
 def test_names_are_as_the_ecosystem_has_them():
-    """Base units, `_total` for what grows."""
-    for _, name, grows, meaning in _FIGURES:
-        assert name.endswith("_total") == grows
+    """Base units, and words for each."""
+    for _, name, meaning in _FIGURES:
         assert not name.removesuffix("_total").endswith(("_s", "_ms"))
         assert meaning
 

@@ -10,9 +10,9 @@ import pytest
 from pyoxigraph import NamedNode, Quad, Store
 
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.journal.checkpoint import checkpoint
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.segment import first_sequences
+from triplewire.broker.journal.snapshot_writer import checkpoint
 from triplewire.broker.model import QuadDelta
 from triplewire.clients.historic.journal.directory import JournalDirectory
 from triplewire.clients.historic.journal.place import JournalGap, OriginError, Place

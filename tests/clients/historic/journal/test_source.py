@@ -10,8 +10,8 @@ from pyspark.errors import PySparkException
 from support.archives import archived, told
 
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.journal.checkpoint import checkpoint
 from triplewire.broker.journal.journal import Journal
+from triplewire.broker.journal.snapshot_writer import checkpoint
 from triplewire.clients.historic.journal.source import JOURNAL, SNAPSHOT, register
 
 from ..histories import append

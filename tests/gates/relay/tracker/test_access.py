@@ -55,7 +55,7 @@ def world(tmp_path):
     path = tmp_path / "permissions.toml"
     path.write_text(PERMISSIONS)
     made = World(tmp_path / "security")
-    made.permissions = Permissions.read(path)
+    made.permissions = Permissions(path)
     made.guarded._permissions = made.permissions
     made.write = path.write_text
     return made

@@ -9,7 +9,7 @@ import httpx
 import pytest
 from fastapi import FastAPI
 
-from triplewire.gates.relay.tracker.web_page import overlay_assets, page_routes
+from triplewire.gates.relay.tracker.routes import overlay_assets, page_routes
 from triplewire.gates.web.assets import assets
 
 
