@@ -222,7 +222,7 @@ class AnswerSink:
         self._answer.push(self.rest())
 
     def check(self) -> None:
-        """See `Sink`; raises AnswerAbandoned or DeadlineExceeded."""
+        """See `CheckedSink`; raises AnswerAbandoned or DeadlineExceeded."""
         if self._abandoned:
             raise AnswerAbandoned
         if time.monotonic() > self._deadline:

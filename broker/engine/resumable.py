@@ -35,15 +35,12 @@ class SendQueue(Protocol):
 
         Returns the subscriptions, by spuid, that it could come back for.
         """
-        ...
 
     def reaches(self, spuid: str, sequence: int) -> bool:
         """Whether all is known that came after this notification."""
-        ...
 
     def hand_over(self, spuid: str, sequence: int) -> BindingsDelta | None:
         """What came after it, as one change, and no more of this subscription; None where it is not known."""
-        ...
 
 
 @dataclass(slots=True)

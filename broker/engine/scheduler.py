@@ -62,7 +62,8 @@ if TYPE_CHECKING:
         Task,
         Updated,
     )
-    from triplewire.broker.store.embedded import Choose, Store
+    from triplewire.broker.readers.question import Choose
+    from triplewire.broker.store.embedded import Store
     from triplewire.broker.telemetry.tracing import Course
 
     from .core import Core
@@ -83,9 +84,8 @@ class _Job:
     future: asyncio.Future[Updated | None]
     admitted: float
     deadline: float
-    failure: BrokerError | None = (
-        None  # of what comes after the core's part; what it led to is delivered all the same
-    )
+    # Of what comes after the core's part; what it led to is delivered all the same
+    failure: BrokerError | None = None
     returns_to: SubscriberId | None = None  # whose subscription it takes over
     course: Course | None = None  # where it is traced
 
@@ -617,10 +617,8 @@ class Scheduler:
             inbox.put(message)
             if not isinstance(message, Notification) and message.spuid is not None:
                 self.away.ended(message.spuid)
-        except Exception:
-            log.exception(
-                "! %d: a message could not be taken", subscriber
-            )  # the others, and the sender, go on
+        except Exception:  # the others, and the sender, go on
+            log.exception("! %d: a message could not be taken", subscriber)
 
     async def close(self, drain_s: float = 10.0) -> None:
         """Refuse what is new, finish what is admitted, stop the threads."""

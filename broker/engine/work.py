@@ -39,7 +39,6 @@ class Copied(Dataset, Protocol):
 
     def copy(self, check: Check, undo: QuadDelta | None = None) -> Moment:
         """See `EmbeddedStore.copy`."""
-        ...
 
 
 class BackgroundUnit:

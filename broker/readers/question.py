@@ -32,7 +32,6 @@ class Sink(Protocol):
 
     def write(self, data: bytes) -> int:
         """Take some bytes."""
-        ...
 
 
 @dataclass(frozen=True, slots=True)

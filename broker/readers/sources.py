@@ -67,7 +67,6 @@ class Source(Protocol):
 
     def catch_up(self, process: ReaderProcess, deltas: list[QuadDelta]) -> tuple[Frame, ...] | None:
         """What a process must be sent that has not seen these changes; None where a new one is the better way."""
-        ...
 
 
 class ForkedStore:

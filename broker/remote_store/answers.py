@@ -17,7 +17,7 @@ from triplewire.broker.wire.results import parse_results
 
 if TYPE_CHECKING:
     from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.store.embedded import Sink
+    from triplewire.broker.store.embedded import CheckedSink
     from triplewire.broker.wire.media import AnswerFormat
 
 _CHUNK = 64 * 1024
@@ -95,7 +95,7 @@ def is_true(found: Bindings) -> bool:
     return found.rows == ((_TRUE,),)
 
 
-def write(response: httpx.Response, form: QueryForm, format_: AnswerFormat, sink: Sink) -> None:
+def write(response: httpx.Response, form: QueryForm, format_: AnswerFormat, sink: CheckedSink) -> None:
     """Pass an answer on: as it comes where it is in the format wanted.  The sink has been started.
 
     Raises:
@@ -119,7 +119,7 @@ def write(response: httpx.Response, form: QueryForm, format_: AnswerFormat, sink
         raise EndpointError("the endpoint's answer broke off: it ends in the middle")
 
 
-def write_truth(found: Bindings, format_: AnswerFormat, sink: Sink) -> None:
+def write_truth(found: Bindings, format_: AnswerFormat, sink: CheckedSink) -> None:
     """The answer to an ASK."""
     text = "ASK {}" if is_true(found) else "ASK { FILTER(false) }"
     answer = _EMPTY.query(text)
@@ -159,7 +159,9 @@ class _Source:
         return format_ not in _ENDS or end.endswith(_ENDS[format_])
 
 
-def _convert(source: _Source, kind: str | None, form: QueryForm, format_: AnswerFormat, sink: Sink) -> None:
+def _convert(
+    source: _Source, kind: str | None, form: QueryForm, format_: AnswerFormat, sink: CheckedSink
+) -> None:
     file: Any = source
     if form.is_graph:
         triples = pyoxigraph.parse(file, format=_graph_format(kind))

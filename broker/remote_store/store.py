@@ -45,9 +45,10 @@ if TYPE_CHECKING:
 
     from triplewire.broker.config import LimitsConfig, SparqlConfig, StoreConfig
     from triplewire.broker.model import Given, Match, QuadDelta
+    from triplewire.broker.readers.question import Check, Choose
     from triplewire.broker.readers.question import Check as CheckAnswer
     from triplewire.broker.rights import Rights
-    from triplewire.broker.store.embedded import Before, Check, Choose, Sink
+    from triplewire.broker.store.embedded import Before, CheckedSink
     from triplewire.broker.update.possible_changes import Foreseen
 
 log = logging.getLogger("triplewire.broker.endpoint")
@@ -148,7 +149,7 @@ class EndpointStore:
         """See `Store`."""
         return None
 
-    def answer(self, query: Query, choose: Choose, sink: Sink) -> None:
+    def answer(self, query: Query, choose: Choose, sink: CheckedSink) -> None:
         """See `Store`.  Raises RequestError or EndpointError, or what the sink raises."""
         form = self._form(query)
         format_ = choose(form)

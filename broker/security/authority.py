@@ -17,7 +17,6 @@ class Judge(Protocol):
 
     def known(self, token: str) -> Access | None:
         """What a token that was judged before is good for, if it still is; costs a look-up."""
-        ...
 
     async def access(self, token: str | None) -> Access:
         """What a token is good for, None where there is none; where it has to be fetched, a provider's key is.
@@ -26,11 +25,9 @@ class Judge(Protocol):
             Unauthorized: it is missing, wrong, expired or revoked.
             Overloaded: whoever judges can't just now.
         """
-        ...
 
     def listen(self, changed: Callable[[], None]) -> Callable[[], None]:
         """Have `changed` called when something was revoked or permissions are others; what is returned ends that."""
-        ...
 
 
 class Authority(Judge, Protocol):
@@ -38,7 +35,6 @@ class Authority(Judge, Protocol):
 
     def still(self, access: Access) -> Access | None:
         """The same by what is known now: None where its token has expired or was revoked; scopes and rights may differ."""
-        ...
 
 
 async def access_of(judge: Judge, token: str | None) -> Access:
@@ -56,7 +52,6 @@ class Revocations(Protocol):
 
     def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:
         """Whether a token, or its client, was revoked; `issued_at` in seconds since the epoch. Costs look-ups in memory."""
-        ...
 
 
 class OpenAuthority:

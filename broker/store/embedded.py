@@ -29,12 +29,11 @@ from triplewire.broker.model import (
     GraphWrite,
     QuadDelta,
     Query,
-    QueryForm,
     Replay,
     Update,
 )
 from triplewire.broker.readers.child import form_of_result
-from triplewire.broker.readers.question import Question
+from triplewire.broker.readers.question import Question, Sink
 from triplewire.broker.rights import DEFAULT, visible
 from triplewire.broker.sparql.budget import form_of
 from triplewire.broker.sparql.guard import check_jena, check_query, check_update
@@ -59,34 +58,24 @@ if TYPE_CHECKING:
     from triplewire.broker.dataset.dataset import Dataset
     from triplewire.broker.model import Candidates, Given, Match
     from triplewire.broker.readers.pool import ReaderProcesses
+    from triplewire.broker.readers.question import Check, Choose
     from triplewire.broker.runtime.threads import FairLock
-    from triplewire.broker.wire.media import AnswerFormat
 
     from .evaluators import Evaluators
+
+    # Told what is about to be written, or could be, None where nothing is known; not called where the request fails before.
+    Before: TypeAlias = Callable[[QuadDelta | Candidates | None], None]
 
 _IRI = re.compile(r'[A-Za-z][A-Za-z0-9+.-]*:[^<>"{}|^`\\\x00-\x20]*')
 _REMEMBERED_CHARS = 4096
 _MANY = 20_000  # quads: they take long to write
 
 
-class Sink(Protocol):
-    """Where a reader thread writes an answer."""
-
-    def start(self, form: QueryForm, format_: AnswerFormat) -> None:
-        """The answer's form is known and its format chosen; bytes follow."""
-
-    def write(self, data: bytes) -> int:
-        """Take some bytes; raises where nobody wants them any more."""
+class CheckedSink(Sink, Protocol):
+    """Where a reader thread writes an answer for a client."""
 
     def check(self) -> None:
         """Raises where nobody wants the answer any more, or it takes too long."""
-
-
-if TYPE_CHECKING:
-    Choose: TypeAlias = Callable[[QueryForm], AnswerFormat]
-    # Told what is about to be written, or could be, None where nothing is known; not called where the request fails before.
-    Before: TypeAlias = Callable[[QuadDelta | Candidates | None], None]
-    Check: TypeAlias = Callable[[], None]
 
 
 def unbounded() -> None:
@@ -111,7 +100,7 @@ class Store(Protocol):
     ) -> Bindings:
         """See `model.Dataset`."""
 
-    def answer(self, query: Query, choose: Choose, sink: Sink) -> None:
+    def answer(self, query: Query, choose: Choose, sink: CheckedSink) -> None:
         """Write the answer into `sink` in the format that `choose` picks for its form."""
 
     def look_up(self, query: Query) -> Bindings | None:
@@ -131,7 +120,7 @@ class Store(Protocol):
         """The number of the journal's last record; None where there is no journal."""
 
     def has_graph(self, graph: str, check: Check = unbounded) -> bool:
-        """Whether the named graph is there; for reader threads, `check` as that of a `Sink`."""
+        """Whether the named graph is there; for reader threads, `check` as that of a `CheckedSink`."""
 
     @property
     def quiet(self) -> FairLock:
@@ -240,7 +229,7 @@ class EmbeddedStore:
         """See `model.Dataset`."""
         return self.dataset.store.quads_for_pattern
 
-    def answer(self, query: Query, choose: Choose, sink: Sink) -> None:
+    def answer(self, query: Query, choose: Choose, sink: CheckedSink) -> None:
         """See `Store`.  Raises RequestError or StoreError, or what the sink raises."""
         if self.readers is not None:
             with told(query.sparql, self._sparql.prefixes):

@@ -72,7 +72,6 @@ class Source(Protocol):
         Raises:
             Away: none can come.
         """
-        ...
 
     async def done(self, messages: Sequence[Message]) -> None:
         """All of them have been dealt with: they need not come again.
@@ -80,16 +79,13 @@ class Source(Protocol):
         Raises:
             Away: they may.
         """
-        ...
 
     @property
     def trouble(self) -> str:
         """Why none come now; empty where they do."""
-        ...
 
     async def close(self) -> None:
         """Let go of the connection."""
-        ...
 
 
 class Template:

@@ -179,11 +179,9 @@ class Sink(Protocol):
         Raises:
             Undelivered: it may have some of them; all are sent again.
         """
-        ...
 
     async def close(self) -> None:
         """Let go of the connection."""
-        ...
 
 
 class Output(HeldQuery):

@@ -46,7 +46,6 @@ class Quick(Protocol):
 
     def at_once(self, scope: Scope, body: bytes) -> Written | Later[Written] | None:
         """The response to a request with this whole body; None where that takes a call."""
-        ...
 
 
 def connection_class(

@@ -62,7 +62,6 @@ class QuickGate(Gate, Protocol):
         Raises:
             BrokerError: what the sender is told.
         """
-        ...
 
 
 class TracedGate:

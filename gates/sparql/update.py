@@ -38,7 +38,6 @@ class Writes(Protocol):
 
     async def submit(self, request: Request, *, bulk: bool = False) -> Updated | None:
         """Carry it out; raises BrokerError, and then nothing has changed."""
-        ...
 
 
 class UpdateGate:

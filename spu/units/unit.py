@@ -26,7 +26,6 @@ class Spu(Protocol):
         Raises:
             BrokerError: the query can't be evaluated.
         """
-        ...
 
     def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
         """An update is about to be written: exactly `delta`, or None where the change is not known.
@@ -40,7 +39,6 @@ class Spu(Protocol):
         Raises:
             BrokerError: the query can no longer be evaluated; the unit is of no more use.
         """
-        ...
 
 
 class Changes(Protocol):
@@ -49,12 +47,10 @@ class Changes(Protocol):
     @property
     def places(self) -> Mapping[str, int]:
         """Where each variable is in a row."""
-        ...
 
     @property
     def words(self) -> str:
         """How they are found, for people."""
-        ...
 
     def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
         """An update is about to be written: exactly `delta`, or None where the change is not known.
@@ -69,4 +65,3 @@ class Changes(Protocol):
         Raises:
             BrokerError: the query can't be evaluated.
         """
-        ...
