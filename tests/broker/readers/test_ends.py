@@ -38,7 +38,8 @@ def test_no_query_outlives_its_time(make, name):
 def test_too_much_memory(make):
     """Only the process ends; the sender is told the limit."""
     world = make(ring(), memory_bytes=48 << 20)
-    text = "SELECT (GROUP_CONCAT(CONCAT(STR(?o0), STR(?o1))) AS ?x) { ?s0 :p ?o0 . ?s1 ?q ?o1 . ?s2 :r ?o2 }"
+    long = f"CONCAT(STR(?o0), STR(?o1), '{'x' * 1000}')"  # so that a busy machine gets there in time, too
+    text = f"SELECT (GROUP_CONCAT({long}) AS ?x) {{ ?s0 :p ?o0 . ?s1 ?q ?o1 . ?s2 :r ?o2 }}"
     for _ in range(2):
         with pytest.raises(RequestError, match=r"more than 50331648 bytes.*limits.query_bytes") as found:
             world.answer(text, check=deadline(20))
