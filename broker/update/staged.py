@@ -233,9 +233,10 @@ class ShardedQuads(_Quads):
         return any(self._shards)
 
     def __del__(self) -> None:
-        """Free them in steps, between which other threads go on."""
+        """Free them one by one, so that other threads go on meanwhile."""
         for shard in self._shards:
-            shard.clear()
+            while shard:
+                shard.pop()
 
 
 class PackedQuads(_Quads):
