@@ -200,7 +200,7 @@ def test_a_panic(memory, monkeypatch):
         raise Panic("at the disco")
 
     world = memory()
-    monkeypatch.setattr(child, "_form", panics)
+    monkeypatch.setattr(child, "form_of_result", panics)
     with pytest.raises(EngineError, match="Panic: at the disco"):
         world.answer("ASK {}")
     monkeypatch.undo()
