@@ -9,7 +9,7 @@ import pytest
 from support.applications import running, until
 
 from triplewire.clients import BrokerRefused, ConnectionLost
-from triplewire.clients.protocol.finishing import finished
+from triplewire.clients.protocol.closing import finished
 from triplewire.conf.monitoring.adapter import MqttAdapter
 from triplewire.conf.monitoring.services import together, unless
 from triplewire.conf.monitoring.storing import StoringService

@@ -48,7 +48,7 @@ PLAIN = tuple(
 seeds, unions = st.integers(0, 2**32), st.booleans()
 plain = st.sampled_from(PLAIN_NUMBERS)
 
-pytestmark = pytest.mark.timeout(0 if "TRIPLEWIRE_EXAMPLES" in os.environ else 120)
+pytestmark = [pytest.mark.timeout(0)] if "TRIPLEWIRE_EXAMPLES" in os.environ else []
 
 
 def play(asked, steps, seed, union, numbers=NUMBERS):
