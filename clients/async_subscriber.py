@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import random
 import time
 from typing import TYPE_CHECKING, Any
 
@@ -64,7 +63,7 @@ class AsyncSubscriber(AsyncClosing):
         self._failover = Failover(",".join(map(socket_url, Failover(url).urls)))
         self._settings = settings or ClientSettings()
         self._session = Session(reconnect=self._settings.reconnect, authorization=authorization)
-        self._backoff = Backoff(rng or random.Random(), self._settings)  # noqa: S311 - jitter, no secret
+        self._backoff = Backoff(self._settings, rng)
         self._watcher = Watcher(on_disconnect, on_reconnect)
         self._opening = asyncio.Lock()
         self._patient = patient

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import random
 import threading
 import time
 from concurrent.futures import Future
@@ -72,7 +71,7 @@ class Subscriber(Closing):
         self._failover = Failover(",".join(map(socket_url, Failover(url).urls)))
         self._settings = settings or ClientSettings()
         self._session = Session(reconnect=self._settings.reconnect, authorization=authorization)
-        self._backoff = Backoff(rng or random.Random(), self._settings)  # noqa: S311 - jitter, no secret
+        self._backoff = Backoff(self._settings, rng)
         self._watcher = Watcher(on_disconnect, on_reconnect)
         self._lock = threading.Lock()  # around the session, and never while anything can block
         self._opening = threading.Lock()

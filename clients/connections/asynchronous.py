@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import random
 import time
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, TypedDict
@@ -188,7 +187,7 @@ class AsyncConnection(AsyncClosing):
     async def _asked(self, to: Addressed[Query]) -> Answer:
         """A broker that is away is waited for, as long as for an answer."""
         until = time.monotonic() + self._settings.timeout_s
-        backoff = Backoff(random.Random(), self._settings)  # noqa: S311 - jitter, no secret
+        backoff = Backoff(self._settings)
         while True:
             try:
                 url = self._failover.there(to.url)

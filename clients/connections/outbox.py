@@ -11,7 +11,6 @@ import inspect
 import json
 import logging
 import os
-import random
 import sqlite3
 import uuid
 from contextlib import contextmanager, suppress
@@ -253,7 +252,7 @@ class Sender:
 
     async def _carry_out(self, queued: QueuedUpdate) -> None:
         to = queued.update
-        backoff = Backoff(random.Random(), self._settings)  # noqa: S311 - jitter, no secret
+        backoff = Backoff(self._settings)
         late, told = 0, False
         while True:
             try:

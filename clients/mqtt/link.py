@@ -18,7 +18,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import random
 from collections import deque
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -69,7 +68,7 @@ class MqttLink:
         self.repeated = 0
         self.trouble = ""  # why there is no connection
         self._settings = settings
-        self._backoff = Backoff(random.Random(), patience)  # noqa: S311 - jitter, no secret
+        self._backoff = Backoff(patience)
         self._timeout_s = patience.timeout_s
         self._connection = 0
         self._client: aiomqtt.Client | None = None

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
+from random import Random
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from random import Random
-
     from triplewire.clients.settings import ClientSettings
 
 
@@ -17,8 +16,8 @@ class Backoff:
     all knock at once.
     """
 
-    def __init__(self, rng: Random, settings: ClientSettings) -> None:
-        self._rng = rng
+    def __init__(self, settings: ClientSettings, rng: Random | None = None) -> None:
+        self._rng = rng or Random()  # noqa: S311 - jitter, no secret
         self._first = settings.backoff_first_s
         self._factor = settings.backoff_factor
         self.longest_s = settings.backoff_longest_s

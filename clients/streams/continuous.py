@@ -13,7 +13,6 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from contextlib import suppress
-from random import SystemRandom
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ConnectionLost
@@ -121,7 +120,7 @@ class AsyncContinuousPublisher(AsyncClosing):
         self._settings = settings or StreamSettings()
         self._url = published_url(url, "publish-cont")
         self._source = source_of(authorization)
-        self._backoff = Backoff(SystemRandom(), self._settings)
+        self._backoff = Backoff(self._settings)
         self._outgoing = SendBuffer(self._settings)
         self._work = asyncio.Event()  # for the sender: there is more to send, or somebody wants an answer
         # For the others: less waits, more has been taken, or it has ended

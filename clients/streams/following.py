@@ -128,7 +128,7 @@ class Following:
         """
         self._settings = settings
         self._told = told
-        self._backoff = Backoff(rng, settings)
+        self._backoff = Backoff(settings, rng)
         if isinstance(last_seen, str):
             last_seen = LastSeen(last_seen)
         seen = (state.read() if state is not None else None) or last_seen

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-import random
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from decimal import Decimal
@@ -188,7 +187,7 @@ class Input:
         self._known = taken
         self._template = template
         self._writes = writes
-        self._backoff = Backoff(random.Random(), ClientSettings())  # noqa: S311 - jitter, no secret
+        self._backoff = Backoff(ClientSettings())
         self._thread = ThreadPoolExecutor(1, f"input {name}")
 
     def health(self) -> dict[str, Any]:

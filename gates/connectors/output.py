@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-import random
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
@@ -202,7 +201,7 @@ class Output(HeldQuery):
         self._queue, self._sink = between
         self._come, self._room = asyncio.Event(), asyncio.Event()
         self._room.set()
-        self._backoff = Backoff(random.Random(), ClientSettings())  # noqa: S311 - jitter, no secret
+        self._backoff = Backoff(ClientSettings())
         self._thread = ThreadPoolExecutor(1, f"output {name}")
 
     def health(self) -> dict[str, Any]:

@@ -25,6 +25,8 @@ from triplewire.broker.errors import BrokerError, BrokerRefused, ClientError, St
 from triplewire.broker.journal.feed import Beat, FeedParser, SnapshotHead, load_snapshot, record_of
 from triplewire.broker.journal.quad_lines import WRITER
 from triplewire.broker.model import Replay
+from triplewire.clients.protocol.backoff import Backoff
+from triplewire.clients.settings import ClientSettings
 
 from .forwarder import Arrivals
 from .gate import EPOCH, WRITER_FIELD
@@ -41,7 +43,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("triplewire.gates.journal")
 
-_FIRST_PAUSE_S, _LONGEST_PAUSE_S = 0.2, 5.0
+RETRIES = ClientSettings(backoff_longest_s=5.0)
 _SPOOL_BYTES = 16 * 1024 * 1024
 _GONE = 410
 _TIMEOUT = 408
@@ -79,22 +81,6 @@ class Following:
             "snapshots": self.snapshots,
             "connections": self.connections,
         }
-
-
-class Pauses:
-    """Exponential backoff between tries."""
-
-    def __init__(self) -> None:
-        self.reset()
-
-    def reset(self) -> None:
-        """The next pause is the shortest."""
-        self._next_s = _FIRST_PAUSE_S
-
-    async def wait(self) -> None:
-        """Pause; the next time twice as long."""
-        await asyncio.sleep(self._next_s)
-        self._next_s = min(2 * self._next_s, _LONGEST_PAUSE_S)
 
 
 @dataclass(slots=True)
@@ -139,7 +125,7 @@ class Follower:
         Raises:
             StoreError: the leader has nothing to follow, or not for this broker.
         """
-        pauses = Pauses()
+        backoff = Backoff(RETRIES)
         while True:
             try:
                 found = await self._fetch()
@@ -148,14 +134,14 @@ class Follower:
                 raise StoreError(f"{self._journal} can't be followed: {error}") from error
             except (LeaderGone, OutOfReach) as error:
                 self._failed(f"waiting for it: {error}")
-            await pauses.wait()
+            await asyncio.sleep(backoff.next_s())
         self._dataset.adopt(found.store, found.quads, found.sequence)
         self._at(found)
         log.info("= %s: begun with %d quads, record %d", self._config.url, found.quads, found.sequence)
 
     async def run(self, scheduler: Scheduler) -> None:
         """Follow until cancelled."""
-        pauses = Pauses()
+        backoff = Backoff(RETRIES)
         while True:
             heard = self.state.heard_at
             try:
@@ -169,8 +155,8 @@ class Follower:
             finally:
                 self.state.connected = False
             if self.state.heard_at != heard:
-                pauses.reset()
-            await pauses.wait()
+                backoff.reset()
+            await asyncio.sleep(backoff.next_s())
 
     def _failed(self, trouble: str) -> None:
         if trouble != self.trouble:

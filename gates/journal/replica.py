@@ -23,8 +23,9 @@ from triplewire.broker.errors import BrokerError, OutcomeUnknown, StoreError
 from triplewire.broker.model import QuadDelta, Replay
 from triplewire.clients.kafka.connection import reason_of
 from triplewire.clients.kafka.journal import Head, JournalTopics, record_in
+from triplewire.clients.protocol.backoff import Backoff
 
-from .follower import Following, Pauses
+from .follower import RETRIES, Following
 from .forwarder import Arrivals, Forwarder
 from .leader import leader_auth
 from .shared_writes import Election, SharedWrites
@@ -82,7 +83,7 @@ class Replica:
         Raises:
             StoreError: what is there is not a whole dataset.
         """
-        pauses = Pauses()
+        backoff = Backoff(RETRIES)
         while True:
             try:
                 await self._topic.open()
@@ -91,7 +92,7 @@ class Replica:
             except (KafkaError, OSError, TimeoutError) as error:
                 self._failed(f"waiting for it: {reason_of(error)}")
             await self._topic.close()
-            await pauses.wait()
+            await asyncio.sleep(backoff.next_s())
 
     async def _fill(self) -> None:
         store, sequence, self._next = await self._rebuilt()
@@ -135,7 +136,7 @@ class Replica:
 
     async def run(self, scheduler: Scheduler) -> None:
         """Do this broker's part until cancelled."""
-        pauses = Pauses()
+        backoff = Backoff(RETRIES)
         joined: asyncio.Task[None] | None = None
         try:
             while True:
@@ -147,7 +148,7 @@ class Replica:
                         await self._step(scheduler)
                     except OffsetOutOfRangeError:
                         await self._leap(scheduler)
-                    pauses.reset()
+                    backoff.reset()
                     continue
                 except (KafkaError, BrokerError, TimeoutError, OSError) as error:
                     self._failed(reason_of(error))
@@ -155,14 +156,14 @@ class Replica:
                     self._failed(repr(error))
                     log.exception("! %s can't be followed", self._topic.server)
                 self.state.connected = False
-                await pauses.wait()
+                await asyncio.sleep(backoff.next_s())
         finally:
             for task in (joined, self._snapshot):
                 if task is not None:
                     task.cancel()
 
     async def _join(self, election: Election) -> None:
-        pauses = Pauses()
+        backoff = Backoff(RETRIES)
         while True:
             try:
                 await election.join()
@@ -170,7 +171,7 @@ class Replica:
             except (KafkaError, OSError) as error:
                 self._failed(f"no election: {error!r:.200}")
                 await election.leave()
-            await pauses.wait()
+            await asyncio.sleep(backoff.next_s())
 
     def _failed(self, trouble: str) -> None:
         if trouble != self.trouble:

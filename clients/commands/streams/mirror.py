@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from random import SystemRandom
 from typing import TYPE_CHECKING
 
 import click
@@ -80,7 +79,7 @@ async def copy_items(
         BrokerRefused: one of the servers answered with an error of ours (4xx).
         ClientError: what the consumer raises.
     """
-    backoff = Backoff(SystemRandom(), settings)
+    backoff = Backoff(settings)
     async for batch in consumer.batches():
         while True:
             try:

@@ -15,7 +15,6 @@ from collections import deque
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from itertools import islice
-from random import Random
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
@@ -279,7 +278,7 @@ class OnlineLoad:
             self._size.took(len(chunk.lines), time.perf_counter() - began)
 
     def _patiently(self, update: str) -> None:
-        backoff, since = Backoff(Random(), ClientSettings()), time.monotonic()  # noqa: S311 - no secret
+        backoff, since = Backoff(ClientSettings()), time.monotonic()
         while True:
             try:
                 if self._doubtful or time.monotonic() > self._heard_at + _SILENCE_S:

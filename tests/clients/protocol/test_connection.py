@@ -39,7 +39,7 @@ class Driver:
             lambda error: self.heard.append(("disconnect", error)),
             lambda _: self.heard.append(("reconnect", None)),
         )
-        backoff = Backoff(Random(1), ClientSettings())
+        backoff = Backoff(ClientSettings(), Random(1))
         self.steps = connection(self.session, backoff, watcher, lambda: self.now)
 
     def subscribe(self, **callbacks):
@@ -158,7 +158,7 @@ def test_only_the_difference_is_called_after_it():
 
 def test_a_broker_that_is_away_at_first_is_waited_for(caplog):
     """Where the driver has made no connection yet; that is told once."""
-    steps = connection(Session(), Backoff(Random(1), ClientSettings()), Watcher(), lambda: 0.0, is_open=False)
+    steps = connection(Session(), Backoff(ClientSettings(), Random(1)), Watcher(), lambda: 0.0, is_open=False)
     assert next(steps) == Connect()
     assert isinstance(steps.throw(LOST), Pause)
     assert steps.send(None) == Connect()
@@ -269,7 +269,7 @@ def test_an_exception_in_a_watcher_goes_no_further():
     driver = Driver()
     steps = connection(
         driver.session,
-        Backoff(Random(1), ClientSettings()),
+        Backoff(ClientSettings(), Random(1)),
         Watcher(lambda _: 1 / 0, lambda _: 1 / 0),
         lambda: 0.0,
     )
