@@ -13,7 +13,7 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
 
-from triplewire.broker.errors import BrokerError, EngineError, StoreError
+from triplewire.broker.errors import BrokerError, EngineError, StoreError, Unauthorized
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import access_of
 from triplewire.broker.telemetry import metrics
@@ -24,7 +24,7 @@ from .request import ClientGone, HttpRequest
 from .response import NO_SNIFFING, HttpResponse, Later, Reply, Written, cors, error_reply, preflight, written
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, MutableMapping
+    from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 
     from triplewire.broker.config import HttpConfig, LimitsConfig
     from triplewire.broker.rights import Access
@@ -42,6 +42,19 @@ ACCESS = "triplewire.access"  # where the FastAPI application finds the sender's
 _COUNTED = "triplewire.counted"  # whether the quotas know of a request already
 _SECURE = "/secure"
 _REST_METHODS = ("GET", "HEAD", "POST", "DELETE", "OPTIONS")
+
+
+def authorized(asgi_scope: Mapping[str, Any], needed: Scope) -> Access:
+    """For routes of the FastAPI application: the sender's `Access`.  Raises Unauthorized or Forbidden."""
+    access: Access | None = asgi_scope.get(ACCESS)
+    if access is None:
+        raise Unauthorized(
+            "no token: send Authorization: Bearer",
+            code="invalid_request",
+            challenge='Bearer realm="triplewire"',
+        )
+    access.need(needed)
+    return access
 
 
 class Gate(Protocol):

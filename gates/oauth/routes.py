@@ -10,8 +10,9 @@ from urllib.parse import urlsplit
 
 from fastapi import APIRouter, Response
 
-from triplewire.broker.errors import MalformedRequest, Unauthorized
-from triplewire.broker.rights import Access, Scope
+from triplewire.broker.errors import MalformedRequest
+from triplewire.broker.rights import Scope
+from triplewire.gates.http.router import authorized
 
 from .answers import answer, answering
 from .endpoints import GRANT_TYPE, Endpoints
@@ -73,7 +74,7 @@ class Administration:
 
     async def list(self, request: Request) -> Response:
         """Up to a thousand clients by their ids; `next` is what to give as `after` for those that follow."""
-        _need(request)
+        authorized(request.scope, Scope.ADMIN)
         after = request.query_params.get("after", "")
         clients = await self._server.desk.run(self._parts.clients.page, after, _PAGE)
         more = clients[-1].client_id if len(clients) == _PAGE else None
@@ -81,7 +82,7 @@ class Administration:
 
     async def revoke(self, request: Request) -> Response:
         """A client, its secret and its tokens; with `jti` that token only; with `readmit=true` it may register again."""
-        who = _need(request).client
+        who = authorized(request.scope, Scope.ADMIN).client
         client_id = request.path_params["client_id"]
         jti = request.query_params.get("jti")
         if jti is not None:
@@ -94,22 +95,10 @@ class Administration:
 
     async def rotate(self, request: Request) -> Response:
         """A new key signs from now on; the old ones verify until what they signed has expired."""
-        who = _need(request).client
+        who = authorized(request.scope, Scope.ADMIN).client
         key = await self._server.desk.run(self._parts.keys.rotate)
         log.info("= %r had a new key made: %s", who, key.kid)
         return answer({"kid": key.kid}, 201)
-
-
-def _need(request: Request) -> Access:
-    access = request.scope.get("triplewire.access")
-    if not isinstance(access, Access):
-        raise Unauthorized(
-            "no token: send Authorization: Bearer",
-            code="invalid_request",
-            challenge='Bearer realm="triplewire"',
-        )
-    access.need(Scope.ADMIN)
-    return access
 
 
 def _checked(jti: str) -> str:

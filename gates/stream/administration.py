@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Any
 from fastapi import APIRouter, Request, Response
 
 from triplewire.broker.config import StreamConfig, build
-from triplewire.broker.errors import ConfigError, MalformedRequest, RequestTooLarge, Unauthorized
-from triplewire.broker.rights import Access, Scope
+from triplewire.broker.errors import ConfigError, MalformedRequest, RequestTooLarge
+from triplewire.broker.rights import Scope
 from triplewire.broker.wire.depth import json_of
+from triplewire.gates.http.router import authorized
 from triplewire.gates.oauth.answers import answer, answering
 
 from .directory import LD_JSON, PATH
@@ -64,8 +65,7 @@ class StreamAdministration:
 
     async def directory(self, request: Request) -> Response:
         """The streams that there are: for browsers a page, for others JSON-LD (DCAT)."""
-        access = _access(request)
-        access.need(Scope.SUBSCRIBE)
+        access = authorized(request.scope, Scope.SUBSCRIBE)
         body, media_type = self._directory.page(
             self._place(request.url.hostname, request.url.scheme), request.headers.get("accept", ""), access
         )
@@ -81,8 +81,7 @@ class StreamAdministration:
 
     async def add(self, request: Request) -> Response:
         """Make a stream: `{"name": ..., ` and settings of [streams.NAME]`}`; it is there until the broker ends."""
-        access = _access(request)
-        access.need(Scope.ADMIN)
+        access = authorized(request.scope, Scope.ADMIN)
         name, config = _stream(await _body(request))
         self._hub.add(name, config)
         log.info("= %r made the stream %s", access.client, name)
@@ -91,23 +90,11 @@ class StreamAdministration:
 
     async def remove(self, request: Request) -> Response:
         """End a stream, until the next start where it is one of the settings."""
-        access = _access(request)
-        access.need(Scope.ADMIN)
+        access = authorized(request.scope, Scope.ADMIN)
         name = request.path_params["name"]
         await self._hub.remove(name)
         log.info("= %r ended the stream %.100s", access.client, name)
         return Response(status_code=204)
-
-
-def _access(request: Request) -> Access:
-    access = request.scope.get("triplewire.access")
-    if not isinstance(access, Access):
-        raise Unauthorized(
-            "no token: send Authorization: Bearer",
-            code="invalid_request",
-            challenge='Bearer realm="triplewire"',
-        )
-    return access
 
 
 async def _body(request: Request) -> str:
