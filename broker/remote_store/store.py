@@ -17,23 +17,36 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+import pyoxigraph
+from pyoxigraph import DefaultGraph, RdfFormat
+
 from triplewire.broker.errors import (
     BrokerError,
     EndpointAway,
     Forbidden,
+    GraphNotFound,
     MalformedRequest,
     OverBudget,
     RequestError,
     UnsupportedOperation,
 )
-from triplewire.broker.model import Bindings, Candidates, GraphWrite, Query, QueryForm, Replay, Update
+from triplewire.broker.model import (
+    Bindings,
+    Candidates,
+    GraphEdit,
+    GraphWrite,
+    Query,
+    QueryForm,
+    Replay,
+    Update,
+)
 from triplewire.broker.rights import ALL
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.sparql.guard import check_query, check_update
 from triplewire.broker.sparql.network_access import allow_remote
 from triplewire.broker.sparql.prologues import declarations, with_one_prologue
 from triplewire.broker.sparql.texts import is_update, named_graphs, query_form
-from triplewire.broker.store.embedded import graph_update, named_node, nobody, unbounded
+from triplewire.broker.store.embedded import named_node, nobody, unbounded
 from triplewire.broker.update.possible_changes import NOTHING, CandidateReader
 
 from .answers import accepted, is_true, read, write, write_truth
@@ -46,7 +59,6 @@ if TYPE_CHECKING:
     from triplewire.broker.config import LimitsConfig, SparqlConfig, StoreConfig
     from triplewire.broker.model import Given, Match, QuadDelta
     from triplewire.broker.readers.question import Check, Choose
-    from triplewire.broker.readers.question import Check as CheckAnswer
     from triplewire.broker.rights import Rights
     from triplewire.broker.store.embedded import Before, CheckedSink
     from triplewire.broker.update.possible_changes import Foreseen
@@ -132,7 +144,7 @@ class EndpointStore:
                 raise
             raise OverBudget("the SPARQL endpoint takes long") from error
 
-    def copy(self, check: CheckAnswer, undo: QuadDelta | None = None) -> PatientDataset:
+    def copy(self, check: Check, undo: QuadDelta | None = None) -> PatientDataset:
         """The endpoint for another thread, which has time; `check` is called while it waits, and may raise.
 
         What was there before a change can't be had: `undo` is for units that don't know what they have told.
@@ -334,3 +346,35 @@ def _need_all(rights: Rights) -> None:
 
 def _unknown_dataset() -> Forbidden:
     return Forbidden("rights on single graphs can't be kept at a remote endpoint")
+
+
+def graph_update(write: GraphWrite, *, there: bool) -> str:
+    """The SPARQL 1.1 Update that is the same as a Graph Store operation (Graph Store Protocol, 5.3 to 5.5).
+
+    Raises:
+        GraphNotFound: a graph that is not there is to be dropped.
+    """
+    if write.whole:
+        drop, create, data = "DROP SILENT ALL", "", f"INSERT DATA {{ {_in_graphs(write.triples)} }}"
+    elif write.graph is None:
+        drop, create, data = "DROP SILENT DEFAULT", "", f"INSERT DATA {{ {write.triples} }}"
+    else:
+        name = f"GRAPH <{named_node(write.graph).value}>"
+        drop, create = f"DROP SILENT {name}", f"CREATE SILENT {name} ;"
+        data = f"INSERT DATA {{ {name} {{ {write.triples} }} }}"
+    if write.edit is GraphEdit.DROP:
+        if not there:
+            raise GraphNotFound(f"there is no graph <{write.graph}>")
+        return drop
+    return f"{drop} ; {create} {data}" if write.edit is GraphEdit.REPLACE else f"{create} {data}"
+
+
+def _in_graphs(quads: str) -> str:
+    """N-Quads as SPARQL has them."""
+    found: dict[str, list[str]] = {}
+    for quad in pyoxigraph.parse(quads, format=RdfFormat.N_QUADS):
+        graph = "" if isinstance(quad.graph_name, DefaultGraph) else f"GRAPH {quad.graph_name}"
+        found.setdefault(graph, []).append(f"{quad.triple} .")
+    return " ".join(
+        f"{graph} {{ {' '.join(some)} }}" if graph else " ".join(some) for graph, some in found.items()
+    )

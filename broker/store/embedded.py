@@ -18,14 +18,12 @@ from dataclasses import asdict, replace
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
-import pyoxigraph
-from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
+from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.dataset.delta_writer import with_implied
-from triplewire.broker.errors import GraphNotFound, MalformedRequest, StoreError
+from triplewire.broker.errors import MalformedRequest, StoreError
 from triplewire.broker.model import (
     Bindings,
-    GraphEdit,
     GraphWrite,
     QuadDelta,
     Query,
@@ -438,35 +436,3 @@ def named_node(iri: str) -> NamedNode:
         return NamedNode(iri)
     except ValueError as error:
         raise MalformedRequest(f"{iri!r:.200} is not an absolute IRI: {error}") from error
-
-
-def graph_update(write: GraphWrite, *, there: bool) -> str:
-    """The SPARQL 1.1 Update that is the same as a Graph Store operation (Graph Store Protocol, 5.3 to 5.5).
-
-    Raises:
-        GraphNotFound: a graph that is not there is to be dropped.
-    """
-    if write.whole:
-        drop, create, data = "DROP SILENT ALL", "", f"INSERT DATA {{ {_in_graphs(write.triples)} }}"
-    elif write.graph is None:
-        drop, create, data = "DROP SILENT DEFAULT", "", f"INSERT DATA {{ {write.triples} }}"
-    else:
-        name = f"GRAPH <{named_node(write.graph).value}>"
-        drop, create = f"DROP SILENT {name}", f"CREATE SILENT {name} ;"
-        data = f"INSERT DATA {{ {name} {{ {write.triples} }} }}"
-    if write.edit is GraphEdit.DROP:
-        if not there:
-            raise GraphNotFound(f"there is no graph <{write.graph}>")
-        return drop
-    return f"{drop} ; {create} {data}" if write.edit is GraphEdit.REPLACE else f"{create} {data}"
-
-
-def _in_graphs(quads: str) -> str:
-    """N-Quads as SPARQL has them."""
-    found: dict[str, list[str]] = {}
-    for quad in pyoxigraph.parse(quads, format=RdfFormat.N_QUADS):
-        graph = "" if isinstance(quad.graph_name, DefaultGraph) else f"GRAPH {quad.graph_name}"
-        found.setdefault(graph, []).append(f"{quad.triple} .")
-    return " ".join(
-        f"{graph} {{ {' '.join(some)} }}" if graph else " ".join(some) for graph, some in found.items()
-    )

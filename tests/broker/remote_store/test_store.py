@@ -11,7 +11,8 @@ from pyoxigraph import Literal
 from support.stores import EX, PROLOGUE, File, ask, fill, remote, written
 
 from triplewire.broker.errors import BrokerError, MalformedRequest, RequestError
-from triplewire.broker.model import Query, QueryForm, Update
+from triplewire.broker.model import GraphEdit, GraphWrite, Query, QueryForm, Update
+from triplewire.broker.remote_store.store import graph_update
 from triplewire.broker.wire.media import CSV, JSON, N_TRIPLES, RDF_XML, TSV, TURTLE, XML
 
 pytestmark = pytest.mark.xdist_group("store")
@@ -165,3 +166,12 @@ def test_a_choice_that_fails_asks_nothing(stub, stub_store):
     with pytest.raises(BrokerError, match="none"):
         stub_store.answer(SELECT, choose, File())
     assert stub.asked == []
+
+
+def test_a_graph_write_is_an_update():
+    """An endpoint need not speak the Graph Store Protocol."""
+    write = GraphWrite(GraphEdit.REPLACE, "http://x/g", "<a> <b> <c> .")
+    assert graph_update(write, there=True) == (
+        "DROP SILENT GRAPH <http://x/g> ; CREATE SILENT GRAPH <http://x/g> ; "
+        "INSERT DATA { GRAPH <http://x/g> { <a> <b> <c> . } }"
+    )

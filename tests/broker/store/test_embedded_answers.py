@@ -13,7 +13,6 @@ from support.stores import DATA, EX, PROLOGUE, File, ask, written
 
 from triplewire.broker.errors import GraphNotFound, NotAcceptable, RequestTooLarge, without_frames
 from triplewire.broker.model import GraphEdit, GraphWrite, Query, QueryForm, Update
-from triplewire.broker.store.embedded import graph_update
 from triplewire.broker.wire.media import GRAPHS, JSON, RESULTS, TURTLE, formats_of, negotiate
 from triplewire.broker.wire.results import parse_results
 
@@ -77,15 +76,6 @@ def test_an_empty_graph_is_there(memory):
         assert memory.has_graph(f"{EX}e")
     memory.write_graph(GraphWrite(GraphEdit.DROP, f"{EX}e"))
     assert not memory.has_graph(f"{EX}e")
-
-
-def test_a_graph_write_is_an_update():
-    """One text, so that one path leads to every kind of store."""
-    write = GraphWrite(GraphEdit.REPLACE, "http://x/g", "<a> <b> <c> .")
-    assert graph_update(write, there=True) == (
-        "DROP SILENT GRAPH <http://x/g> ; CREATE SILENT GRAPH <http://x/g> ; "
-        "INSERT DATA { GRAPH <http://x/g> { <a> <b> <c> . } }"
-    )
 
 
 # --- answers as bytes -------------------------------------------------------------------------------------------
