@@ -47,6 +47,8 @@ class Churn:
         if not delta.deleted:
             return
         self.dead += len(delta.deleted)
+        if self._has_too_many_dead:  # whose they are does not matter any more
+            return
         walked = 0
         by_subject = self._by_subject
         for quad in delta.deleted:
@@ -67,8 +69,10 @@ class Churn:
         return _RENEWAL_S + self.live * _REBUILD_S
 
     @property
+    def _has_too_many_dead(self) -> bool:
+        return self.dead > _DEAD_LEAST + self.live * _DEAD_PART
+
+    @property
     def is_due(self) -> bool:
         """Whether the store should be renewed."""
-        if self.dead > _DEAD_LEAST + self.live * _DEAD_PART:
-            return True
-        return self.dead > _LOOKS and self.extra_s > self.rebuild_s
+        return self._has_too_many_dead or (self.dead > _LOOKS and self.extra_s > self.rebuild_s)
