@@ -72,7 +72,7 @@ async def _serve(
         beginning.cancel()
 
     giving_up = asyncio.create_task(give_up())
-    async with program as running:
+    async with program as running:  # where it can't start, the runner cancels the task
         giving_up.cancel()
         settle()
         loop.add_signal_handler(signal.SIGHUP, running.reread)

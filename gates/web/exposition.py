@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from importlib.metadata import version
 from typing import TYPE_CHECKING
 
@@ -36,6 +37,7 @@ class Exposition:
         return encode(self._registry), content_type
 
 
+@cache  # to read the version takes milliseconds
 def build_info(prefix: str) -> Metric:
     """Which release runs."""
     info = GaugeMetricFamily(f"{prefix}build_info", "Always 1; which release runs", labels=["version"])
