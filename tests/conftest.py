@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import random
 from functools import cache
 from pathlib import Path
 
@@ -222,6 +223,7 @@ _LONG = (
 )
 
 
+@cache
 def _is_slow(path):
     return any(part in str(path) for part in _SLOW)
 
@@ -243,11 +245,22 @@ def pytest_collection_modifyitems(items):
             item.add_marker("slow")
         if any(part in item.nodeid for part in _ALONE):
             item.add_marker("alone")
-    items.sort(
-        key=lambda item: next(
-            (place for place, part in enumerate(_LONG) if part in str(item.path)), len(_LONG)
-        )
-    )
+    items.sort(key=lambda item: _place(item.path))
+
+
+@cache
+def _place(path):
+    return next((place for place, part in enumerate(_LONG) if part in str(path)), len(_LONG)), path
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector):
+    """Each worker imports the files in an order of its own, and so finds most of them compiled by another."""
+    report = yield
+    worker = getattr(collector.config, "workerinput", None)
+    if worker and isinstance(collector, pytest.Directory):
+        random.Random(worker["workerid"]).shuffle(report.result)
+    return report
 
 
 def pytest_sessionstart(session):
@@ -257,7 +270,13 @@ def pytest_sessionstart(session):
 
 
 def pytest_collection_finish():
-    """Thousands of tests are never garbage: no collection is to look at them again, within some test's measured time."""
+    """The tests' own garbage is looked for again, less often than Python would."""
+    gc.set_threshold(10_000)
+    gc.enable()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _settled():
+    """Thousands of tests, and what other files have cached, are no garbage: no collection in this file looks at them."""
     gc.collect()
     gc.freeze()
-    gc.enable()

@@ -89,8 +89,14 @@ def is_folder(name: str) -> bool:
 
 
 @cache
-def parsed(path: Path) -> ast.Module:
-    return ast.parse(path.read_text(encoding="utf-8"))
+def import_statements(path: Path) -> list[tuple[ast.Import | ast.ImportFrom, bool]]:
+    """Each with whether it is only for the type checker."""
+    return [
+        (node, isinstance(block, ast.If) and ast.unparse(block.test) == "TYPE_CHECKING")
+        for block in ast.parse(path.read_text(encoding="utf-8")).body
+        for node in ast.walk(block)
+        if isinstance(node, ast.Import | ast.ImportFrom)
+    ]
 
 
 def imports_of(path: Path, *, at_run_time: bool = False) -> set[str]:
@@ -99,19 +105,12 @@ def imports_of(path: Path, *, at_run_time: bool = False) -> set[str]:
     if path.name != "__init__.py":
         package = package[:-1]
     found: set[str] = set()
-    tree = parsed(path)
-    for_types = {
-        id(node)
-        for block in tree.body
-        if isinstance(block, ast.If) and ast.unparse(block.test) == "TYPE_CHECKING"
-        for node in ast.walk(block)
-    }
-    for node in ast.walk(tree):
-        if at_run_time and id(node) in for_types:
+    for node, for_types in import_statements(path):
+        if at_run_time and for_types:
             continue
         if isinstance(node, ast.Import):
             found.update(alias.name.removeprefix("triplewire.") for alias in node.names)
-        elif isinstance(node, ast.ImportFrom):
+        else:
             above = package[: len(package) - node.level + 1] if node.level else []
             module = ".".join([*above, *([node.module] if node.module else [])]).removeprefix("triplewire.")
             names = [f"{module}.{alias.name}" for alias in node.names]

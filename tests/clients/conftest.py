@@ -8,12 +8,13 @@ import socket
 import threading
 import time
 from collections import deque
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from itertools import count
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from pyoxigraph import Literal, QueryBoolean, QueryResultsFormat, QueryTriples, RdfFormat, Store
+from support.quiet_server import QuietServer
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.server import serve
 
@@ -27,15 +28,6 @@ def configuration(tmp_path, monkeypatch):
     folder = tmp_path / "configuration"
     monkeypatch.setenv("XDG_CONFIG_HOME", str(folder))
     return folder
-
-
-class QuietServer(ThreadingHTTPServer):
-    """Does not print that a client hung up."""
-
-    daemon_threads = True
-
-    def handle_error(self, *_) -> None:
-        pass
 
 
 class FakeBroker:

@@ -12,8 +12,10 @@ import sys
 import threading
 import time
 from collections import Counter
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from urllib.parse import parse_qsl
+
+from quiet_server import QuietServer
 
 os.environ["AUTHLIB_INSECURE_TRANSPORT"] = "1"  # it never leaves this machine
 
@@ -194,7 +196,7 @@ class Handler(BaseHTTPRequestHandler):
 def main(port):
     """Serve until standard input ends, as it does with the test; the issuer's URL goes to standard output."""
     Handler.state = state = State()
-    http = ThreadingHTTPServer(("127.0.0.1", port), Handler)
+    http = QuietServer(("127.0.0.1", port), Handler)
     http.daemon_threads = True
     state.issuer = f"http://127.0.0.1:{http.server_port}"
     Handler.oauth = Server(state)

@@ -9,7 +9,7 @@ import threading
 import time
 import zlib
 from collections import deque
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from typing import Self
 from urllib.parse import parse_qs, urlsplit
 
@@ -17,12 +17,7 @@ from triplewire.broker.wire.item_json import decode_json
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import Item, ItemError, encode_item
 
-
-class _Server(ThreadingHTTPServer):
-    daemon_threads = True
-
-    def handle_error(self, *_) -> None:
-        """It does not print that a client hung up."""
+from .quiet_server import QuietServer
 
 
 class _Follower:
@@ -51,7 +46,7 @@ class FakeStream:
         self.posts: list[list[Item]] = []
         self._followers: list[_Follower] = []
         self._lock = threading.RLock()
-        self._server = _Server(("127.0.0.1", 0), self._handler())
+        self._server = QuietServer(("127.0.0.1", 0), self._handler())
         self._thread = threading.Thread(target=self._server.serve_forever, args=(0.01,))
         self._thread.start()
         self.url = f"http://127.0.0.1:{self._server.server_port}/events"

@@ -4,16 +4,11 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from typing import Self
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
-
-class _Server(ThreadingHTTPServer):
-    daemon_threads = True
-
-    def handle_error(self, *_) -> None:
-        """It does not print that a client hung up."""
+from .quiet_server import QuietServer
 
 
 class FakeTracker:
@@ -31,7 +26,7 @@ class FakeTracker:
         self.tells_nodes = True
         self.speaks = threading.Event()
         self.speaks.set()
-        self._server = _Server(("127.0.0.1", 0), self._handler())
+        self._server = QuietServer(("127.0.0.1", 0), self._handler())
         self._thread = threading.Thread(target=self._server.serve_forever, args=(0.01,))
         self._thread.start()
         self.base = f"http://127.0.0.1:{self._server.server_port}"

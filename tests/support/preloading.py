@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import importlib
 import json
 import os
@@ -27,11 +28,15 @@ LEFT_OUT = ("__main__", "historic", "mcp", "notebook")
 
 
 def preload() -> None:
-    """Import what the programs of the project do."""
+    """Import what the programs of the project do; to look for garbage in it would take half of a short program's time."""
+    gc.disable()
     for name in MORE:
         importlib.import_module(name)
     for package in PACKAGES:
         _import(f"triplewire.{package}")
+    gc.collect()
+    gc.freeze()
+    gc.enable()
 
 
 def _import(package: str) -> None:

@@ -47,8 +47,14 @@ class Running:
         self.store = store or embedded(limits=limits)
         self.gate = threading.Event()
         self.gate.set()
-        apply = self.store.apply
-        self.store.apply = lambda *arguments: (self.gate.wait(10), apply(*arguments))[1]
+        apply, loop_thread = self.store.apply, threading.current_thread()
+
+        def held_up(*arguments):
+            if threading.current_thread() is not loop_thread:  # which would have to open the gate
+                self.gate.wait(10)
+            return apply(*arguments)
+
+        self.store.apply = held_up
         self.order = []
         core = Core(self.store, Subscriptions(limits))
         handle = core.handle

@@ -6,9 +6,11 @@ import threading
 import time
 from collections import Counter
 from dataclasses import dataclass, field
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 
 from triplewire.broker.wire.subscribe import decode_broker
+
+from .quiet_server import QuietServer
 
 
 @dataclass
@@ -26,14 +28,6 @@ class Came:
     def told(self):
         """The notification in it."""
         return decode_broker(self.body)
-
-
-class _Server(ThreadingHTTPServer):
-    daemon_threads = True
-    allow_reuse_address = True
-
-    def handle_error(self, *_):
-        """Clients that go before they are answered are part of the tests."""
 
 
 @dataclass
@@ -74,7 +68,7 @@ class WebhookServer:
             def log_message(self, *_):
                 """Nobody reads it."""
 
-        self._server = _Server(("127.0.0.1", self.port), Handler)
+        self._server = QuietServer(("127.0.0.1", self.port), Handler)
         self.port = self._server.server_address[1]
         self._thread = threading.Thread(target=self._server.serve_forever, args=(0.02,))
         self._thread.start()

@@ -271,3 +271,13 @@ def test_many_random_changes(make, kind):
         if rng.random() < 0.2 or not step:
             assert everything(world) == of_store(world.store)
     assert {str(one) for one in there} == {str(one) for one in world.store}
+
+
+def test_a_process_that_cannot_look_back_is_given_back(memory):
+    """It answers the next question; none is left reserved for nobody."""
+    world = memory()
+    undo = QuadDelta(frozenset([quad("s", odd_iri())]), frozenset())
+    with world.quiet, pytest.raises(StoreError, match="can't look back"):
+        world.pool.reserve(undo)
+    assert world.values(ALL)
+    assert world.pool.statistics().forks == 1
