@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import random
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
@@ -29,7 +28,7 @@ async def persistently(
     Raises:
         BrokerRefused: the update itself is wrong, so it would be refused for ever.
     """
-    backoff = Backoff(random.Random(), settings or ClientSettings())  # noqa: S311 - jitter, no secret
+    backoff = Backoff(settings or ClientSettings())
     while True:
         try:
             await update()

@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
 
 from triplewire.broker.errors import BrokerError, EngineError, StoreError, Unauthorized
-from triplewire.broker.rights import Scope
+from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import access_of
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import COURSE
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 
     from triplewire.broker.config import HttpConfig, LimitsConfig
-    from triplewire.broker.rights import Access
     from triplewire.broker.security.authority import Authority
     from triplewire.broker.telemetry.trace_export import Tracer
 
@@ -46,8 +45,8 @@ _REST_METHODS = ("GET", "HEAD", "POST", "DELETE", "OPTIONS")
 
 def authorized(asgi_scope: Mapping[str, Any], needed: Scope) -> Access:
     """For routes of the FastAPI application: the sender's `Access`.  Raises Unauthorized or Forbidden."""
-    access: Access | None = asgi_scope.get(ACCESS)
-    if access is None:
+    access = asgi_scope.get(ACCESS)
+    if not isinstance(access, Access):
         raise Unauthorized(
             "no token: send Authorization: Bearer",
             code="invalid_request",
