@@ -270,8 +270,6 @@ def pytest_sessionstart(session):
 
 
 def pytest_collection_finish():
-    """The tests' own garbage is looked for again, less often than Python would."""
-    gc.set_threshold(10_000)
     gc.enable()
 
 
