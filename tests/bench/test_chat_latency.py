@@ -10,6 +10,7 @@ import asyncio
 import json
 import os
 import time
+from contextlib import AsyncExitStack
 from urllib.parse import urlencode, urlsplit
 
 import pytest
@@ -19,6 +20,7 @@ from support.applications import chat_profile
 from support.benchmarks import Table, quantile
 from support.following import journal
 from support.running import RunningBroker
+from support.sparql import Sparql
 
 from triplewire.conf.chat.client import Client
 from triplewire.conf.chat.messages import Listener
@@ -65,6 +67,11 @@ async def by_chat(broker):
     return heard[WARM:], ended[WARM:]
 
 
+def subscription(profile, receiver):
+    query = profile.query("SENT", receiver=receiver)
+    return json.dumps({"subscribe": {"sparql": query.sparql, "named-graph-uri": list(query.named_graphs)}})
+
+
 async def by_sockets(broker):
     """The same updates and queries; seconds from sending an update to having its notification."""
     profile = chat_profile(broker)
@@ -93,10 +100,7 @@ async def by_sockets(broker):
         await answered()
     heard, ended = [], []
     async with websockets.connect(profile.subscribe_url("SENT"), compression=None) as socket:
-        query = profile.query("SENT", receiver=BOB)
-        await socket.send(
-            json.dumps({"subscribe": {"sparql": query.sparql, "named-graph-uri": list(query.named_graphs)}})
-        )
+        await socket.send(subscription(profile, BOB))
         await socket.recv()
         for number in range(MESSAGES + WARM):
             request = await update("SEND", sender=ALICE, receiver=BOB, text=f"message {number}")
@@ -138,3 +142,32 @@ async def test_chat_latency(clients, store, table, tmp_path):
         )
     finally:
         broker.stop()
+
+
+async def among(persons, subscriptions):
+    """The median time until a message is heard, where so many are registered, and so many others wait for theirs."""
+    broker = RunningBroker.start("--set", "log.level=WARNING")
+    profile, users = chat_profile(broker), [NamedNode(f"{BOB.value}{number}") for number in range(persons)]
+    try:
+        with Sparql(broker.http) as sparql:
+            triples = " ".join(f"{user} a s:Person ; s:name '{user.value}' ." for user in users)
+            data = f"PREFIX s: <http://schema.org/> INSERT DATA {{ GRAPH <http://example.org/chat> {{ {triples} }} }}"
+            assert sparql.try_update(data).is_success
+        async with AsyncExitStack() as sockets:
+            for first in range(0, subscriptions, 5000):
+                socket = await sockets.enter_async_context(websockets.connect(broker.ws, compression=None))
+                for user in users[first : min(first + 5000, subscriptions)]:
+                    await socket.send(subscription(profile, user))
+                    assert "notification" in json.loads(await socket.recv())
+            heard, _ = await by_sockets(broker)
+    finally:
+        broker.stop()
+    return quantile(heard, 0.5)
+
+
+@pytest.mark.timeout(900)
+async def test_chat_among_many():
+    few, many = await among(100, 0), await among(50_000, 50_000)
+    print(
+        f"\n100 persons: {few * 1e3:.2f} ms; 50,000, all subscribed: {many * 1e3:.2f} ms; ratio {many / few:.2f}"
+    )
