@@ -1,4 +1,4 @@
-"""Makes Python values of the terms in results (`value_of`), and plain values or terms of other libraries' (`own`).
+"""Converts the terms in results to Python values (`value_of`), and rdflib's terms and NumPy's scalars to ours (`own`).
 
 Which of Python's types a binding accepts, and how each is written, is in `lexical.py`.
 """

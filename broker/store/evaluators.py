@@ -1,4 +1,4 @@
-"""What evaluates queries for the core: its own thread where that is short, and else processes that can be ended."""
+"""Evaluates the core's queries and updates' WHERE: on its own thread where that is short, else in a process that can be ended."""
 
 from __future__ import annotations
 

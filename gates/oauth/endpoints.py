@@ -1,4 +1,4 @@
-"""Serves what clients ask for: registration (SEPA), tokens (SEPA, and RFC 6749, 4.4), revocation (RFC 7009)."""
+"""The endpoints register (SEPA), token (SEPA, RFC 6749) and revoke (RFC 7009); `answers.py` builds token responses."""
 
 from __future__ import annotations
 

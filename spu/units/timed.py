@@ -1,7 +1,7 @@
-"""The solutions of a basic graph pattern whose times compare with NOW() as its FILTERs say; no SPARQL.
+"""Finds the added and removed rows of a basic graph pattern whose FILTERs compare times with NOW().
 
-They are joined as others are (`joined`), and their times are compared here.  So neither a sensor that is heard of every
-second nor the moment at which it has been silent for too long takes a query.
+Rows come from `joined.py`, so neither an update nor a deadline takes a query on the dataset.  Times that `exactly`
+(`spu/moments.py`) can read are compared in Python (`_meeting`); for other literals Oxigraph evaluates the FILTER (`_asked`).
 
 Which comparisons are understood is decided in `spu/analysis/clock.py` (`Compared`); here they are only applied.
 """

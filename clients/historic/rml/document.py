@@ -1,4 +1,4 @@
-"""An RML document as nodes: what each says, by the words of RML, and where it stands when something is wrong."""
+"""Reads an RML mapping in Turtle or YARRRML into nodes, which know their place in it for error messages."""
 
 from __future__ import annotations
 

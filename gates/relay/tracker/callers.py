@@ -1,4 +1,4 @@
-"""Who asks a tracker for something, and what of it is read: before anything is done, the caller is known and within limits."""
+"""Authenticates and rate-limits requests to a tracker.  `status` reads a node's status and sets its cost."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ if TYPE_CHECKING:
     from .access import TrackerAccess
     from .tracking import Tracking
 
-# What takes as long as one status more
-_NAMED = 100  # streams that are named
-_PROOFS = 10
+# For the rate limit, each of these counts as one more status
+_NAMED = 100  # streams listed in a status
+_PROOFS = 10  # proofs verified
 
 
 class Callers:
