@@ -35,7 +35,8 @@ def test_records_come_through_however_they_are_split(history, data):
     with fresh_directory() as directory:
         journal = Journal.open(directory, JournalConfig(segment_bytes=300))
         record(journal, history.deltas)
-        sent = b"".join(encoded + beat_bytes(sequence) for sequence, encoded in journal.read().encoded())
+        with journal.read() as reader:
+            sent = b"".join(encoded + beat_bytes(sequence) for sequence, encoded in reader.encoded())
         journal.close()
     parser = FeedParser(MOST)
     items = []

@@ -168,7 +168,8 @@ def test_a_torn_tail_at_every_byte_is_cut_off():
             kept = again.last_sequence
             assert again.torn_bytes == size - (path.stat().st_size if path.exists() else 0)
             record(again, replacements(3).deltas[kept:])
-            assert [one.delta() for one in again.read()] == replacements(3).deltas
+            with again.read() as reader:
+                assert [one.delta() for one in reader] == replacements(3).deltas
             again.close()
 
 
@@ -385,7 +386,8 @@ def test_any_life_of_a_journal(steps):
                         file.write(b"TWJr torn")
                 journal = Journal.open(directory, CONFIG)
             assert journal.last_sequence == len(kept)
-        assert [one.delta() for one in journal.read()] == kept
+        with journal.read() as reader:
+            assert [one.delta() for one in reader] == kept
         journal.close()
 
 
