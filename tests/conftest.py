@@ -209,7 +209,9 @@ _ALONE = (
     "::test_others_are_answered_as_if_nobody_meant_harm",
 )
 # Of those that start Spark, which takes seconds a job, this one goes through most of what it does.
-_SPARK = ("test_parts",)
+_SPARK = "::test_sorted_globally_each_line_once[gzip]"
+# These run over each engine, and a store on disk takes a process or its files each time; other quick tests have one.
+_SLOW_ON_DISK = ("/readers/test_answers.py", "/store/test_embedded.py", "/store/test_embedded_answers.py")
 # Files that mostly wait: whoever begins with them at the end waits alone.
 _LONG = (
     "/stress/",
@@ -240,8 +242,9 @@ def pytest_collection_modifyitems(items):
     """Long files first; the order within each stays."""
     for item in items:
         path = str(item.path)
-        spark = "spark" in item.fixturenames and not any(name in path for name in _SPARK)
-        if spark or _is_slow(path):
+        spark = "spark" in item.fixturenames and not item.nodeid.endswith(_SPARK)
+        on_disk = path.endswith(_SLOW_ON_DISK) and "[disk" in item.name
+        if spark or on_disk or _is_slow(path):
             item.add_marker("slow")
         if any(part in item.nodeid for part in _ALONE):
             item.add_marker("alone")
@@ -270,6 +273,8 @@ def pytest_sessionstart(session):
 
 
 def pytest_collection_finish():
+    """The tests' own garbage is looked for again, less often than Python would."""
+    gc.set_threshold(10_000)
     gc.enable()
 
 
