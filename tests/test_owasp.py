@@ -53,6 +53,28 @@ def test_api1_an_id_is_no_key(broker):
     assert broker.http.get("/query", params={"query": "ASK {}"}, headers=bearer(mine)).status_code == 200
 
 
+@pytest.mark.parametrize(
+    ("method", "target", "media_type"),
+    [
+        ("GET", "?graph=urn:others", "text/turtle"),
+        ("PUT", "?graph=urn:others", "text/turtle"),
+        ("PUT", "?default", "text/turtle"),
+        ("PUT", "", "application/trig"),
+        ("DELETE", "?graph=urn:others", "text/turtle"),
+    ],
+)
+def test_api1_the_graph_store_keeps_to_a_clients_graphs(broker, method, target, media_type):
+    """The scope update is not the right to every graph."""
+    others = "{ GRAPH <urn:others> { <urn:s> <urn:p> 1 } }"
+    broker.update(f"INSERT DATA {others}").raise_for_status()
+    headers = broker.headers("some") | {"Content-Type": media_type}
+    body = "<urn:s> <urn:p> 2 ." if method == "PUT" else None
+    answer = broker.http.request(method, f"/rdf-graph-store{target}", content=body, headers=headers)
+    assert answer.status_code == 403
+    asked = broker.http.get("/query", params={"query": f"ASK {others}"}, headers=broker.headers("all"))
+    assert asked.json()["boolean"]
+
+
 def test_api2_a_token_comes_in_its_header(broker):
     """Broken authentication: not in the URL, where logs have it, nor in a cookie, which browsers send by themselves."""
     token = broker.token()
