@@ -17,7 +17,7 @@ def events(count, key=None):
 
 def sink_to(mosquitto, topic="changes/all", **settings):
     url = f"mqtt://127.0.0.1:{mosquitto.port}/{topic}"
-    config = OutputConfig(url=url, **settings)
+    config = OutputConfig(url=url, timeout_s=3.0, **settings)
     return MqttSink("outputs.a", "/outputs/a", config, TopicAddress.of(url))
 
 
