@@ -197,7 +197,6 @@ def main(port):
     """Serve until standard input ends, as it does with the test; the issuer's URL goes to standard output."""
     Handler.state = state = State()
     http = QuietServer(("127.0.0.1", port), Handler)
-    http.daemon_threads = True
     state.issuer = f"http://127.0.0.1:{http.server_port}"
     Handler.oauth = Server(state)
     print(state.issuer, flush=True)
