@@ -3,6 +3,8 @@
 Terms are pyoxigraph's `NamedNode`, `BlankNode`, `Literal` and `Triple`: immutable, hashable, never wrapped.  A row is
 a tuple of terms in the order of its answer's variables, None where a variable is unbound.  Answers are bags: a change
 is two disjoint bags of rows, and changes add up.
+
+What each update makes has `Final` fields instead of a frozen class, which takes five times as long to make.
 """
 
 from __future__ import annotations
@@ -10,7 +12,8 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
 
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, Triple, Variable
 
@@ -29,6 +32,9 @@ Term: TypeAlias = NamedNode | BlankNode | Literal | Triple
 Row: TypeAlias = tuple[Term | None, ...]
 SubscriberId: TypeAlias = int
 GraphName: TypeAlias = NamedNode | BlankNode | DefaultGraph
+
+# An empty bag of rows, in a tenth of the time of `Counter()`.
+new_bag: Callable[[], Counter[Row]] = partial(Counter.__new__, Counter)
 
 
 class QueryForm(Enum):
@@ -59,18 +65,18 @@ class Query:
     readable: Graphs = None
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class Update:
     """An update operation (SPARQL 1.1 Protocol, 2.2); the lists of graphs stand for USING and USING NAMED.
 
     With a `key`, `NAME:NUMBER`, it is carried out once, however often it comes (`broker/store/repeats.py`).
     """
 
-    sparql: str
-    using_graphs: tuple[str, ...] = ()
-    using_named_graphs: tuple[str, ...] = ()
-    rights: Rights = ALL
-    key: str = ""
+    sparql: Final[str]
+    using_graphs: Final[tuple[str, ...]] = ()
+    using_named_graphs: Final[tuple[str, ...]] = ()
+    rights: Final[Rights] = ALL
+    key: Final[str] = ""
 
 
 class GraphEdit(Enum):
@@ -231,7 +237,7 @@ class BindingsDelta:
         return bool(self.added or self.removed)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class QuadDelta:
     """Exactly what an update adds to the dataset and removes from it; no quad is in both.
 
@@ -240,12 +246,12 @@ class QuadDelta:
     graphs that come with their first quad, as far as that is known.
     """
 
-    inserted: AbstractSet[Quad]
-    deleted: AbstractSet[Quad]
-    created: frozenset[NamedNode] = frozenset()
-    dropped: frozenset[NamedNode] = frozenset()
-    emptied: frozenset[GraphName] = field(default=frozenset(), compare=False)
-    implied: frozenset[NamedNode] = field(default=frozenset(), compare=False)
+    inserted: Final[AbstractSet[Quad]]
+    deleted: Final[AbstractSet[Quad]]
+    created: Final[frozenset[NamedNode]] = frozenset()
+    dropped: Final[frozenset[NamedNode]] = frozenset()
+    emptied: Final[frozenset[GraphName]] = field(default=frozenset(), compare=False)
+    implied: Final[frozenset[NamedNode]] = field(default=frozenset(), compare=False)
 
     def __bool__(self) -> bool:
         return bool(self.inserted or self.deleted or self.created or self.dropped)
@@ -351,7 +357,7 @@ Message: TypeAlias = Notification | Unsubscribed | Failure
 CoreMessage: TypeAlias = Message | Resumed
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Updated:
     """The reply to an update; `created` tells a Graph Store write that its graph was not there before.
 
@@ -359,10 +365,10 @@ class Updated:
     the journal, None without one.
     """
 
-    notified: int = 0
-    created: bool = False
-    delta: QuadDelta | None = field(default=None, compare=False)
-    sequence: int | None = field(default=None, compare=False)
+    notified: Final[int] = 0
+    created: Final[bool] = False
+    delta: Final[QuadDelta | None] = field(default=None, compare=False)
+    sequence: Final[int | None] = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -374,7 +380,7 @@ class BackgroundResults:
     work: tuple[Task, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Outcome:
     """What one request led to: the sender's reply, and messages for subscribers in the order they must arrive.
 
@@ -382,10 +388,10 @@ class Outcome:
     of a write that is still `writing` is that of a `Done` of the same.
     """
 
-    reply: Updated | None = None
-    messages: tuple[tuple[SubscriberId, CoreMessage], ...] = ()
-    aside: BackgroundResults | None = None
-    writing: Future[bool] | None = None
+    reply: Final[Updated | None] = None
+    messages: Final[tuple[tuple[SubscriberId, CoreMessage], ...]] = ()
+    aside: Final[BackgroundResults | None] = None
+    writing: Final[Future[bool] | None] = None
 
 
 Given: TypeAlias = "Mapping[Variable, Term]"

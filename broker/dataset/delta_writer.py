@@ -70,13 +70,12 @@ def write_alone(store: pyoxigraph.Store, delta: QuadDelta) -> None:
     try:
         for quad in delta.deleted:
             store.remove(quad)
-        if len(delta.inserted) > _FEW:
+        if len(delta.inserted) > _PART:
             rest = iter(delta.inserted)
             while some := list(islice(rest, _PART)):
                 store.extend(some)
-        else:
-            for quad in delta.inserted:
-                store.add(quad)
+        elif delta.inserted:
+            store.extend(delta.inserted)
     except (OSError, RuntimeError, ValueError, MemoryError) as error:
         for quad in delta.inserted:
             store.remove(quad)

@@ -11,7 +11,8 @@ from __future__ import annotations
 import logging
 import time
 from concurrent.futures import Future
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import BrokerError, EngineError, NotAtOnce, OverBudget, StillWriting, UnitFailed
@@ -72,6 +73,8 @@ class Core:
         self._beside = beside
         self._course: Course | None = None
         self._hurried = False
+        self._can_hurry = store.hurry(hurried=False)
+        self._quiet = store.quiet
         self._rests = Rests()
         self._slow: dict[object, Callable[[Before], bool]] = {}  # writes that go on in the store
         self._timetable = subscriptions.timetable
@@ -88,9 +91,9 @@ class Core:
         Raises:
             BrokerError: what the sender is told; then nothing has changed.
         """
-        with self._store.quiet:
-            self._course = course
-            return self._handled(request)
+        with self._quiet:
+            self._course, self._now = course, self._timetable.clock()
+            return self._with_aside(self._handle(request))
 
     def at_once(self, update: Update) -> Outcome | None:
         """Carry out an update that is surely short; None where it is not, and nothing has changed.
@@ -100,43 +103,44 @@ class Core:
         Raises:
             BrokerError: see `handle`.
         """
-        store, text = self._store, update.sparql
-        if len(text) > _SHORT:
+        text, rests = update.sparql, self._rests
+        if not self._can_hurry or len(text) > _SHORT:
             return None
-        form = form_of(text) if self._rests else None
-        if self._rests.rests(form) or not store.quiet.acquire(timeout=0):
+        form = form_of(text) if rests else None
+        if (form is not None and rests.rests(form)) or not self._quiet.acquire(timeout=0):
             return None
         try:
-            if not store.hurry(hurried=True):
-                return None
-            self._hurried = True
-            self._course = None
-            outcome = self._handled(update)
+            self._hurried = self._store.hurry(hurried=True)
+            self._course, self._now = None, self._timetable.clock()
+            outcome = self._with_aside(self._write(partial(self._apply, update)))
         except NotAtOnce:  # it may be short, and only not known to be
-            self._rests.begin(form_of(text), certain=False)
+            rests.begin(form_of(text), certain=False)
             return None
         else:
-            self._rests.end(form)
+            if form is not None:
+                rests.end(form)
             return outcome
         finally:
-            self._hurried = False
-            store.hurry(hurried=False)
-            store.quiet.release()
+            if self._hurried:
+                self._stop_hurrying()
+            self._quiet.release()
 
-    def _handled(self, request: Request) -> Outcome:
-        self._now = self._timetable.clock()
-        outcome = self._handle(request)
+    def _stop_hurrying(self) -> None:
+        self._hurried = False
+        self._store.hurry(hurried=False)
+
+    def _with_aside(self, outcome: Outcome) -> Outcome:
         aside = None if self._beside is None else self._beside.taken()
         return outcome if aside is None else replace(outcome, aside=aside)
 
     def _handle(self, request: Request) -> Outcome:  # noqa: C901 - a case for each kind
         match request:
             case Update():
-                return self._write(lambda before: self._apply(request, before))
+                return self._write(partial(self._apply, request))
             case GraphWrite():
-                return self._write(lambda before: self._store.write_graph(request, before))
+                return self._write(partial(self._store.write_graph, request))
             case Replay():
-                return self._write(lambda before: self._replay(request, before))
+                return self._write(partial(self._replay, request))
             case Subscribe():
                 return self._subscribe(request)
             case Unsubscribe():
@@ -168,9 +172,9 @@ class Core:
         return False
 
     def _write(self, write: Callable[[Before], bool]) -> Outcome:
-        touched = _Touched()
+        touched = _Touched(None, [], [])
         try:
-            created = write(lambda change: self._look(change, touched))
+            created = write(partial(self._look, touched))
         except StillWriting as slow:
             self._slow[slow.writing] = slow.finish
             return Outcome(writing=slow.writing)
@@ -192,13 +196,14 @@ class Core:
             self._beside.touch(held)
             if held.passing is not None and delta is not None:
                 held.passing.wrote(delta, self._store)
-        if delta is not None:
+        sequence = None
+        if delta:
             metrics.INSERTED.inc(len(delta.inserted))
             metrics.DELETED.inc(len(delta.deleted))
-        sequence = self._store.sequence if delta else None
+            sequence = self._store.sequence
         return Outcome(Updated(len(messages), created, delta, sequence), tuple(messages))
 
-    def _look(self, change: QuadDelta | Candidates | None, touched: _Touched) -> None:
+    def _look(self, touched: _Touched, change: QuadDelta | Candidates | None) -> None:
         """Have the units that a change could touch look at what is there before it is written."""
         course = self._course
         if course is not None:
@@ -219,8 +224,7 @@ class Core:
             else:
                 touched.units.append((held, error))
         if self._hurried:  # from here on it is done, however long it takes
-            self._hurried = False
-            self._store.hurry(hurried=False)
+            self._stop_hurrying()
         if course is not None:
             course.done("look", units=len(touched.units))
 
@@ -367,9 +371,9 @@ class Core:
 class _Touched:
     """What an update touches: units, with the error of those that failed, and what is followed beside the core."""
 
-    delta: QuadDelta | None = None
-    units: list[tuple[QueryGroup, Exception | None]] = field(default_factory=list)
-    beside: list[QueryGroup] = field(default_factory=list)
+    delta: QuadDelta | None
+    units: list[tuple[QueryGroup, Exception | None]]
+    beside: list[QueryGroup]
 
 
 def _size(delta: QuadDelta | None) -> dict[str, Attribute]:

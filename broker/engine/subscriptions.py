@@ -274,9 +274,11 @@ class Subscriptions:
 
     def touched(self, delta: QuadDelta | Candidates | None) -> list[QueryGroup]:
         """The units whose answer the change could touch, the oldest first; all of them where it is not known."""
-        if delta is None or (delta and self._analyse is None):
+        if not self._held or (delta is not None and not delta):
+            return []
+        if delta is None or self._analyse is None:
             return list(self._held.values())
-        return sorted(self._watching.touched(delta), key=_NUMBER) if delta else []
+        return sorted(self._watching.touched(delta), key=_NUMBER)
 
     def set_back(self, now: int) -> None:
         """The clock has gone back: answers that are of a later moment are to be looked at."""

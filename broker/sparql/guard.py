@@ -42,6 +42,7 @@ _CLOSURES = 3  # `((p*)*)*`: each takes its own number of nodes times longer tha
 _BUDGET = 4  # the planner's work, in groups of limits.joins patterns: about 1 s
 _FEW_JOINS = 32  # a lower limit is meant for a scope, not for many small ones
 _COPIES = 1_000_000  # tokens of filters, times the branches of UNION they are copied to: about 1 s
+JENA_MARKS = ("x-arq:", "/ARQ/")  # each of these names has one
 _OF_JENA = {
     "urn:x-arq:UnionGraph": "sparql.union_default_graph has queries without GRAPH see all graphs",
     "urn:x-arq:DefaultGraph": "the default graph is that of patterns outside of GRAPH",
@@ -357,7 +358,7 @@ def check_jena(sparql: str) -> None:
 
     Oxigraph takes these for names like any other: the answer would be empty, without a word.
     """
-    if not mentions(sparql, "X-ARQ:", "/ARQ/"):
+    if not occurrences(sparql, *JENA_MARKS):
         return
     for name, instead in _OF_JENA.items():
         if f"<{name}" in sparql:

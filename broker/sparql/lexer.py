@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import re
 from functools import lru_cache
+from operator import itemgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from .long_texts import joined, sliced
@@ -129,6 +130,7 @@ _CONSTANT = re.compile(
     re.DOTALL,
 )
 _KINDS = {"'": '"', **dict.fromkeys("0123456789.", "0"), **{first: first for first in '"<#+-'}}
+_FIRST = itemgetter(0)
 _EXAMPLES = {'"': '""', "<": "<urn:x>", "0": "0", "+": "+0", "-": "-0", "#": " "}
 
 
@@ -244,5 +246,5 @@ def _shape(text: str) -> tuple[Shape, tuple[str, ...]] | None:
         return None
     if constants and not parts[-1] and constants[-1][0] in "\"'":
         return None  # a string that never ends, and none that is SPARQL
-    kinds = tuple([_KINDS.get(constant[0], constant) for constant in constants])
+    kinds = tuple(map(_KINDS.get, map(_FIRST, constants), constants))
     return Shape(declared.group(), between, kinds), constants

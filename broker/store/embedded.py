@@ -42,6 +42,7 @@ from triplewire.broker.sparql.texts import own_dataset, with_ordered_star
 from triplewire.broker.update.loading import load_document
 from triplewire.broker.update.planner import Planner
 from triplewire.broker.update.prepared import PreparedQueries
+from triplewire.broker.update.short_data import ShortData
 from triplewire.spu.analysis.ordering import ordered
 
 from .engine_errors import told
@@ -171,6 +172,7 @@ class EmbeddedStore:
         self._prefixes = tuple(sparql.prefixes.items())
         self._remembered = lru_cache(maxsize=1024)(self._checked_question)
         self._queries = PreparedQueries(sparql)
+        self._short_data = ShortData(sparql, limits.nesting)
         self.repeats = Repeats(dataset.kept)
         load = partial(load_document, limits=limits)
         self._planner = Planner(sparql.base_iri, sparql.prefixes, load, evaluators)
@@ -255,18 +257,20 @@ class EmbeddedStore:
 
     def apply(self, update: Update, before: Before = nobody) -> QuadDelta:
         """See `Store`; the exact change.  Raises RequestError or StoreError; then nothing has changed."""
-        self.dataset.recover()
-        if update.key and self.repeats.knows(update.key):
+        dataset, key = self.dataset, update.key
+        dataset.recover()
+        if key and self.repeats.knows(key):
             delta = QuadDelta(frozenset(), frozenset())
         else:
-            delta = self._planned(update)
-        self._write(delta, before, update.key)
-        self.repeats.done(update.key)
+            find = self._short_data.delta if "DATA" in update.sparql else self._planner.prepared
+            found = find(dataset.store, update)
+            delta = self._planned(update) if found is None else found
+        self._write(delta, before, key)
+        if key:
+            self.repeats.done(key)
         return delta
 
     def _planned(self, update: Update) -> QuadDelta:
-        if (prepared := self._planner.prepared(self.dataset.store, update)) is not None:
-            return prepared
         text, rows = without_rows(update.sparql) or (update.sparql, None)
         check_update(text, self._limits)
         for graph in (*update.using_graphs, *update.using_named_graphs):
@@ -313,9 +317,9 @@ class EmbeddedStore:
         if self.evaluators is None:
             before(delta)
             return
-        self.evaluators.look_for(delta.deleted)
+        self.evaluators.finds = bool(delta.deleted)
         before(delta)
-        self.evaluators.look_for(delta.inserted)
+        self.evaluators.finds = bool(delta.inserted)
 
     def _write(self, delta: QuadDelta, before: Before, key: str = "") -> None:
         self._look(delta, before)

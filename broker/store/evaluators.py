@@ -19,9 +19,7 @@ from .engine_errors import told
 from .evaluation import Rows, bindings, evaluated, in_time
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-
-    from pyoxigraph import Quad
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from triplewire.broker.config import LimitsConfig
     from triplewire.broker.dataset.dataset import Dataset
@@ -46,17 +44,12 @@ class Evaluators:
         self._dataset = dataset
         self._limits = limits
         self._budget = Budget(budget_s)
-        self._finds = True
+        # Whether the changed quads that evaluations are for are there.  If not, answers are short, and say nothing
+        # of how long others take
+        self.finds = True
         # Set while an update is carried out that must be short: what is not known to be is not begun
         self.hurried = False
         dataset.listen(lambda delta: self._budget.wrote(len(delta.inserted)))
-
-    def look_for(self, quads: Collection[Quad]) -> None:
-        """From now on evaluations are for these quads, which are there.
-
-        Where there are none, answers are short, and say nothing of how long others take.
-        """
-        self._finds = bool(quads)
 
     def evaluate(self, question: Question, given: Sequence[Given] | None, place: int | None) -> Bindings:
         """See `model.Dataset`.
@@ -68,7 +61,7 @@ class Evaluators:
         """
         budget, live = self._budget, self._dataset.churn.live
         keys = None if given is None else len(given)
-        form = question.form if given is None else (question.form, self._finds)
+        form = question.form if given is None else (question.form, self.finds)
         is_short = budget.allows(form, question.text, keys, live)
         if self.hurried and not is_short:
             raise NotAtOnce

@@ -10,7 +10,7 @@ import re
 from typing import TYPE_CHECKING
 
 import pyoxigraph
-from pyoxigraph import Literal, NamedNode, Quad, Triple
+from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import TermTooLong
 from triplewire.broker.sparql.long_texts import pieces
@@ -23,19 +23,30 @@ if TYPE_CHECKING:
 _XSD = "http://www.w3.org/2001/XMLSchema#"
 _STRING = NamedNode(f"{_XSD}string")
 # Not all that stays as it is, but nothing else: no sign, zero or fraction too many, no 24th hour, no 31st of February.
-_CANONICAL = {
-    NamedNode(f"{_XSD}integer"): re.compile(r"0|-?[1-9][0-9]{0,17}"),
-    NamedNode(f"{_XSD}decimal"): re.compile(
-        r"0|-?[1-9][0-9]{0,14}|-?(?:0|[1-9][0-9]{0,14})\.[0-9]{0,2}[1-9]"
-    ),
-    NamedNode(f"{_XSD}dateTime"): re.compile(
-        r"[1-9][0-9]{3}-(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])"
-        r"T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{0,8}[1-9])?Z?"
-    ),
+_DAY = "(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31"
+_FORMS = {
+    "boolean": "true|false",
+    "integer": "0|-?[1-9][0-9]{0,17}",
+    "decimal": r"0|-?[1-9][0-9]{0,14}|-?(?:0|[1-9][0-9]{0,14})\.[0-9]{0,2}[1-9]",
+    # No more digits than they keep of any number: 15 and 6
+    "double": r"0|-?[1-9][0-9]{0,8}|-?(?:0|[1-9][0-9]{0,8})\.[0-9]{0,5}[1-9]",
+    "float": r"0|-?[1-9][0-9]{0,5}|-?(?:0|[1-9][0-9]{0,3})\.[0-9]?[1-9]",
+    "dateTime": rf"[1-9][0-9]{{3}}-(?:{_DAY})T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{{0,8}}[1-9])?"
+    "(?:Z|[+-](?:0[1-9]|1[0-3]):[03]0)?",
 }
+_CANONICAL = {NamedNode(f"{_XSD}{name}"): re.compile(form) for name, form in _FORMS.items()}
+# In N-Quads, behind a predicate: a literal of XSD that has none of these forms.
+_ODD_LITERAL = re.compile(
+    (
+        '> "(?!'
+        + "|".join(rf'(?:{form})"\^\^<{re.escape(_XSD)}{name}>' for name, form in _FORMS.items())
+        + rf')[^"\\]*+(?:\\.[^"\\]*+)*+"\^\^<{re.escape(_XSD)}'
+    ).encode()
+)
 
 _LONG = TermTooLong.LIMIT // 6  # characters; each can take six bytes
 _QUOTES = 2
+_N_QUADS = RdfFormat.N_QUADS
 
 
 def canonical(quads: Iterable[Quad]) -> list[Quad]:
@@ -53,6 +64,13 @@ def canonical(quads: Iterable[Quad]) -> list[Quad]:
         scratch.extend(odd)
         kept += scratch
     return kept
+
+
+def are_canonical(quads: list[Quad]) -> bool:
+    """Whether it can be seen that all would be stored as they are; in one look at their text, so it is for a few."""
+    text = pyoxigraph.serialize(quads, format=_N_QUADS)
+    assert text is not None
+    return _ODD_LITERAL.search(text) is None and b"<<(" not in text and len(text) <= _LONG
 
 
 def check_lengths(terms: Iterable[Term | None]) -> None:

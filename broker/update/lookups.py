@@ -13,7 +13,7 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode
 
 from triplewire.broker.errors import SparqlSyntaxError
 
-from .templates import Constant, Template, Variable
+from .templates import GRAPH, Constant, Template, Variable
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -22,7 +22,11 @@ if TYPE_CHECKING:
 
     from .staged import StagedChanges
 
-_OPTIONAL = re.compile(r"\{\s*OPTIONAL\s*(\{[^{}]*\})\s*\}", re.IGNORECASE)
+# What stands between the braces of a group: triples, or one graph around them; in any case.
+TRIPLES = rf"(?:[^{{}}]*|\s*{GRAPH}[^{{}}]*\}}\s*(?:\.\s*)?)"
+_GROUP = re.compile(
+    rf"\{{(?:\s*OPTIONAL\s*\{{(?P<optional>{TRIPLES})\}}\s*|(?P<needed>{TRIPLES}))\}}", re.IGNORECASE
+)
 _MOST = 1000  # quads that the solutions make; what has more is for who can be ended
 
 
@@ -36,10 +40,11 @@ class Lookup:
     @classmethod
     def read(cls, where: str, prologue: str, base_iri: str) -> Lookup | None:
         """What a group of a shape's text (`lexer.Shape`) is; None where it is anything else."""
-        optional = _OPTIONAL.fullmatch(where)
-        group = where if optional is None else optional[1]
+        found = _GROUP.fullmatch(where)
+        if found is None:
+            return None
         try:
-            pattern = Template.read(group[1:-1], prologue, base_iri)
+            pattern = Template.read(found["optional"] or found["needed"] or "", prologue, base_iri)
         except SparqlSyntaxError:
             return None
         if len(pattern.quads) != 1:
@@ -49,9 +54,9 @@ class Lookup:
             isinstance(subject, NamedNode | Constant)
             and isinstance(predicate, NamedNode | Constant | Variable)
             and isinstance(object_, NamedNode | Literal | Constant | Variable)
-            and isinstance(graph, DefaultGraph)
+            and isinstance(graph, DefaultGraph | NamedNode | Constant)
         )
-        return cls(pattern, optional is not None) if known else None
+        return cls(pattern, found["optional"] is not None) if known else None
 
     def bind(self, constants: Sequence[str]) -> Lookup:
         """See `Template.bind`.  Raises ValueError."""
@@ -60,13 +65,16 @@ class Lookup:
     def solutions(
         self, staged: StagedChanges, graph: GraphName, each: int
     ) -> list[Mapping[str, Term | None]] | None:
-        """What the variables are in each solution over one graph; None where many quads would be made, `each` of one."""
-        ((subject, predicate, object_, _),) = self.pattern.quads
+        """What the variables are in each solution; None where many quads would be made, `each` of one.
+
+        `graph` is the default graph.
+        """
+        ((subject, predicate, object_, own),) = self.pattern.quads
         found = staged.matching(
             subject,
             None if isinstance(predicate, Variable) else predicate,
             None if isinstance(object_, Variable) else object_,
-            graph,
+            own if isinstance(own, NamedNode) else graph,
             _MOST // max(1, each),
         )
         if found is None:

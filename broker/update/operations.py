@@ -236,9 +236,9 @@ class _Form:
 
 def _prepared(operation: Data | Modify) -> PreparedUpdate | None:
     """None for data, too: to have that parsed takes less time."""
-    if isinstance(operation, Data) or operation.lookup is None or operation.names_dataset:
+    if isinstance(operation, Data) or operation.lookup is None or operation.using or operation.using_named:
         return None
-    return PreparedUpdate.of(operation.lookup, operation.delete, operation.insert)
+    return PreparedUpdate.of(operation.lookup, operation.delete, operation.insert, operation.with_graph)
 
 
 def _bound(operation: Data | Modify, where: list[str | int], constants: Sequence[str]) -> Operation:

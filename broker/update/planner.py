@@ -9,7 +9,6 @@ import contextlib
 import re
 from dataclasses import replace
 from functools import lru_cache, partial
-from itertools import chain, islice
 from typing import TYPE_CHECKING, Any
 
 import pyoxigraph
@@ -28,12 +27,11 @@ from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.long_texts import PIECE, sliced
 from triplewire.broker.sparql.prologues import declarations, with_one_prologue
 
-from .canonical import canonical
 from .operations import All, Clear, Data, Load, Modify, OperationReader
 from .plan import Solving, UpdatePlan
 from .restriction import check, restricted
 from .staged import StagedChanges
-from .templates import Template, parsed_quads, plain_data
+from .templates import PROLOGUE, Template, parsed_quads, plain_data
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Mapping
@@ -47,12 +45,10 @@ if TYPE_CHECKING:
 
 # The body is cut at the text's last brace, so what has another operation in it is not plain.
 _PLAIN = re.compile(
-    r"\s*+(?P<prologue>(?:PREFIX\s+[^\s:{}<>]*+:\s*<[^<>\s]*>\s*+|BASE\s*<[^<>\s]*>\s*+)*+)"
+    rf"\s*+(?P<prologue>{PROLOGUE})"
     r"(?P<kind>INSERT|DELETE)\s+DATA\s*\{(?P<body>.*)\}\s*(?:;\s*)?",
     re.IGNORECASE | re.DOTALL,
 )
-_FEW = 100  # quads of data for which there is a shorter way
-_DEFAULT = DefaultGraph()
 _EXISTS = "urn:x-triplewire:only-parsed"
 _REACHES_OUT = re.compile("LOAD|SERVICE", re.IGNORECASE)
 
@@ -80,7 +76,6 @@ class Planner:
         """What an update will change, where one like it was read before and that takes a look at most; else None."""
         if (
             len(update.sparql) > PIECE
-            or "DATA" in update.sparql
             or (update.rights is not ALL and update.rights != ALL)
             or update.using_graphs
             or update.using_named_graphs
@@ -180,19 +175,14 @@ class Planner:
         found = _plain_data(update.sparql, self._declared, self._base_iri)
         if found is None:
             return None
-        insert, rest = found
+        insert, quads = found
+        staged = StagedChanges(store, update.rights, self._pause)
         try:
-            quads = list(islice(rest, _FEW))
-            if insert and update.rights is ALL and len(quads) < _FEW:
-                stored = canonical(quads)
-                if {quad.graph_name for quad in stored} <= {_DEFAULT}:
-                    return QuadDelta(frozenset([quad for quad in stored if quad not in store]), frozenset())
-            staged = StagedChanges(store, update.rights, self._pause)
-            (staged.insert if insert else staged.delete)(chain(quads, rest))
+            (staged.insert if insert else staged.delete)(quads)
         except SparqlSyntaxError:
             return None
         finally:
-            rest.close()
+            quads.close()
         return staged.delta()
 
     def _parse(self, sparql: str) -> None:

@@ -2,7 +2,7 @@
 
 The commonest ones need a look into the store or a few: the value of a sensor is replaced, a thing is asked for what it
 has.  Here such a form is a row of slots.  The constants of a text go into theirs, what is found into those of the
-variables, and each quad to be written is three slots.  All else goes the longer way.
+variables, and each quad to be written is four slots.  All else goes the longer way.
 """
 
 from __future__ import annotations
@@ -24,7 +24,8 @@ from triplewire.broker.sparql.names import in_full
 from triplewire.broker.sparql.prologues import declarations
 
 from .canonical import may_change
-from .templates import Constant, Template, Variable, mark
+from .lookups import TRIPLES
+from .templates import Constant, Template, Variable, constant_node, mark
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
@@ -38,13 +39,14 @@ if TYPE_CHECKING:
     from .lookups import Lookup
     from .templates import Place
 
-    Triple = tuple[int, int, int]
+    Slotted = tuple[int, int, int, int]  # a quad, by the slots of its terms
 
 # Quads that all looks together may find; what has more is for who can be ended.  Each of the few of a join is looked up by itself.
 _MOST, _FEW = 1000, 50
 _DEFAULT = DefaultGraph()
 _SELECT = re.compile(
-    r"\s*SELECT(?:\s*\*|(?P<names>(?:\s*[?$]\w+)+))\s*(?:WHERE\s*)?\{(?P<group>[^{}()\[\]]*)\}\s*"
+    r"\s*SELECT(?:\s*\*|(?P<names>(?:\s*[?$]\w+)+))\s*(?:WHERE\s*)?"
+    rf"\{{(?P<group>{TRIPLES})\}}\s*"
     r"(?:ORDER\s+BY\s*[?$](?P<order>\w+)\s*)?",
     re.IGNORECASE,
 )
@@ -58,7 +60,7 @@ class _NotSimpleError(Exception):
 class _Slots:
     """What is in each slot beforehand, and which constants of a text go where; those in `literals` may be written."""
 
-    known: tuple[Term | None, ...]
+    known: tuple[Term | DefaultGraph | None, ...]
     constants: tuple[tuple[int, Constant], ...]
     literals: tuple[int, ...]
 
@@ -79,30 +81,33 @@ def _node(text: str) -> NamedNode | Literal:
 class _Layout:
     """Gives each term, constant and variable of a form its slot."""
 
-    def __init__(self) -> None:
+    def __init__(self, default: Place = _DEFAULT) -> None:
+        """`default` is the graph of what names none."""
+        self._default = default
         self._slots: dict[Place, int] = {}
         self._literals: set[int] = set()
 
-    def written(self, template: Template | None) -> tuple[Triple, ...]:
+    def written(self, template: Template | None) -> tuple[Slotted, ...]:
         """The slots of what a template writes."""
         if template is None:
             return ()
-        found = tuple([self.triple(quad) for quad in template.quads])
+        found = tuple([self.quad(quad) for quad in template.quads])
         for _, _, object_, _ in template.quads:
             if isinstance(object_, Constant | Literal):
                 self._literals.add(self.slot(object_))
         return found
 
-    def triple(self, quad: Sequence[Place]) -> Triple:
+    def quad(self, quad: Sequence[Place]) -> Slotted:
         """The slots of a pattern, or of a quad to be written."""
         subject, predicate, object_, graph = quad
-        if graph != _DEFAULT:
+        if isinstance(graph, Variable):
             raise _NotSimpleError
-        return self.slot(subject), self.slot(predicate), self.slot(object_)
+        graph = self._default if graph == _DEFAULT else graph
+        return self.slot(subject), self.slot(predicate), self.slot(object_), self.slot(graph)
 
     def slot(self, place: Place) -> int:
         """Where a term, constant or variable is."""
-        if not isinstance(place, NamedNode | Literal | Constant | Variable):
+        if not isinstance(place, NamedNode | Literal | Constant | Variable | DefaultGraph):
             raise _NotSimpleError
         if isinstance(place, Variable) and place.name[0] == "\0":  # a blank node, new in each solution
             raise _NotSimpleError
@@ -118,13 +123,13 @@ class _Layout:
 class _Look:
     """One pattern, and the places of its quads that go into slots."""
 
-    pattern: Triple
+    pattern: Slotted
     variables: tuple[tuple[int, int], ...]  # place and slot
 
     @classmethod
     def of(cls, quad: Sequence[Place], layout: _Layout, bound: Collection[Place] = ()) -> _Look:
         """What is `bound` has its slot filled by then."""
-        pattern = layout.triple(quad)
+        pattern = layout.quad(quad)
         free = [place for place in range(3) if isinstance(quad[place], Variable) and quad[place] not in bound]
         if len({quad[place] for place in free}) < len(free):
             raise _NotSimpleError
@@ -132,9 +137,9 @@ class _Look:
 
     def quads(self, store: pyoxigraph.Store, slots: Sequence[Any], most: int) -> list[Quad] | None:
         """What there is, while the slots of its own variables are empty; None where there is more."""
-        subject, predicate, object_ = self.pattern
+        subject, predicate, object_, graph = self.pattern
         try:
-            found = store.quads_for_pattern(slots[subject], slots[predicate], slots[object_], _DEFAULT)
+            found = store.quads_for_pattern(slots[subject], slots[predicate], slots[object_], slots[graph])
         except TypeError:  # somebody's value is no subject, or no predicate
             return []
         quads = list(islice(found, most + 1))
@@ -143,24 +148,29 @@ class _Look:
 
 @dataclass(frozen=True, slots=True)
 class PreparedUpdate:
-    """DELETE and INSERT by one pattern, in the default graph."""
+    """DELETE and INSERT by one pattern."""
 
     slots: _Slots
     look: _Look
     is_optional: bool
-    delete: tuple[Triple, ...]
-    insert: tuple[Triple, ...]
+    delete: tuple[Slotted, ...]
+    insert: tuple[Slotted, ...]
+    graphs: tuple[int, ...]  # the slots of the named graphs that it inserts into
 
     @classmethod
-    def of(cls, lookup: Lookup, delete: Template | None, insert: Template | None) -> PreparedUpdate | None:
+    def of(
+        cls, lookup: Lookup, delete: Template | None, insert: Template | None, with_graph: NamedNode | None
+    ) -> PreparedUpdate | None:
         """What was read with marks in the places of its constants; None where it is not so simple."""
-        layout = _Layout()
+        layout = _Layout(_DEFAULT if with_graph is None else constant_node(with_graph))
         try:
             look = _Look.of(lookup.pattern.quads[0], layout)
             deleted, inserted = layout.written(delete), layout.written(insert)
         except _NotSimpleError:
             return None
-        return cls(layout.slots(), look, lookup.optional, deleted, inserted)
+        slots = layout.slots()
+        graphs = {graph for *_, graph in inserted if slots.known[graph] != _DEFAULT}
+        return cls(slots, look, lookup.optional, deleted, inserted, tuple(graphs))
 
     def delta(self, store: pyoxigraph.Store, constants: Sequence[str]) -> QuadDelta | None:
         """What a text with these constants changes; None where that takes the longer way.
@@ -171,6 +181,9 @@ class PreparedUpdate:
         slots = self.slots.filled(constants)
         for slot in self.slots.literals:
             if may_change(slots[slot]):
+                return None
+        for slot in self.graphs:
+            if not store.contains_named_graph(slots[slot]):  # it would come with its first quad
                 return None
         deleted: set[Quad] = set()
         inserted: set[Quad] = set()
@@ -189,31 +202,32 @@ class PreparedUpdate:
     def _solution(
         self, slots: Sequence[Any], found: Quad | None, deleted: set[Quad], inserted: set[Quad]
     ) -> None:
-        for triple in self.delete:
-            if found is None or not _is_same(triple, self.look.pattern, slots):
-                deleted.update(_quad(triple, slots))
+        for quad in self.delete:
+            if found is None or not _is_same(quad, self.look.pattern, slots):
+                deleted.update(_quad(quad, slots))
             else:
                 deleted.add(found)
-        for triple in self.insert:
-            inserted.update(_quad(triple, slots))
+        for quad in self.insert:
+            inserted.update(_quad(quad, slots))
 
 
-def _is_same(one: Triple, other: Triple, slots: Sequence[Any]) -> bool:
+def _is_same(one: Slotted, other: Slotted, slots: Sequence[Any]) -> bool:
     """Whether both surely are the same quad: equal IRIs of a text are one object."""
     return (
         slots[one[0]] is slots[other[0]]
         and slots[one[1]] is slots[other[1]]
         and slots[one[2]] is slots[other[2]]
+        and slots[one[3]] is slots[other[3]]
     )
 
 
-def _quad(triple: Triple, slots: Sequence[Any]) -> Iterable[Quad]:
+def _quad(quad: Slotted, slots: Sequence[Any]) -> Iterable[Quad]:
     """Nothing where a place is empty, or can't have that term (Update, 3.1.3)."""
-    subject, predicate, object_ = slots[triple[0]], slots[triple[1]], slots[triple[2]]
+    subject, predicate, object_, graph = slots[quad[0]], slots[quad[1]], slots[quad[2]], slots[quad[3]]
     if subject is None or predicate is None or object_ is None:
         return ()
-    try:
-        return (Quad(subject, predicate, object_),)
+    try:  # to name the default graph takes as long again
+        return (Quad(subject, predicate, object_, None if graph is _DEFAULT else graph),)
     except TypeError:
         return ()
 
@@ -222,9 +236,9 @@ class _TooMuchError(Exception):
     """Somebody who can be ended has to answer it."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class PreparedQuery:
-    """A SELECT over a few patterns of the default graph, each of which is looked up from what is known by then."""
+    """A SELECT over a few patterns of one graph, each of which is looked up from what is known by then."""
 
     slots: _Slots
     looks: tuple[_Look, ...]
@@ -337,7 +351,7 @@ class PreparedQueries:
         between = form._replace(declarations="")
         text = between.filled(mark(kind, number) for number, kind in enumerate(form.kinds))
         found = _SELECT.fullmatch(text)
-        if found is None or not found["group"].strip():
+        if found is None or "(" in found["group"] or "[" in found["group"]:
             return None
         names = re.findall(r"\w+", found["names"] or "")
         if len(set(names)) < len(names) or not all(map(is_variable_name, names)):
@@ -346,4 +360,4 @@ class PreparedQueries:
             template = Template.read(found["group"], f"{self._prologue} {form.declarations}", self._base_iri)
         except SparqlSyntaxError:
             return None
-        return PreparedQuery.of(template, names, found["order"])
+        return PreparedQuery.of(template, names, found["order"]) if template.quads else None

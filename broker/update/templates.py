@@ -259,7 +259,10 @@ def plain_data(body: str) -> str | None:
     return None
 
 
-_ONE_GRAPH = re.compile(r"\s*GRAPH\s*(?:<[^<>\s]*>|[^\s<>{}\"'#:]*:[^\s<>{}\"'#]*)\s*\{", re.IGNORECASE)
+# What may stand before the data of an update, and what begins a graph in it; both in any case.
+PROLOGUE = r"(?:PREFIX\s+[^\s:{}<>]*+:\s*<[^<>\s]*>\s*+|BASE\s*<[^<>\s]*>\s*+)*+"
+GRAPH = r"GRAPH\s*(?:<[^<>\s]*>|(?!_)[^\s<>{}\"'#:]*:[^\s<>{}\"'#]*)\s*\{"
+_ONE_GRAPH = re.compile(rf"\s*{GRAPH}", re.IGNORECASE)
 
 
 def _is_directive(token: Token) -> bool:

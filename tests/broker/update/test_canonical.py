@@ -13,7 +13,7 @@ from support.stores import embedded
 
 from triplewire.broker.errors import TermTooLong
 from triplewire.broker.model import Update
-from triplewire.broker.update.canonical import canonical
+from triplewire.broker.update.canonical import _FORMS, are_canonical, canonical
 
 P = NamedNode(f"{EX}p")
 digits = st.text("0123456789", max_size=20)
@@ -66,6 +66,31 @@ def stored(quads):
 def test_it_is_what_the_store_gives_back(quads):
     """Every kind of term, alone and together with others."""
     assert set(canonical(quads)) == stored(quads)
+
+
+@pytest.mark.parametrize("name", _FORMS)
+@given(data=st.data())
+@examples(200)
+def test_what_looks_canonical_is(name, data):
+    """Alone, and in the text of quads."""
+    text = data.draw(st.from_regex(_FORMS[name], fullmatch=True))
+    quads = [of_value(Literal(text, datatype=NamedNode(f"{XSD}{name}")))]
+    assert set(quads) == stored(quads)
+    assert are_canonical(quads)
+
+
+tricks = st.lists(st.sampled_from(['"', "> ", "\\", "\n", "1", f'"^^<{XSD}integer>'])).map("".join)
+
+
+@given(
+    st.lists(
+        (literals | st.builds(Literal, tricks, datatype=datatypes)).map(of_value) | deltas.quads, max_size=3
+    )
+)
+@examples(400)
+def test_nothing_that_changes_is_overlooked_in_a_text(quads):
+    """Whatever stands in the literals around it."""
+    assert not are_canonical(quads) or set(quads) == stored(quads)
 
 
 @given(st.lists(literals.map(of_value), max_size=8))

@@ -171,6 +171,15 @@ known_patterns = st.builds(
     st.sampled_from(["<urn:p>", "<urn:q>", "?p"]),
     st.sampled_from(OBJECTS),
 )
+known_groups = st.builds(
+    str.format,
+    st.sampled_from(["{}", "OPTIONAL {{ {} }}"]),
+    st.builds(
+        str.format,
+        st.sampled_from(["{}", "{}", "GRAPH <urn:g> {{ {} }}", "GRAPH <urn:no> {{ {} }}"]),
+        known_patterns,
+    ),
+)
 known_updates = st.one_of(
     st.builds(
         "{} {{ {} }} WHERE {{ {} }}".format,
@@ -184,7 +193,7 @@ known_updates = st.one_of(
         st.sampled_from(
             ["<urn:a> <urn:p> 7", "<urn:b> <urn:q> ?o", "_:b <urn:p> ?p", "<urn:a> <urn:q> _:b . _:b ?p ?o"]
         ),
-        st.one_of(known_patterns, known_patterns.map("OPTIONAL {{ {} }}".format)),
+        known_groups,
     ),
     known_patterns.filter(lambda one: "[" not in one and "_:" not in one).map("DELETE WHERE {{ {} }}".format),
     st.builds("INSERT DATA {{ {} }}".format, known_patterns.filter(lambda one: "?" not in one)),
@@ -210,6 +219,13 @@ def test_what_is_looked_up_is_what_oxigraph_finds(data, texts):
     if read is not None:
         with suppress(SyntaxError):
             UpdatePlan(store, *read, BASE, solving=Solving(asked_nothing, asked_nothing)).delta()
+
+
+def test_a_graph_without_a_pattern_is_not_overlooked():
+    """It has a solution only where the graph is there."""
+    store = Store()
+    store.update("INSERT DATA { <urn:a> <urn:p> 1 }")
+    check(store, "INSERT { <urn:a> <urn:q> ?o } WHERE { GRAPH <urn:no> {} <urn:a> <urn:p> ?o }")
 
 
 def test_functions_are_evaluated_once():

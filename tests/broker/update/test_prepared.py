@@ -30,16 +30,18 @@ LITERALS = [
 ]
 VARIABLES = ["?x", "?y", "?z"]
 QUADS = [
-    Quad(subject, NamedNode(predicate), object_)
+    Quad(subject, NamedNode(predicate), object_, graph)
+    for graph in (None, NamedNode("urn:g"))
     for subject in (NamedNode("urn:a"), NamedNode("urn:b"), BlankNode("c"))
     for predicate in ("urn:a", "urn:b")
     for object_ in (subject, NamedNode("urn:b"), Literal("x"), Literal(1), Literal("x", language="en"))
 ]
 
-stores = st.sets(st.sampled_from(QUADS), max_size=12)
+stores = st.sets(st.sampled_from(QUADS), max_size=24)
 subjects = st.sampled_from(IRIS + VARIABLES)
 objects = st.sampled_from(IRIS + LITERALS + VARIABLES)
 triples = st.tuples(subjects, subjects, objects).map(" ".join)
+graphs = st.sampled_from(["{}", "{}", "GRAPH <urn:g> {{ {} }}", "graph<urn:none>{{{}}} ."])
 
 
 def store_of(quads):
@@ -48,11 +50,11 @@ def store_of(quads):
     return store
 
 
-@given(stores, st.lists(triples, min_size=1, max_size=3), st.booleans())
-def test_a_query_is_answered_as_by_oxigraph(quads, patterns, all_of_them):
+@given(stores, st.lists(triples, min_size=1, max_size=3), st.booleans(), graphs)
+def test_a_query_is_answered_as_by_oxigraph(quads, patterns, all_of_them, in_graph):
     """Whatever the patterns share, each solution as often as it is there."""
     names = "*" if all_of_them else " ".join(name for name in VARIABLES if name in " ".join(patterns)) or "*"
-    text = f"SELECT {names} {{ {' . '.join(patterns)} }}"
+    text = f"SELECT {names} {{ {in_graph.format(' . '.join(patterns))} }}"
     store = store_of(quads)
     found = PreparedQueries(SparqlConfig()).answer(text, store)
     if found is not None:
@@ -67,6 +69,7 @@ def test_the_usual_queries_are_prepared():
     queries = PreparedQueries(SparqlConfig())
     for text in (
         "SELECT ?v { <urn:a> <urn:b> ?v }",
+        "SELECT ?v { GRAPH <urn:g> { <urn:a> <urn:b> ?v } }",
         "PREFIX : <urn:> SELECT ?p ?o WHERE { :a ?p ?o . }",
         "SELECT ?s ?v { ?s <urn:a> <urn:b> ; <urn:b> ?v } ORDER BY ?s",
     ):
@@ -93,7 +96,9 @@ def test_rows_are_in_their_order():
         "SELECT ?s { ?s ?p ?o }",
         "SELECT DISTINCT ?o { <urn:a> <urn:b> ?o }",
         "SELECT ?o { <urn:a> <urn:b> ?o } LIMIT 1",
-        "SELECT ?o { GRAPH <urn:g> { <urn:a> <urn:b> ?o } }",
+        "SELECT ?o { GRAPH ?g { <urn:a> <urn:b> ?o } }",
+        "SELECT ?o { GRAPH <urn:none> {} <urn:a> <urn:b> ?o }",
+        "SELECT * { GRAPH <urn:none> {} }",
         "SELECT ?o ?o { <urn:a> <urn:b> ?o }",
         "SELECT ?o FROM <urn:g> { <urn:a> <urn:b> ?o }",
         "SELECT ?o { <urn:a> <urn:b>/<urn:c> ?o }",
@@ -135,6 +140,12 @@ FORMS = [
     "DELETE WHERE {{ {0} {1} ?o }}",
     "INSERT {{ ?o {1} {2} }} WHERE {{ {0} {1} ?o }}",
     "DELETE {{ {0} {1} ?o }} INSERT {{ {0} {1} ?o , {2} }} WHERE {{ {0} {1} ?o }}",
+    "WITH <urn:g> DELETE {{ {0} {1} ?o }} INSERT {{ {0} {1} {2} }} WHERE {{ OPTIONAL {{ {0} {1} ?o }} }}",
+    "DELETE {{ GRAPH <urn:g> {{ {0} {1} ?o }} }} INSERT {{ GRAPH <urn:g> {{ {0} {1} {2} }} }} "
+    "WHERE {{ OPTIONAL {{ GRAPH <urn:g> {{ {0} {1} ?o }} }} }}",
+    "DELETE {{ {0} {1} ?o }} INSERT {{ GRAPH <urn:g> {{ {0} {1} ?o }} }} WHERE {{ {0} {1} ?o }}",
+    "WITH <urn:none> DELETE {{ {0} {1} ?o }} WHERE {{ GRAPH <urn:g> {{ {0} {1} ?o }} }}",
+    "DELETE WHERE {{ GRAPH <urn:g> {{ {0} {1} ?o }} }}",
 ]
 
 
@@ -152,7 +163,7 @@ def test_an_update_changes_what_the_longer_way_does(quads, form, subject, predic
     planner = Planner("http://localhost/", {}, lambda _: [])
     first = planner.update(store, Update(text))
     again = planner.prepared(store, Update(text))
-    assert again is None or again == first
+    assert again is None or (again, again.implied) == (first, first.implied)
 
 
 def test_the_usual_updates_are_prepared():
