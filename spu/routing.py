@@ -57,6 +57,9 @@ class Router(Generic[K]):
         self._keys: dict[Mask, dict[K, None]] = {}
         # How many masks there are of each combination of places, so that no other is looked up.
         self._combinations: Counter[_Combination] = Counter()
+        # Those for quads of the default graph, and of named ones
+        self._default: list[_Combination] = []
+        self._named: list[_Combination] = []
         self._partly: dict[_Combination, dict[_Part, _PartIndex[K]]] = {}
 
     def add(self, key: K, masks: Iterable[Mask]) -> None:
@@ -67,6 +70,8 @@ class Router(Generic[K]):
                 keys = self._keys[mask] = {}
                 combination = _combination(mask)
                 self._combinations[combination] += 1
+                if self._combinations[combination] == 1:
+                    self._sort_combinations()
                 for index in self._partly.get(combination, {}).values():
                     index.add(mask, keys)
             keys[key] = None
@@ -87,12 +92,15 @@ class Router(Generic[K]):
                 if not self._combinations[combination]:
                     del self._combinations[combination]
                     self._partly.pop(combination, None)
+                    self._sort_combinations()
+
+    def _sort_combinations(self) -> None:
+        self._default = [one for one in self._combinations if one[3] in {Graphs.DEFAULT, Graphs.ANY}]
+        self._named = [one for one in self._combinations if one[3] != Graphs.DEFAULT]
 
     def met(self, quads: Iterable[Quad]) -> Iterator[dict[K, None]]:
         """The keys of each mask that one of the quads meets."""
-        default = [one for one in self._combinations if one[3] in {Graphs.DEFAULT, Graphs.ANY}]
-        named = [one for one in self._combinations if one[3] != Graphs.DEFAULT]
-        found = self._keys.get
+        default, named, found = self._default, self._named, self._keys.get
         for quad in quads if self._combinations else ():
             subject, predicate, object_, graph = quad.subject, quad.predicate, quad.object, quad.graph_name
             for with_subject, with_predicate, with_object, kind in (
@@ -135,9 +143,9 @@ class Router(Generic[K]):
                     index.add(mask, keys)
         return index
 
-    def touched(self, quads: Iterable[Quad]) -> dict[K, None]:
-        """The keys that any of the quads leads to, in the order in which they are met."""
-        return _united(self.met(quads))
+    def touched(self, quads: Iterable[Quad], most: int = -1) -> dict[K, None]:
+        """The keys that any of the quads leads to, in the order in which they are met; there are no more than `most`."""
+        return _united(self.met(quads), most)
 
     def touched_partly(self, patterns: Iterable[QuadPattern]) -> dict[K, None]:
         """The keys that any quad of the patterns could lead to."""
@@ -168,13 +176,15 @@ class _PartIndex(Generic[K]):
         return self._masks.get(place, {}).values()
 
 
-def _united(found: Iterator[dict[K, None]]) -> dict[K, None]:
+def _united(found: Iterator[dict[K, None]], most: int = -1) -> dict[K, None]:
     united: dict[K, None] = {}
     done: set[int] = set()
     for keys in found:
         if id(keys) not in done:
             done.add(id(keys))
             united.update(keys)
+            if len(united) == most:
+                break
     return united
 
 

@@ -30,6 +30,7 @@ class Watching(Generic[K]):
 
     def __init__(self) -> None:
         self._router: Router[K] = Router()
+        self._routed: set[K] = set()
         self._by_anything: dict[K, None] = {}
         self._by_graphs: dict[K, tuple[Occurrence, ...]] = {}
 
@@ -38,6 +39,7 @@ class Watching(Generic[K]):
         if analysis.anything:
             self._by_anything[key] = None
             return
+        self._routed.add(key)
         self._router.add(key, _masks(analysis))
         if by_graphs := tuple(one for one in analysis.occurrences if one.existence):
             self._by_graphs[key] = by_graphs
@@ -46,6 +48,7 @@ class Watching(Generic[K]):
         """The contrary; `analysis` is what it was added with."""
         self._by_anything.pop(key, None)
         self._by_graphs.pop(key, None)
+        self._routed.discard(key)
         self._router.remove(key, _masks(analysis))
 
     def touched(self, change: QuadDelta | Candidates) -> dict[K, None]:
@@ -55,7 +58,7 @@ class Watching(Generic[K]):
             found.update(self._router.touched_partly(change.patterns))
             found.update(self._with_graphs(change.graphs))
             return found
-        found.update(self._router.touched(chain(change.inserted, change.deleted)))
+        found.update(self._router.touched(chain(change.inserted, change.deleted), len(self._routed)))
         if change.created or change.dropped:
             found.update(self._with_graphs((*change.created, *change.dropped)))
         return found

@@ -114,21 +114,21 @@ def _decode_literal(text: str, value: dict[str, str]) -> Literal:
 
 
 @lru_cache(maxsize=4096)
-def _keys(variables: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(f"{_quoted(name)}:" for name in variables)
+def _head(variables: tuple[str, ...]) -> tuple[str, tuple[str, ...]]:
+    """What stands before the rows, and before the term of each variable."""
+    names = [_quoted(name) for name in variables]
+    head = f'{{"head":{{"vars":[{",".join(names)}]}},"results":{{"bindings":['
+    return head, tuple(f"{name}:" for name in names)
 
 
 def encode_rows(variables: tuple[str, ...], rows: Iterable[Row]) -> str:
     """Head and bindings; an unbound variable is left out of its row (Results JSON 3.2.1)."""
-    keys = _keys(variables)
-    bindings = ",".join(
-        "{"
-        + ",".join([key + encode_term(term) for key, term in zip(keys, row, strict=True) if term is not None])
-        + "}"
-        for row in rows
-    )
-    head = ",".join(_quoted(name) for name in variables)
-    return f'{{"head":{{"vars":[{head}]}},"results":{{"bindings":[{bindings}]}}}}'
+    head, keys = _head(variables)
+    encoded = []
+    for row in rows:
+        terms = [key + encode_term(term) for key, term in zip(keys, row, strict=True) if term is not None]
+        encoded.append(f"{{{','.join(terms)}}}")
+    return f"{head}{','.join(encoded)}]}}}}"
 
 
 def encode_delta(delta: BindingsDelta) -> bytes:

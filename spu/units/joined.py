@@ -14,7 +14,6 @@ The order in which the other patterns are looked up is fixed beforehand: the one
 
 from __future__ import annotations
 
-from collections import Counter
 from itertools import islice
 from operator import itemgetter
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
@@ -22,8 +21,10 @@ from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.errors import OverBudget, RequestTooLarge
+from triplewire.broker.model import new_bag
 
 if TYPE_CHECKING:
+    from collections import Counter
     from collections.abc import Callable, Iterable, Sequence
     from collections.abc import Set as AbstractSet
 
@@ -34,14 +35,16 @@ if TYPE_CHECKING:
 
     About: TypeAlias = dict[Term | None, list[tuple[Term, bool]]]
     Slots: TypeAlias = list[Term | None]
-    # Of subjects in graphs: what was said before the write and still is, and what was added; None where it is much.
-    Earlier: TypeAlias = dict[tuple[Term, GraphName], tuple[list[Quad] | None, list[Quad]]]
+    Subject: TypeAlias = tuple[Term, GraphName]
+    # Changed quads by their subjects: predicate, object, and what they can be put into.
+    Changed: TypeAlias = dict[Subject, list[tuple[Term, Term, list["_Start"]]]]
 
 # How much a known place narrows a look-up: subjects have few quads, predicates many.  What a variable stands for is met
 # by few; an object that the pattern itself names may be a class, which all things have.
 _SUBJECT, _OBJECT, _NAMED, _PREDICATE = 8, 4, 3, 2
 # A subject's quads are read all at once, where there are no more, and several patterns are about it.
 _MUCH = 32
+_AT_ONCE = 1024  # changed quads, where those of a subject need not be together
 _NO_SUBJECT = (Literal, Triple)
 # What a join may go through, and for each changed quad: about as long as the core has for a query.
 _STEPS, _STEPS_A_QUAD = 10_000, 20
@@ -74,7 +77,9 @@ class _Star(NamedTuple):
 
     number: int
     subject: _Place
-    patterns: tuple[tuple[Term, _Place], ...]  # predicate and object, fixed objects first
+    patterns: tuple[
+        tuple[Term, Term | None, int], ...
+    ]  # predicate, and the object's place; fixed objects first
     steps: tuple[_Step, ...]
 
 
@@ -109,8 +114,8 @@ class JoinedRows:
         self._shown = _picker(tuple(shown.values()))
         self._empty: Slots = [None] * (len(slots) + 1)  # the last is the graph
         self._most_rows = most_rows
-        self._removed: Counter[Row] = Counter()
-        self._earlier: Earlier = {}
+        self._removed = new_bag()
+        self._read: tuple[Changed, dict[Subject, About | None]] | None = None
         # By predicate, None where that is a variable: what a quad can be put into.
         self._starts: dict[Term | None, list[_Start]] = {}
         starts = _starts([_places(triple, slots) for triple in pattern.triples])
@@ -123,87 +128,97 @@ class JoinedRows:
     def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
         """See `Changes`."""
         assert delta is not None, "a store that tells its changes"
-        self._removed = Counter()
-        if delta.deleted:
-            self._removed = self.having(delta.deleted, dataset)
-        self._earlier = self._read(delta, dataset.match) if self._has_stars else {}
+        self._removed = self.having(delta.deleted, dataset) if delta.deleted else new_bag()
+        self._read = None
+        if self._has_stars and delta.inserted:
+            changed = self._by_subject(delta.inserted)
+            self._read = changed, _about_after(changed, delta.deleted, dataset.match)
 
     def after(self, delta: QuadDelta | None, dataset: Dataset) -> tuple[Counter[Row], Counter[Row]]:
         """See `Changes`."""
         assert delta is not None, "a store that tells its changes"
-        removed, self._removed = self._removed, Counter()
-        added: Counter[Row] = Counter()
-        if delta.inserted:
-            join = self._join(dataset, delta.inserted)
-            join.earlier, self._earlier = self._earlier, {}
-            added = self._rows(delta.inserted, join)
-        return added, removed
+        removed, self._removed = self._removed, new_bag()
+        read, self._read = self._read, None
+        if read is None:
+            return self.having(delta.inserted, dataset) if delta.inserted else new_bag(), removed
+        join = _Join(dataset.match, delta.inserted, self._shown, self._most_rows, read[1])
+        self._join(read[0], join)
+        return join.found, removed
 
     def having(self, quads: AbstractSet[Quad], dataset: Dataset) -> Counter[Row]:
         """The solutions that these quads, which are there, are part of."""
-        return self._rows(quads, self._join(dataset, quads))
+        join = _Join(dataset.match, quads, self._shown, self._most_rows, {})
+        if self._has_stars or len(quads) <= _AT_ONCE:
+            self._join(self._by_subject(quads), join)
+        else:
+            rest = iter(quads)
+            while some := list(islice(rest, _AT_ONCE)):
+                self._join(self._by_subject(some), join)
+        return join.found
 
-    def _join(self, dataset: Dataset, changed: AbstractSet[Quad]) -> _Join:
-        return _Join(dataset.match, changed, self._shown, self._most_rows)
-
-    def _read(self, delta: QuadDelta, match: Match) -> Earlier:
-        """What is said, before the write, of the subjects that more will be said of, and that.
-
-        Of a new subject nothing is read then; after the write all of it would be.
-        """
-        found: Earlier = {}
-        for quad in delta.inserted:
-            if quad.predicate in self._starts:
-                key = (quad.subject, quad.graph_name)
-                if key not in found:
-                    there = _about(quad.subject, quad.graph_name, match)
-                    if there and delta.deleted:
-                        there = [one for one in there if one not in delta.deleted]
-                    found[key] = there, []
-                found[key][1].append(quad)
+    def _by_subject(self, quads: Iterable[Quad]) -> Changed:
+        """Those that some pattern has a place for."""
+        found: Changed = {}
+        starts_of, for_any = self._starts.get, self._starts.get(None)
+        for quad in quads:
+            predicate = quad.predicate
+            starts = starts_of(predicate, for_any)
+            if starts is not None:
+                found.setdefault((quad.subject, quad.graph_name), []).append((predicate, quad.object, starts))
         return found
 
-    def _rows(self, changed: AbstractSet[Quad], join: _Join) -> Counter[Row]:
-        starts_of, for_any, begun = self._starts.get, self._starts.get(None), join.begun
-        for quad in changed:
-            starts = starts_of(quad.predicate, for_any)
-            if starts is None:
+    def _join(self, changed: Changed, join: _Join) -> None:
+        for key, quads in changed.items():
+            subject, graph = key
+            if graph not in self._graphs:
                 continue
-            subject = quad.subject
-            for start in starts:
-                # The other quads of a star: most often there is nothing more to be done for them.
-                if start.star is None or (start.star.number, subject, quad.graph_name) not in begun:
-                    self._begin(quad, start, join)
-        return Counter(join.found)
+            begun: set[int] = set()  # stars, by number: each takes all quads of the subject at once
+            for predicate, object_, starts in quads:
+                for start in starts:
+                    if start.star is None:
+                        self._begin((subject, predicate, object_), key, start, join)
+                    elif start.star.number not in begun and self._begin(
+                        (subject, predicate, object_), key, start, join
+                    ):
+                        begun.add(start.star.number)
 
-    def _begin(self, quad: Quad, start: _Start, join: _Join) -> None:
-        subject, graph = quad.subject, quad.graph_name
-        if graph not in self._graphs:
-            return
-        terms = (subject, quad.predicate, quad.object)
+    def _begin(self, terms: tuple[Term, Term, Term], key: Subject, start: _Start, join: _Join) -> bool:
+        """Put a changed quad into a pattern, if it fits; whether all of its subject went into the pattern's star."""
         for place, term in start.terms:
             if terms[place] != term:
-                return
+                return False
+        subject, graph = key
         slots = self._empty.copy()
         if self._each:
             slots[-1] = graph  # type: ignore[assignment]  # the unnamed graph is none of them
-        if start.star is not None and join.has_begun(start.star, slots, subject, graph):
-            return
+        star = start.star
+        if star is not None and (about := join.about(key)) is not None:
+            if star.subject.slot >= 0:
+                slots[star.subject.slot] = subject
+            join.fill(star, 0, about, slots, graph, is_new=False)
+            return True
         for first, second in start.repeats:
             if terms[first] != terms[second]:
-                return
+                return False
         for slot, place in start.fills:
             slots[slot] = terms[place]
         join.extend(slots, start.steps, 0, graph)
+        return False
 
 
 class _Join:
     """One look for solutions."""
 
     def __init__(
-        self, match: Match, changed: AbstractSet[Quad], shown: Callable[[Slots], Row], most_rows: int
+        self,
+        match: Match,
+        changed: AbstractSet[Quad],
+        shown: Callable[[Slots], Row],
+        most_rows: int,
+        about: dict[Subject, About | None],
     ) -> None:
-        self.found: dict[Row, int] = {}
+        """`about` is what is known of subjects without asking the store."""
+        self.found = new_bag()
         self._match = match
         self._changed = changed
         self._shown = shown
@@ -211,39 +226,36 @@ class _Join:
         self._count = 0
         self._steps = 0
         self._most_steps = _STEPS + _STEPS_A_QUAD * len(changed)
-        self._about: dict[tuple[Term, GraphName], About | None] = {}
-        self.earlier: Earlier = {}  # what is known of subjects without asking the store again
-        self.begun: set[tuple[int, Term, GraphName]] = set()  # stars, by number, and subjects
+        self._about = about
 
-    def has_begun(self, star: _Star, slots: Slots, subject: Term, graph: GraphName) -> bool:
-        """Look for the solutions with this subject in the star; false where too much is said of it for that."""
-        about = self._of(subject, graph)
-        if about is None:
-            return False
-        self.begun.add((star.number, subject, graph))
-        if star.subject.slot >= 0:
-            slots[star.subject.slot] = subject
-        self._fill(star, 0, about, slots, graph, is_new=False)
-        return True
-
-    def _fill(  # noqa: PLR0913, PLR0917 - where it is, and where it has come from
+    def fill(  # noqa: PLR0913, PLR0917 - where it is, and where it has come from
         self, star: _Star, number: int, about: About, slots: Slots, graph: GraphName, is_new: bool
     ) -> None:
-        """Take objects into the star's patterns from `number` on; `is_new` where one of a changed quad has been."""
-        if number == len(star.patterns):
-            if is_new:
-                self.extend(slots, star.steps, 0, graph)
-            return
-        predicate, place = star.patterns[number]
-        known = place.term if place.slot < 0 else slots[place.slot]
-        for object_, is_changed in about.get(predicate, ()):
-            if known is None:
-                slots[place.slot] = object_
-            elif known != object_:
-                continue
-            self._fill(star, number + 1, about, slots, graph, is_new or is_changed)
-        if known is None:
-            slots[place.slot] = None
+        """Take objects into the star's patterns from `number` on; `is_new` where one of a changed quad has been.
+
+        The `slots` are used up.
+        """
+        for predicate, term, slot in star.patterns[number:]:
+            number += 1
+            objects = about.get(predicate)
+            if objects is None:
+                return
+            known = term if slot < 0 else slots[slot]
+            if known is None and len(objects) > 1:
+                for slots[slot], is_changed in objects:
+                    self.fill(star, number, about, slots.copy(), graph, is_new or is_changed)
+                return
+            for object_, is_changed in objects:
+                if known is None:
+                    slots[slot] = object_
+                elif known != object_:
+                    continue
+                is_new = is_new or is_changed
+                break
+            else:
+                return
+        if is_new:
+            self.extend(slots, star.steps, 0, graph)
 
     def extend(  # noqa: C901 - it is called for each step of a join
         self, slots: Slots, steps: Sequence[_Step], depth: int, graph: GraphName
@@ -264,7 +276,7 @@ class _Join:
             place = step.subject
             subject = place.term if place.slot < 0 else slots[place.slot]
             assert subject is not None, "it is known in a star"
-            about = self._of(subject, graph)
+            about = self.about((subject, graph))
             if about is not None:
                 self._extend_by(about.get(step.predicate.term, ()), slots, steps, depth, graph)
                 return
@@ -330,25 +342,17 @@ class _Join:
         if known is None:
             slots[place.slot] = None
 
-    def _of(self, subject: Term, graph: GraphName) -> About | None:
+    def about(self, key: Subject) -> About | None:
         """All that is said of a subject; None where that is much."""
-        key = (subject, graph)
-        if key in self._about:
+        try:
             return self._about[key]
-        earlier = self.earlier.get(key)
-        new: list[Quad] = []
-        if earlier is None:
-            there = _about(subject, graph, self._match)
-        else:
-            there, new = earlier
+        except KeyError:
+            there = _said(*key, self._match)
         found: About | None = None
         if there is not None:
             found = {}
             for quad in there:
-                is_changed = earlier is None and quad in self._changed
-                found.setdefault(quad.predicate, []).append((quad.object, is_changed))
-            for quad in new:
-                found.setdefault(quad.predicate, []).append((quad.object, True))
+                found.setdefault(quad.predicate, []).append((quad.object, quad in self._changed))
         self._about[key] = found
         return found
 
@@ -362,7 +366,28 @@ class _Join:
         self.found[row] = self.found.get(row, 0) + 1
 
 
-def _about(subject: Term, graph: GraphName, match: Match) -> list[Quad] | None:
+def _about_after(changed: Changed, deleted: AbstractSet[Quad], match: Match) -> dict[Subject, About | None]:
+    """What will be said of the subjects of quads that are about to be inserted; None where that is much.
+
+    Of a new subject nothing is read now; after the write all of it would be.
+    """
+    found: dict[Subject, About | None] = {}
+    for key, quads in changed.items():
+        there = _said(*key, match)
+        if there is None:
+            found[key] = None
+            continue
+        about: About = {}
+        found[key] = about
+        for quad in there:
+            if quad not in deleted:
+                about.setdefault(quad.predicate, []).append((quad.object, False))
+        for predicate, object_, _ in quads:
+            about.setdefault(predicate, []).append((object_, True))
+    return found
+
+
+def _said(subject: Term, graph: GraphName, match: Match) -> list[Quad] | None:
     """All that is said of a subject; None where that is much."""
     if isinstance(subject, _NO_SUBJECT):
         return []
@@ -397,7 +422,7 @@ def _starts(patterns: Sequence[Pattern]) -> list[tuple[Term | None, _Start]]:
         own = range(begin, begin + len(group))
         if len(group) > 1:
             objects = sorted(group, key=lambda pattern: pattern[2].term is None)
-            about = [(pattern[1].term, pattern[2]) for pattern in objects if pattern[1].term is not None]
+            about = [(pattern[1].term, *pattern[2]) for pattern in objects if pattern[1].term is not None]
             star = _Star(begin, group[0][0], tuple(about), _steps(ordered, own))
         for number in own:
             first = ordered[number]

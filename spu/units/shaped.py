@@ -7,14 +7,14 @@ case of itself.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from itertools import chain
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from pyoxigraph import Literal, Variable
 
-from triplewire.broker.model import Bindings, BindingsDelta, QueryForm
+from triplewire.broker.model import Bindings, BindingsDelta, QueryForm, new_bag
 from triplewire.spu.cases import Case, Cases
 
 if TYPE_CHECKING:
@@ -47,6 +47,7 @@ class ShapedSpu:
         self._form = form
         self._cases = Cases(lifted)
         self._columns: dict[Shown, Shown] = {}
+        self._pickers: dict[tuple[Variable | Term, ...], Callable[[Row], Row]] = {}
         # Of ASK: the query, and whether it was true.
         self._truths: dict[Case, tuple[Query, bool]] = {}
 
@@ -108,50 +109,53 @@ class ShapedSpu:
         if not came and not went:
             return {}
         met = self._met(came, went)
-        if self._form is QueryForm.ASK:
-            changes = {
-                case: self._flipped(case, dataset, came=rows[0] < len(came)) for case, rows in met.items()
-            }
-        else:
-            changes = self._changes(met, [*came.items(), *went.items()], len(came))
+        if self._form is not QueryForm.ASK:
+            return self._changes(met, [*came.items(), *went.items()], len(came))
+        changes = {case: self._flipped(case, dataset, came=rows[0] < len(came)) for case, rows in met.items()}
         return {case: change for case, change in changes.items() if change}
 
-    def _met(self, *bags: Counter[Row]) -> dict[Case, tuple[int, ...]]:
+    def _met(self, *bags: Counter[Row]) -> dict[Case, list[int]]:
         """Which of the rows each case has, by their numbers."""
-        places = self.way.places
-        found: dict[Case, tuple[int, ...]] = {}
+        places, cases_of = self.way.places, self._cases.of
+        found: dict[Case, list[int]] = defaultdict(list)
         for number, row in enumerate(chain(*bags)):
-            mine = (number,)
-            for case in self._cases.of(row, places):
-                there = found.get(case)
-                found[case] = mine if there is None else there + mine
+            for case in cases_of(row, places):
+                found[case].append(number)
         return found
 
     def _changes(
-        self, met: dict[Case, tuple[int, ...]], rows: list[tuple[Row, int]], came: int
+        self, met: dict[Case, list[int]], rows: list[tuple[Row, int]], came: int
     ) -> dict[Case, BindingsDelta]:
-        """What each case is told; those that show the same of the same rows, the same: it is encoded once.
+        """What each case is told, if anything; those that show the same of the same rows, the same: it is encoded once.
 
         The first `came` of the rows have come, the others gone.
         """
-        places = self.way.places
-        known: dict[tuple[tuple[int, ...], int], BindingsDelta] = {}
+        known: dict[tuple[int, ...], BindingsDelta] = {}
         found = {}
         for case, mine in met.items():
-            key = (mine, id(case.columns))
+            key = (id(case.columns), *mine)
             change = known.get(key)
             if change is None or change.vars is not case.names:
-                pick = picker(case.columns, places)
-                added: Counter[Row] = Counter()
-                removed: Counter[Row] = Counter()
+                pick = self._picker(case.columns)
+                added, removed = new_bag(), new_bag()
                 for number in mine:
                     row, count = rows[number]
-                    (added if number < came else removed)[pick(row)] += count
-                if added and removed:
+                    bag, row = added if number < came else removed, pick(row)
+                    bag[row] = bag.get(row, 0) + count
+                if not added.keys().isdisjoint(removed.keys()):
                     # Rows that differ in what the case does not show cancel each other.
                     added, removed = added - removed, removed - added
                 change = known[key] = BindingsDelta(case.names, added, removed)
-            found[case] = change
+            if change.added or change.removed:
+                found[case] = change
+        return found
+
+    def _picker(self, columns: tuple[Variable | Term, ...]) -> Callable[[Row], Row]:
+        found = self._pickers.get(columns)
+        if found is None:
+            found = picker(columns, self.way.places)
+            if len(self._pickers) < _FEW:
+                self._pickers[columns] = found
         return found
 
     def _flipped(self, case: Case, dataset: Dataset, *, came: bool) -> BindingsDelta:
@@ -173,4 +177,6 @@ def picker(columns: tuple[Variable | Term, ...], places: Mapping[str, int]) -> C
     ]
     if len(found) > 1 and all(place >= 0 for place, _ in found):
         return itemgetter(*(place for place, _ in found))
+    if len(found) == 1 and found[0][0] >= 0:
+        return itemgetter(slice(found[0][0], found[0][0] + 1))
     return lambda row: tuple([term if place < 0 else row[place] for place, term in found])

@@ -38,7 +38,7 @@ QUERIES = {
     "average": "SELECT ?s (AVG(?v) AS ?mean) { ?o a sosa:Observation ; sosa:madeBySensor ?s ; "
     "sosa:hasSimpleResult ?v } GROUP BY ?s",
 }
-PATHWAY = "pathway==0.33.0"
+PATHWAY = ("pathway==0.33.0", "opentelemetry-sdk<1.46")  # it imports what later ones have not
 pytestmark = pytest.mark.timeout(3600)
 
 
@@ -116,7 +116,7 @@ def asked_again(query):
 def pathway():
     """Runs Pathway's program; where it can't be had, says so."""
     given = os.environ.get("TRIPLEWIRE_PATHWAY_PYTHON")
-    interpreter = given or str(python_packages("pathway", PATHWAY))
+    interpreter = given or str(python_packages("pathway", *PATHWAY))
 
     def run(query):
         program = Path(__file__).with_name("pathway_program.py")
