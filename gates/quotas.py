@@ -46,7 +46,7 @@ class Quotas:
         self._now = now
         self._clients = clients if clients.limited else None
         self._addresses = addresses if addresses.limited else None
-        self.are_set = self._clients is not None or self._addresses is not None
+        self.limits_addresses = addresses.limited
 
     def request(self, client: str, address: str | None) -> None:
         """One more request, or one more message on a socket.

@@ -260,9 +260,10 @@ class Scheduler:
         if isinstance(outcome, BrokerError):
             self.statistics.failed += 1
             raise outcome
-        self._put_all(outcome, None)
+        if outcome.messages:
+            self._put_all(outcome, None)
+            self.statistics.notifications += len(outcome.messages)
         self.statistics.updates += 1
-        self.statistics.notifications += len(outcome.messages)
         self.answered.observe(took)
         if outcome.aside is not None:
             self._put_aside(outcome.aside)
@@ -309,16 +310,18 @@ class Scheduler:
         self._admitted += 1
         self._idle.clear()
         if not self._arrived:
-            self._loop.call_soon(self._hand_over)
+            self._loop.call_soon(self.hand_over)
         self._arrived.append((job, bulk))
 
-    def _hand_over(self) -> None:
+    def hand_over(self) -> None:
         """Give the core what has come in one turn of the event loop, and wait a moment for it where it is free.
 
         Two threads that both work pass Python's lock back and forth at each call of the system, which costs more than a
         small request.  A disk that stalls, or a request that takes long, holds up the loop for that moment only.
         """
         arrived, self._arrived = self._arrived, []
+        if not arrived:
+            return
         is_free = self._busy_since is None and self._enqueued == self._begun
         for job, bulk in arrived:
             if bulk:

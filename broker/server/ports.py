@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from websockets.asyncio.server import Server
 
     from triplewire.broker.config import Config
-    from triplewire.gates.http.connection import Quick
+    from triplewire.gates.http.prepared import Quick
     from triplewire.gates.http.router import Router
     from triplewire.gates.quotas import Quotas
     from triplewire.gates.stream.port.server import StreamServer

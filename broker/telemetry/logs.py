@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+import atexit
+import contextlib
 import json
 import logging
+import os
 import sys
 import time
+from collections import deque
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import TYPE_CHECKING
@@ -17,6 +22,8 @@ if TYPE_CHECKING:
 
 _TEXT = "%(asctime)s %(levelname)s %(name)s %(message)s"
 _write: Callable[[str], object] | None = None  # where lines of text go, once `configure` has said so
+_WAIT_S = 0.02
+_waiting: deque[tuple[float, str, str, tuple[object, ...]]] = deque()
 
 
 def configure(level: str, form: str) -> None:
@@ -29,18 +36,38 @@ def configure(level: str, form: str) -> None:
     _write = None if form == "json" else sys.stderr.write
     target = logging.StreamHandler(sys.stderr)
     target.setFormatter(JsonLines() if form == "json" else logging.Formatter(_TEXT))
+    target.addFilter(_write_waiting)
+    atexit.register(_write_waiting)
+    os.register_at_fork(after_in_child=_waiting.clear)
     logging.basicConfig(level=level.upper(), handlers=[target])
 
 
 def tell(logger: logging.Logger, text: str, *values: object) -> None:
-    """As `logger.info`, at a tenth of the cost: for the line that each request has."""
+    """As `logger.info`, at a small part of the cost: for the line that each request has; on the event loop.
+
+    Lines of text are written together, a moment later or before any other line.
+    """
     if not logger.isEnabledFor(logging.INFO):
         return
     if _write is None:
         logger.info(text, *values)
         return
-    now = time.time()
-    _write(f"{_second(int(now))},{int(now % 1 * 1000):03d} INFO {logger.name} {text % values}\n")
+    if not _waiting:
+        asyncio.get_running_loop().call_later(_WAIT_S, _write_waiting)
+    _waiting.append((time.time(), logger.name, text, values))
+
+
+def _write_waiting(_: logging.LogRecord | None = None) -> bool:
+    """Write the lines that wait; on any thread.  As a filter of other lines, it lets each pass."""
+    lines = []
+    with contextlib.suppress(IndexError):
+        while True:
+            at, name, text, values = _waiting.popleft()
+            lines.append(f"{_second(int(at))},{int(at % 1 * 1000):03d} INFO {name} {text % values}\n")
+    if lines and _write is not None:
+        with contextlib.suppress(OSError, ValueError):  # nobody reads the log any more
+            _write("".join(lines))
+    return True
 
 
 @lru_cache(maxsize=1)

@@ -8,7 +8,7 @@ import socket
 import struct
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, ClassVar
 
 import httptools
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
@@ -17,8 +17,8 @@ from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure
 
-from .request import HEAD, MAY_WAIT, ClientGone, Head
-from .response import Later
+from .prepared import COUNTED, Declined, Later
+from .request import ClientGone
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from triplewire.broker.config import HttpConfig
     from triplewire.gates.quotas import Quotas
 
-    from .request import Scope
+    from .prepared import Answering, Quick
     from .response import Written
 
 log = logging.getLogger("triplewire.gates.http")
@@ -38,14 +38,8 @@ HEAD_BYTES = 256 * 1024
 _URL_BYTES = 0xFFFF
 _SHORT_BYTES = 16 * 1024  # of a body that may be answered at once
 _KNOWN_HEADS, _KNOWN_BYTES = 1024, 2048  # heads that are kept, and the size of one
+_UNKNOWN = None, 0
 _NO_LINGER = struct.pack("ii", 1, 0)  # on, 0 s: what is not sent is dropped, and the peer gets a reset
-
-
-class Quick(Protocol):
-    """An ASGI application that can answer some requests without being called."""
-
-    def at_once(self, scope: Scope, body: bytes) -> Written | Later[Written] | None:
-        """The response to a request with this whole body; None where that takes a call."""
 
 
 def connection_class(
@@ -66,15 +60,9 @@ def connection_class(
         "quotas": quotas,
         "quick": quick,
         "heads": {},
+        "last": [0],
     }
     return type("BoundedConnection", (Connection,), bounds)
-
-
-class _Known(NamedTuple):
-    """What was read of a head, and how long the body behind it is."""
-
-    scope: dict[str, Any]
-    length: int
 
 
 @dataclass(slots=True)
@@ -110,8 +98,10 @@ class Connection(HttpToolsProtocol):
     bodies: ClassVar[Bodies]
     quotas: ClassVar[Quotas | None]
     quick: ClassVar[Quick | None] = None
-    # Of requests that may be answered without a call: their clients send them again
-    heads: ClassVar[dict[bytes, _Known]]
+    # Of requests that may be answered without a call: what does that, and the length of their bodies
+    heads: ClassVar[dict[bytes, tuple[Answering, int]]]
+    last: ClassVar[list[int]]  # the id of the connection that has sent one of them last
+    _address: str | None = None
     _header_timer: asyncio.TimerHandle | None = None
     _in_head = False
     _in_body = False
@@ -119,8 +109,9 @@ class Connection(HttpToolsProtocol):
     _parts: list[bytes] | None = None  # of a body that may be answered at once
     _answered_at = 0.0
     _chunk = b""  # what came last, where a request began with it
-    _tried: dict[str, Any] | None = None  # the scope of a request that could not be answered at once
+    _declined: Declined | None = None  # of a request whose head was known
     _early: bytes | None = None  # while a response comes later: what the client has sent meanwhile
+    _unsent: Written | None = None  # until all requests of this turn of the event loop are carried out
     _is_last = False
     _refused = False
     _counted = False
@@ -130,6 +121,7 @@ class Connection(HttpToolsProtocol):
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         """One more; over a bound it is told so and closed."""
         super().connection_made(transport)
+        self._address = self.client[0] if self.client else None
         try:
             self._count()
         except TooManyRequests as error:
@@ -150,10 +142,6 @@ class Connection(HttpToolsProtocol):
         if self.quotas is not None and self._counted:
             self.quotas.give("sockets", "", self._address)
         self._counted = False
-
-    @property
-    def _address(self) -> str | None:
-        return self.client[0] if self.client else None
 
     def connection_lost(self, exc: Exception | None) -> None:
         """The connection is gone."""
@@ -187,13 +175,17 @@ class Connection(HttpToolsProtocol):
         """Some bytes of the client."""
         if self._refused:
             return
+        if self._unsent is not None:
+            self._send_unsent()
         if self._early is not None:
             self._early += data
             self.flow.pause_reading()
             return
         is_new = not (self._in_head or self._in_body)
-        if is_new and self._answer_again(data):
-            return
+        if not is_new or not self._answer_again(data):
+            self._parse(data, is_new=is_new)
+
+    def _parse(self, data: bytes, *, is_new: bool) -> None:
         self._chunk = data if is_new else b""
         try:
             self.parser.feed_data(data)
@@ -306,23 +298,40 @@ class Connection(HttpToolsProtocol):
 
     def _answer_again(self, data: bytes) -> bool:
         """Answer a whole request whose head is known, at once, if that can be."""
-        end = data.find(b"\r\n\r\n") + 4
-        known = self.heads.get(data[:end])
-        if known is None or len(data) != end + known.length or self._is_busy:
+        head, _, body = data.partition(b"\r\n\r\n")
+        answer, length = self.heads.get(head, _UNKNOWN)
+        if answer is None or len(body) != length or self._is_busy:
             return False
-        assert self.quick is not None
-        scope = {**known.scope, "client": self.client, "server": self.server, "scheme": self.scheme}
-        found = self.quick.at_once(scope, data[end:])
-        if found is None:
-            self._tried = scope
+        found = answer(body, self._address, True)
+        if isinstance(found, Declined):
+            self._declined = found
             return False
-        self._headers_came()
+        if self._header_timer is not None:
+            self._headers_came()
+        is_alone, self.last[0] = self.last[0] == id(self), id(self)
         if isinstance(found, Later):
-            self._early = b""
-            found.done.add_done_callback(partial(self._send_later, found))
-        else:
+            if is_alone:
+                found.hurry()
+            if not found.done.done():
+                self._early = b""
+                found.done.add_done_callback(partial(self._send_later, found))
+                return True
+            found = found.result()
+        if is_alone:
             self._send(found)
+        else:  # each write wakes a client, and leaves the processor's caches cold for the next request
+            self._unsent = found
+            self.loop.call_soon(self._send_unsent)
         return True
+
+    def _send_unsent(self) -> None:
+        found, self._unsent = self._unsent, None
+        if found is not None and not self.transport.is_closing():
+            self._send(found)
+
+    def eof_received(self) -> None:
+        """The client has said all; the connection ends."""
+        self._send_unsent()
 
     def _send_later(self, later: Later[Written], _: object) -> None:
         early, self._early = self._early, None
@@ -340,46 +349,47 @@ class Connection(HttpToolsProtocol):
 
     def shutdown(self) -> None:
         """The server ends; a response that is due goes out first."""
+        self._send_unsent()
         if self._early is None:
             super().shutdown()
         self._is_last = True
 
-    def _know(self, length: int) -> None:
+    def _know(self, answer: Answering, length: int) -> None:
         """Keep the head of a request, if all of it came at once."""
-        end = self._chunk.find(b"\r\n\r\n") + 4
-        if not length or len(self._chunk) != end + length or end > _KNOWN_BYTES:
+        head, _, body = self._chunk.partition(b"\r\n\r\n")
+        if not length or len(body) != length or len(head) > _KNOWN_BYTES:
             return
         if len(self.heads) >= _KNOWN_HEADS:
             self.heads.clear()
-        parts = ("type", "http_version", "method", "path", "query_string")
-        scope: dict[str, Any] = {part: self.scope[part] for part in parts}  # type: ignore[literal-required]
-        scope["headers"] = self.headers
-        scope[HEAD], scope[MAY_WAIT] = Head(scope), True
-        self.heads[self._chunk[:end]] = _Known(scope, length)
+        self.heads[head] = answer, length
 
     def _answer(self, body: bytes) -> bool:
         """Answer at once, if that can be."""
-        parser, scope, quick = self.parser, self.scope, self.quick
-        tried, self._tried = self._tried, None
-        if tried is not None:
-            scope.update({key: tried[key] for key in tried.keys() - scope.keys()})  # type: ignore[typeddict-item]
-            return False
-        path, _, query = self.url.partition(b"?")
-        if len(body) > _SHORT_BYTES or b"%" in path or path[:1] != b"/":
-            return False
-        if not parser.should_keep_alive() or parser.get_http_version() != "1.1":
-            return False
-        assert quick is not None
-        scope["method"] = parser.get_method().decode("ascii")
-        scope["path"], scope["query_string"] = path.decode("ascii"), query
-        found = quick.at_once(scope, body)  # type: ignore[arg-type]  # a TypedDict is a mapping
-        if HEAD in scope:  # a gate has looked at it
-            self._know(len(body))
-        if found is None:
+        found = self._declined or self._tried(body)
+        self._declined = None
+        if isinstance(found, Declined):
+            self.scope[COUNTED] = found is Declined.COUNTED  # type: ignore[literal-required]
             return False
         assert not isinstance(found, Later), "the parser may have read the next request"
         self._send(found)
         return True
+
+    def _tried(self, body: bytes) -> Written | Later[Written] | Declined:
+        parser = self.parser
+        path, _, query = self.url.partition(b"?")
+        if len(body) > _SHORT_BYTES or b"%" in path or path[:1] != b"/":
+            return Declined.UNCOUNTED
+        if not parser.should_keep_alive() or parser.get_http_version() != "1.1":
+            return Declined.UNCOUNTED
+        assert self.quick is not None
+        method = parser.get_method().decode("ascii")
+        answer = self.quick.prepared(
+            {"method": method, "path": path.decode("ascii"), "query_string": query, "headers": self.headers}
+        )
+        if answer is None:
+            return Declined.UNCOUNTED
+        self._know(answer, len(body))
+        return answer(body, self._address, False)
 
     def _send(self, found: Written) -> None:
         """The response to a request that was answered at once."""
@@ -393,6 +403,7 @@ class Connection(HttpToolsProtocol):
 
     def timeout_keep_alive_handler(self) -> None:
         """Nothing more has come, unless requests were answered at once: for them no timer was set anew."""
+        self._send_unsent()
         left = self._answered_at + self.timeout_keep_alive - self.loop.time()
         if self._early is not None:
             self.timeout_keep_alive_task = None  # the response sets the next

@@ -12,12 +12,10 @@ import ipaddress
 import re
 from typing import TYPE_CHECKING, Any
 
-from .request import HEAD
-
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from .response import Later, Written
+    from .prepared import Answering
     from .router import Router
 
 _QUOTED = r'"(?:[^"\\]|\\.)*"'
@@ -37,18 +35,24 @@ class Forwarded:
 
     async def __call__(self, scope: dict[str, Any], receive: Any, send: Any) -> None:
         """One request."""
-        self._find_client(scope)
-        await self._application(scope, receive, send)
-
-    def at_once(self, scope: Any, body: bytes) -> Written | Later[Written] | None:
-        """See `Router.at_once`."""
-        self._find_client(scope)
-        return self._application.at_once(scope, body)
-
-    def _find_client(self, scope: dict[str, Any]) -> None:
         client = scope.get("client")
         if client is not None and self._trusts(client[0]):
             self._read(scope)
+        await self._application(scope, receive, send)
+
+    def prepared(self, scope: Any) -> Answering | None:
+        """See `Quick`.  Such answers do not depend on the URL that the proxy was asked by."""
+        answer = self._application.prepared(scope)
+        if answer is None:
+            return None
+        said = {"headers": scope["headers"]}
+        self._read(said)
+        if "client" not in said:
+            return answer
+        behind = said["client"][0]
+        return lambda body, address, may_wait: answer(
+            body, behind if address is not None and self._trusts(address) else address, may_wait
+        )
 
     def _trusts(self, address: str) -> bool:
         try:
@@ -59,7 +63,6 @@ class Forwarded:
 
     def _read(self, scope: dict[str, Any]) -> None:
         headers = scope["headers"]
-        scope.pop(HEAD, None)  # the same head may say something else to who does not trust its sender
         prefix = _joined(headers, b"x-forwarded-prefix").strip().rstrip("/")
         if _PREFIX.fullmatch(prefix) is not None:
             scope["root_path"] = prefix

@@ -45,15 +45,8 @@ class ClientGone(Exception):
     """The client hung up before its request was whole."""
 
 
-HEAD = "triplewire.head"  # where a request's scope has its `Head`
-MAY_WAIT = "triplewire.may_wait"  # in the scope where its connection takes a response `Later`
-
-
 class Head:
-    """What the headers and the URL of a request say, each read once.
-
-    Clients send the same head again and again: their connection keeps it for them.
-    """
+    """What the headers and the URL of a request say, each read once."""
 
     def __init__(self, scope: Scope) -> None:
         self.fields: dict[str, str] = {}
@@ -109,7 +102,7 @@ class HttpRequest:
     head: Head = field(init=False)
 
     def __post_init__(self) -> None:
-        self.head = self.scope.get(HEAD) or self.scope.setdefault(HEAD, Head(self.scope))
+        self.head = Head(self.scope)
 
     @property
     def most_bytes(self) -> int:
@@ -258,7 +251,8 @@ class HttpRequest:
         Raises:
             UnsupportedMediaType, MalformedRequest: see `decoded`.
         """
-        self._check_charset()  # before anything is read
+        if self.head.foreign_charset is not None:  # before anything is read
+            raise self._foreign_charset()
         body = await self.body()
         if len(body) > _LARGE_BYTES:
             pieces = (body[at : at + PIECE] for at in range(0, len(body), PIECE))
@@ -273,7 +267,8 @@ class HttpRequest:
             UnsupportedMediaType: another charset than UTF-8 is named.
             MalformedRequest: it is not UTF-8.
         """
-        self._check_charset()
+        if self.head.foreign_charset is not None:
+            raise self._foreign_charset()
         try:
             return body.decode("utf-8")
         except UnicodeDecodeError as error:
@@ -281,10 +276,8 @@ class HttpRequest:
                 return decoded(body)
             raise MalformedRequest(f"the body is not UTF-8: byte {error.start} is wrong") from error
 
-    def _check_charset(self) -> None:
-        charset = self.head.foreign_charset
-        if charset is not None:
-            raise UnsupportedMediaType(f"the body must be UTF-8, not {charset:.40}")
+    def _foreign_charset(self) -> UnsupportedMediaType:
+        return UnsupportedMediaType(f"the body must be UTF-8, not {self.head.foreign_charset!s:.40}")
 
     @property
     def media_type(self) -> str:

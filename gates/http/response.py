@@ -6,25 +6,25 @@ import asyncio
 import gzip
 import re
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from triplewire.broker.errors import BrokerError, Forbidden, MethodNotAllowed, Overloaded, Unauthorized
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure, utf8
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Iterable
 
     from .request import HttpRequest
 
 # A browser must not take an answer for a script or a page that somebody put into the data.
 NO_SNIFFING = ("X-Content-Type-Options", "nosniff")
 SEQUENCE = "Triplewire-Sequence"  # the number of an update's record in the journal
+_SEQUENCE_LINE = f"{SEQUENCE.lower()}: %d\r\n".encode()
 _EXPOSED = f"Location, Retry-After, Content-Encoding, WWW-Authenticate, {SEQUENCE}"
 JSON_TYPE = "application/json; charset=utf-8"
 _GZIP = re.compile(r"(?:^|,)\s*(?:x-)?(gzip|\*)\s*(?:;\s*q\s*=\s*([0-9.]+))?\s*(?=,|$)", re.IGNORECASE)
 _CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
-_T = TypeVar("_T")
 _GZIP_LEVEL = 4
 _INLINE_BYTES = 256 * 1024  # longer ones are compressed on a thread
 
@@ -45,6 +45,7 @@ class Reply(NamedTuple):
     content_type: str | None
     body: bytes = b""
     headers: Iterable[tuple[str, str]] = ()
+    sequence: int | None = None  # see SEQUENCE
 
 
 class Written(NamedTuple):
@@ -55,17 +56,12 @@ class Written(NamedTuple):
     body: bytes
 
 
-class Later(NamedTuple, Generic[_T]):
-    """What `result` returns, or raises, once `done` is."""
-
-    done: asyncio.Future[Any]
-    result: Callable[[], _T]
-
-
 def written(request: HttpRequest, reply: Reply) -> Written:
     """With its length and what all responses have; larger bodies are compressed for those who take it."""
-    status, content_type, body, headers = reply
-    fields = _fields(request, content_type, headers)
+    status, content_type, body, headers, sequence = reply
+    fields = _fields(request.head.fields.get("origin"), content_type, *headers)
+    if sequence is not None:
+        fields += _SEQUENCE_LINE % sequence
     if len(body) >= request.http.gzip_bytes:
         fields += b"vary: Accept-Encoding\r\n"
         if accepts_gzip(request):
@@ -73,16 +69,16 @@ def written(request: HttpRequest, reply: Reply) -> Written:
             fields += b"content-encoding: gzip\r\n"
     if status not in {204, 304}:
         fields += b"content-length: %d\r\n" % len(body)
-    return Written(status, fields, b"" if request.method == "HEAD" else body)
+    return Written(status, fields, b"" if request.scope["method"] == "HEAD" else body)
 
 
-def _fields(request: HttpRequest, content_type: str | None, headers: Iterable[tuple[str, str]]) -> bytes:
+@lru_cache(maxsize=256)
+def _fields(origin: str | None, content_type: str | None, *headers: tuple[str, str]) -> bytes:
     """Raises RuntimeError where a header could end before its end."""
-    typed = _line(("Content-Type", content_type)) if content_type else b""
-    return typed + b"".join(map(_line, (*headers, NO_SNIFFING, *cors(request))))
+    typed = [("Content-Type", content_type)] if content_type else []
+    return b"".join(map(_line, (*typed, *headers, NO_SNIFFING, *cors(origin))))
 
 
-@lru_cache(maxsize=1024)
 def _line(field: tuple[str, str]) -> bytes:
     if _CONTROL.search(field[1]):
         raise RuntimeError("Invalid HTTP header value.")
@@ -102,9 +98,10 @@ class HttpResponse:
         content_type: str | None,
         body: bytes = b"",
         headers: Iterable[tuple[str, str]] = (),
+        sequence: int | None = None,
     ) -> None:
-        """A whole response; a HEAD gets no body."""
-        reply = Reply(status, content_type, body, headers)
+        """A whole response, see `Reply`; a HEAD gets no body."""
+        reply = Reply(status, content_type, body, headers, sequence)
         if len(body) > _INLINE_BYTES:
             found = await asyncio.to_thread(written, self._request, reply)
         else:
@@ -120,7 +117,7 @@ class HttpResponse:
         self, status: int, content_type: str | None, headers: Iterable[tuple[str, str]] = ()
     ) -> None:
         """Status and headers; the body follows by `chunk` and `end`."""
-        await self._start(status, _fields(self._request, content_type, headers))
+        await self._start(status, _fields(self._request.header("origin"), content_type, *headers))
 
     async def _start(self, status: int, fields: bytes) -> None:
         headers = [tuple(line.split(b": ", 1)) for line in fields.splitlines()]
@@ -168,9 +165,8 @@ def error_headers(error: BrokerError) -> list[tuple[str, str]]:
     return []
 
 
-def cors(request: HttpRequest) -> list[tuple[str, str]]:
+def cors(origin: str | None) -> list[tuple[str, str]]:
     """The headers that let a page of any origin read the response."""
-    origin = request.header("origin")
     if origin is None:
         return []
     return [

@@ -9,19 +9,18 @@ what is not named as open needs the scope admin, also what is not there: without
 from __future__ import annotations
 
 import asyncio
-import logging
-from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
 
-from triplewire.broker.errors import BrokerError, EngineError, StoreError, Unauthorized
+from triplewire.broker.errors import BrokerError, Unauthorized
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import access_of
-from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import COURSE
 from triplewire.gates.quotas import Quotas
 
+from .prepared import COUNTED, PreparedHead
+from .refusals import reply_to
 from .request import ClientGone, HttpRequest
-from .response import NO_SNIFFING, HttpResponse, Later, Reply, Written, cors, error_reply, preflight, written
+from .response import NO_SNIFFING, HttpResponse, cors, preflight
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, MutableMapping
@@ -30,15 +29,13 @@ if TYPE_CHECKING:
     from triplewire.broker.security.authority import Authority
     from triplewire.broker.telemetry.trace_export import Tracer
 
+    from .prepared import Answering, Operation
     from .request import Receive, Send
     from .request import Scope as Asked
 
     ASGIApplication: TypeAlias = Callable[[Any, Any, Any], Awaitable[None]]
 
-log = logging.getLogger("triplewire.gates.http")
-
 ACCESS = "triplewire.access"  # where the FastAPI application finds the sender's `Access`
-_COUNTED = "triplewire.counted"  # whether the quotas know of a request already
 _SECURE = "/secure"
 _REST_METHODS = ("GET", "HEAD", "POST", "DELETE", "OPTIONS")
 
@@ -66,13 +63,11 @@ class Gate(Protocol):
 class QuickGate(Gate, Protocol):
     """One that can answer some requests without waiting for anybody."""
 
-    def at_once(self, request: HttpRequest, body: bytes) -> Reply | Later[Reply] | None:
-        """The answer to a request with this whole body; None where it takes `serve`, and nothing has changed.
-
-        It may come `Later` where the request's scope has MAY_WAIT.
+    def prepared(self, request: HttpRequest) -> Operation | None:
+        """What answers requests with this head, whoever sends them; None where that takes `serve`.
 
         Raises:
-            BrokerError: what the sender is told.
+            BrokerError: something is wrong with the head.
         """
 
 
@@ -129,7 +124,7 @@ class _Route(NamedTuple):
     gate: Gate
     methods: tuple[str, ...]
     scope: Scope | None
-    at_once: Callable[[HttpRequest, bytes], Reply | Later[Reply] | None] | None
+    prepared: Callable[[HttpRequest], Operation | None] | None  # see `QuickGate`
 
 
 class Router:
@@ -161,46 +156,29 @@ class Router:
 
         Clients need the `scope`; with None a good token, and the gate asks for the scope itself.
         """
-        route = self._gates[path] = _Route(gate, methods, scope, getattr(gate, "at_once", None))
+        route = self._gates[path] = _Route(gate, methods, scope, getattr(gate, "prepared", None))
         if below:
             self._below.append((f"{path}/", route))
 
-    def at_once(self, scope: Asked, body: bytes) -> Written | Later[Written] | None:
-        """Answer a request that is whole, on the spot; None where that can't be, and it has to be called."""
+    def prepared(self, scope: Asked) -> Answering | None:
+        """See `Quick`."""
         route = self._gates.get(scope["path"])
-        if route is None or route.at_once is None:
+        if route is None or route.prepared is None:
             return None
-        request = HttpRequest(
-            scope, _nothing_more, _nothing_more, self._http, self._limits, quotas=self._quotas
-        )
+        request = HttpRequest(scope, _nothing_more, _nothing_more, self._http, self._limits)
         try:
-            # An authority that has to look closer at a token, or at there being none, may take its time
-            access = self._authority.known(request.token() or "")
-            if access is None or request.header("content-encoding") is not None:
+            operation = route.prepared(request) if request.header("content-encoding") is None else None
+            if operation is None:
                 return None
-            request.access = access
-            if self._quotas.are_set:
-                self._quotas.request("", request.address)
-                self._quotas.request(access.client, None)
-            scope[_COUNTED] = True
-            if route.scope is not None:
-                access.need(route.scope)
-            reply = route.at_once(request, body)
-            if reply is None:
-                return None
-        except Exception as error:  # noqa: BLE001 - it is told, and logged
-            reply = _error_reply(request, error)
-        if self._quotas.are_set:
-            self._quotas.received(request.access.client, request.address, len(body))
-        if isinstance(reply, Later):
-            return Later(reply.done, partial(_finished, request, reply))
-        return written(request, reply)
+            return PreparedHead(request, operation, route.scope, self._authority, self._quotas).answer
+        except BrokerError:
+            return None
 
     async def __call__(self, scope: Asked, receive: Receive, send: Send) -> None:
         """One request."""
         route = self._find(str(scope["path"]))
         request = HttpRequest(scope, receive, send, self._http, self._limits, quotas=self._quotas)
-        request.is_counted = scope.pop(_COUNTED, False)
+        request.is_counted = scope.pop(COUNTED, False)
         try:
             if not request.is_counted:
                 self._quotas.request("", request.address)
@@ -257,11 +235,8 @@ class Router:
                 self._quotas.request(request.access.client, None)
             if scope is not None:
                 request.access.need(scope)
-        except BrokerError as error:
+        except Exception as error:  # noqa: BLE001 - it is told, and logged
             await _refuse(request, HttpResponse(request), error)
-        except Exception:
-            log.exception("! %s %s", request.method, request.path)
-            await _fail(request, HttpResponse(request), EngineError("internal error"))
         else:
             return True
         return False
@@ -273,7 +248,7 @@ class Router:
 def _with_cors(request: HttpRequest) -> Send:
     fields = [
         (name.lower().encode(), value.encode("latin-1", "replace"))
-        for name, value in (NO_SNIFFING, *cors(request))
+        for name, value in (NO_SNIFFING, *cors(request.header("origin")))
     ]
 
     async def send(event: MutableMapping[str, Any]) -> None:
@@ -294,59 +269,17 @@ async def _serve(gate: Gate, request: HttpRequest) -> None:
         # The broker ends and this client keeps it waiting; uvicorn would log our end as its error
         request.abort()
         await request.gone()
-    except BrokerError as error:
-        await _refuse(request, response, error)
-    except OSError as error:  # the machine has no descriptor, or no room: its name for that says all
-        log.error("! %s %s: %s", request.method, request.path, error)  # noqa: TRY400
-        await _fail(request, response, StoreError(f"the system refused it: {error.strerror}"))
-    except MemoryError:
-        log.error("! %s %s: out of memory", request.method, request.path)  # noqa: TRY400
-        await _fail(request, response, StoreError("there is not enough memory for it"))
-    except Exception:
-        log.exception("! %s %s", request.method, request.path)
-        await _fail(request, response, EngineError("internal error"))
-
-
-def _finished(request: HttpRequest, later: Later[Reply]) -> Written:
-    try:
-        reply = later.result()
     except Exception as error:  # noqa: BLE001 - it is told, and logged
-        reply = _error_reply(request, error)
-    return written(request, reply)
-
-
-def _error_reply(request: HttpRequest, error: Exception) -> Reply:
-    if isinstance(error, BrokerError):
-        return _refusal(request, error)
-    log.error("! %s %s", request.method, request.path, exc_info=error)
-    return _failure(EngineError("internal error"))
+        await _refuse(request, response, error)
 
 
 async def _nothing_more(*_: object) -> Any:
     raise AssertionError("the request is whole, and its answer is returned")
 
 
-async def _refuse(request: HttpRequest, response: HttpResponse, error: BrokerError) -> None:
-    await _tell(request, response, _refusal(request, error))
-
-
-async def _fail(request: HttpRequest, response: HttpResponse, error: BrokerError) -> None:
-    await _tell(request, response, _failure(error))
-
-
-async def _tell(request: HttpRequest, response: HttpResponse, reply: Reply) -> None:
+async def _refuse(request: HttpRequest, response: HttpResponse, error: Exception) -> None:
+    reply = reply_to(error, request, request.access.client or request.address)
     if response.started:
         request.abort()
     else:
         await response.send(*reply)
-
-
-def _refusal(request: HttpRequest, error: BrokerError) -> Reply:
-    sender, said = request.access.client or request.address, (error.status, error.code, error.description)
-    log.info("! %s %s from %s: %d %s: %.200s", request.method, request.path, sender, *said)
-    return _failure(error)
-
-
-def _failure(error: BrokerError) -> Reply:
-    metrics.refused("http", error.status)
-    return error_reply(error)

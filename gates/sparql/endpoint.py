@@ -12,8 +12,9 @@ from .query import QueryGate, asks_for_description, describe, query_of
 from .update import SPARQL_UPDATE, UpdateGate
 
 if TYPE_CHECKING:
+    from triplewire.gates.http.prepared import Operation
     from triplewire.gates.http.request import HttpRequest
-    from triplewire.gates.http.response import HttpResponse, Later, Reply
+    from triplewire.gates.http.response import HttpResponse
 
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
 
@@ -43,13 +44,13 @@ class EndpointGate:
         else:
             await self._query.serve(request, response)
 
-    def at_once(self, request: HttpRequest, body: bytes) -> Reply | Later[Reply] | None:
+    def prepared(self, request: HttpRequest) -> Operation | None:
         """See `QuickGate`."""
         if request.method == "POST" and request.media_type == SPARQL_UPDATE:
-            return self._update.at_once(request, body)
+            return self._update.prepared(request)
         if request.method == "POST" and request.media_type == FORM:
             return None
-        return None if "update" in request.parameters() else self._query.at_once(request, body)
+        return None if "update" in request.parameters() else self._query.prepared(request)
 
     async def _form(self, request: HttpRequest, response: HttpResponse) -> None:
         form = await request.form()

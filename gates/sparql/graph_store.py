@@ -23,7 +23,7 @@ from triplewire.broker.rights import DEFAULT, Scope
 from triplewire.broker.wire.documents import documents_of, to_nquads, to_ntriples
 from triplewire.broker.wire.media import N_QUADS, TRIG, negotiate
 
-from .update import sequence_header
+from .update import told_sequence
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -165,9 +165,8 @@ class GraphStoreGate:
         milliseconds = (time.perf_counter() - started) * 1e3
         log.info("graph %s ok %.1fms, %d notifications", write.edit.value, milliseconds, updated.notified)
         rights = request.access.rights
-        headers = [*headers, *sequence_header(updated, rights.read)]
         created = updated.created and rights.may_read(write.graph or DEFAULT)
-        await response.send(201 if created else 204, None, headers=headers)
+        await response.send(201 if created else 204, None, b"", headers, told_sequence(updated, rights.read))
 
 
 def _told(graph: str | None) -> str:

@@ -27,6 +27,7 @@ from triplewire.broker.telemetry.logs import tell
 from triplewire.broker.wire.marked_text import MARK
 from triplewire.broker.wire.media import GRAPHS, JSON, RESULTS, TSV, formats_of, negotiate
 from triplewire.broker.wire.results import encode_rows
+from triplewire.gates.http.prepared import Operation
 from triplewire.gates.http.request import FORM, ClientGone
 from triplewire.gates.http.response import HttpResponse, Reply, accepts_gzip
 
@@ -49,6 +50,7 @@ SPARQL_QUERY = "application/sparql-query"
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
 _PATIENCE_S = 0.05
 _ANSWERED = "query ok %.1fms"
+_BY_ACCEPT = (("Vary", "Accept"),)
 _SD = "http://www.w3.org/ns/sparql-service-description#"
 _RDF_TYPE = NamedNode("http://www.w3.org/1999/02/22-rdf-syntax-ns#type")
 _PREFIXES = {"sd": _SD, "formats": "http://www.w3.org/ns/formats/"}
@@ -85,23 +87,23 @@ class QueryGate:
             return
         await self.answer(request, response, await read_query(request))
 
-    def at_once(self, request: HttpRequest, body: bytes) -> Reply | None:
+    def prepared(self, request: HttpRequest) -> Operation | None:
         """See `QuickGate`."""
-        if not _wants_json(request.header("accept")):
+        read = _reader(request) if _wants_json(request.header("accept")) else None
+        if read is None:
             return None
-        query = _query_in(request, body)
-        if query is None:
-            return None
-        request.access.need(Scope.QUERY)
-        started = time.perf_counter()
-        with request.holding("queries"):
-            found = self._scheduler.look_up(query)
-        if found is None:
-            return None
-        tell(log, _ANSWERED, (time.perf_counter() - started) * 1e3)
-        return Reply(
-            200, JSON.content_type, encode_rows(found.vars, found.rows).encode(), [("Vary", "Accept")]
-        )
+        look_up, content_type = self._scheduler.look_up, JSON.content_type
+
+        def answer(body: bytes, access: Access, _: bool) -> Reply | None:
+            query = read(body, access)
+            started = time.perf_counter()
+            found = look_up(query)
+            if found is None:
+                return None
+            tell(log, _ANSWERED, (time.perf_counter() - started) * 1e3)
+            return Reply(200, content_type, encode_rows(found.vars, found.rows).encode(), _BY_ACCEPT)
+
+        return Operation(Scope.QUERY, answer)
 
     async def answer(
         self,
@@ -204,14 +206,18 @@ def _wants_json(accept: str | None) -> bool:
         return False
 
 
-def _query_in(request: HttpRequest, body: bytes) -> Query | None:
-    """The query of a short request; None where there is none, or it is wrong."""
+def _reader(request: HttpRequest) -> Callable[[bytes, Access], Query] | None:
+    """What finds the query of a short request with this head, by its body and sender; None where there is none."""
+    in_url = request.parameters()
     if request.method == "POST" and request.media_type == SPARQL_QUERY:
-        return _dataset(request.decoded(body), request.parameters(), request.access)
+        default, named = _graphs(in_url)
+        return lambda body, access: Query(
+            request.decoded(body).removeprefix(MARK), default, named, access.rights.read
+        )
     if request.method == "POST" and request.media_type == FORM:
-        return query_of(request.form_in(body), request.access)
-    if request.method == "GET" and "query" in (parameters := request.parameters()):
-        return query_of(parameters, request.access)
+        return lambda body, access: query_of(request.form_in(body), access)
+    if request.method == "GET" and "query" in in_url:
+        return lambda _, access: query_of(in_url, access)
     return None
 
 
@@ -250,8 +256,11 @@ def query_of(parameters: Parameters, access: Access) -> Query:
 
 
 def _dataset(sparql: str, graphs: Parameters, access: Access) -> Query:
-    default, named = graphs.all("default-graph-uri"), graphs.all("named-graph-uri")
-    return Query(sparql.removeprefix(MARK), default, named, access.rights.read)
+    return Query(sparql.removeprefix(MARK), *_graphs(graphs), access.rights.read)
+
+
+def _graphs(parameters: Parameters) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    return parameters.all("default-graph-uri"), parameters.all("named-graph-uri")
 
 
 assert len(_FORMATS) == len(RESULTS) + len(GRAPHS)

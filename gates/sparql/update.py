@@ -15,11 +15,14 @@ from triplewire.broker.rights import Scope
 from triplewire.broker.telemetry.logs import tell
 from triplewire.broker.wire.marked_text import MARK
 from triplewire.broker.wire.results import count_quads, encode_quad_delta
-from triplewire.gates.http.request import FORM, MAY_WAIT
-from triplewire.gates.http.response import JSON_TYPE, SEQUENCE, Later, Reply
+from triplewire.gates.http.prepared import Later, Operation
+from triplewire.gates.http.request import FORM
+from triplewire.gates.http.response import JSON_TYPE, Reply
 
 if TYPE_CHECKING:
-    from triplewire.broker.model import Request, Updated
+    from collections.abc import Callable
+
+    from triplewire.broker.model import QuadDelta, Request, Updated
     from triplewire.broker.rights import Access, Graphs
     from triplewire.gates.http.parameters import Parameters
     from triplewire.gates.http.request import HttpRequest
@@ -31,6 +34,9 @@ SPARQL_UPDATE = "application/sparql-update"
 KEY = "Idempotency-Key"
 _KEY = re.compile(r'"?([A-Za-z0-9_.~-]{1,64}:[0-9]{1,18})"?', re.ASCII)
 METHODS = ("POST", "OPTIONS")
+# isJson as SEPA's engine spells it; its clients look at the status alone
+_DONE = b'{"response": {"body": "Update done", "isJson": false}}'
+_DONE_FOR = b'{"response": {"body": "Update done, %d notifications", "isJson": false}}'
 
 
 class Writes(Protocol):
@@ -60,97 +66,111 @@ class UpdateGate:
         """Carry out the update that a form names; see `serve`."""
         await self._carry_out(update_of(form, request.access), request, response)
 
-    def at_once(self, request: HttpRequest, body: bytes) -> Reply | Later[Reply] | None:
+    def prepared(self, request: HttpRequest) -> Operation | None:
         """See `QuickGate`."""
-        scheduler, head = self._writes, request.head
-        if request.method != "POST" or head.is_bulk or not isinstance(scheduler, Scheduler):
+        scheduler = self._writes
+        if request.method != "POST" or request.is_bulk or not isinstance(scheduler, Scheduler):
             return None
-        if head.media_type == SPARQL_UPDATE:
-            update = _dataset(request.decoded(body), head.parameters, request.access)
-        elif head.media_type == FORM:
-            update = update_of(request.form_in(body), request.access)
-        else:
+        if request.media_type not in {SPARQL_UPDATE, FORM}:
             return None
-        update = self._keyed(update, request)
-        request.access.need(Scope.UPDATE)
-        started = time.perf_counter()
-        updated = scheduler.at_once(update)
-        if updated is not None:
-            return _told(request, updated, started)
-        if MAY_WAIT not in request.scope:
-            return None
-        done = scheduler.queue(update)
-        return Later(done, lambda: _told(request, done.result(), started))
+        is_form, key, quads = request.media_type == FORM, _key(request), _quads_wanted(request)
+        using, using_named = _graphs(request.parameters())
+
+        def answer(body: bytes, access: Access, may_wait: bool) -> Reply | Later[Reply] | None:
+            if is_form:
+                update = update_of(request.form_in(body), access)
+            else:
+                update = Update(request.decoded(body).removeprefix(MARK), using, using_named, access.rights)
+            if key:
+                update = self._keyed(update, key, access)
+            started = time.perf_counter()
+            updated = scheduler.at_once(update)
+            if updated is not None:
+                return _told(updated, access.rights.read, quads, started)
+            if not may_wait:
+                return None
+            done = scheduler.queue(update)
+            return Later(
+                done, lambda: _told(done.result(), access.rights.read, quads, started), scheduler.hand_over
+            )
+
+        return Operation(Scope.UPDATE, answer)
 
     async def _carry_out(self, update: Update, request: HttpRequest, response: HttpResponse) -> None:
         request.access.need(Scope.UPDATE)
-        update = self._keyed(update, request)
+        key, quads = _key(request), _quads_wanted(request)
+        if key:
+            update = self._keyed(update, key, request.access)
         started = time.perf_counter()
         updated = await self._writes.submit(update, bulk=request.is_bulk)
-        await response.send(*_told(request, updated, started))
+        await response.send(*_told(updated, request.access.rights.read, quads, started))
 
-    def _keyed(self, update: Update, request: HttpRequest) -> Update:
-        """The update with the key that its sender gave it, which is this client's alone.
-
-        Raises:
-            MalformedRequest: the key is not a name and a number.
-        """
-        written = request.header("idempotency-key")
-        if written is None:
-            return update
-        found = _KEY.fullmatch(written)
-        if found is None:
-            raise MalformedRequest(
-                f"the Idempotency-Key {written!r:.100} is not NAME:NUMBER, as 3f2a9c:17; a name's numbers rise"
-            )
-        client = "" if self._for_others else request.access.client
-        return replace(update, key=f"{client} {found[1]}" if client else found[1])
+    def _keyed(self, update: Update, key: str, access: Access) -> Update:
+        """The update with the key that its sender gave it, which is this client's alone."""
+        client = "" if self._for_others else access.client
+        return replace(update, key=f"{client} {key}" if client else key)
 
 
-def _told(request: HttpRequest, updated: Updated | None, started: float) -> Reply:
-    """What the sender of an update is told."""
+def _key(request: HttpRequest) -> str:
+    """The request's Idempotency-Key; empty where it has none.
+
+    Raises:
+        MalformedRequest: the key is not a name and a number.
+    """
+    written = request.header("idempotency-key")
+    if written is None:
+        return ""
+    found = _KEY.fullmatch(written)
+    if found is None:
+        raise MalformedRequest(
+            f"the Idempotency-Key {written!r:.100} is not NAME:NUMBER, as 3f2a9c:17; a name's numbers rise"
+        )
+    return found[1]
+
+
+def _told(
+    updated: Updated | None, readable: Graphs, quads: Callable[[QuadDelta], str] | None, started: float
+) -> Reply:
+    """What the sender of an update is told, who may read these graphs; see `_quads_wanted`."""
     assert updated is not None, "an update has a reply"
-    delta = updated.delta
-    tell(
-        log,
-        "update ok %.1fms %s, %d notifications",
-        (time.perf_counter() - started) * 1e3,
-        "quads unknown" if delta is None else f"+{len(delta.inserted)} -{len(delta.deleted)} quads",
-        updated.notified,
-    )
-    readable = request.access.rights.read
+    delta, notified, took_ms = updated.delta, updated.notified, (time.perf_counter() - started) * 1e3
+    if delta is None:
+        tell(log, "update ok %.1fms quads unknown, %d notifications", took_ms, notified)
+    else:
+        sizes = len(delta.inserted), len(delta.deleted)
+        tell(log, "update ok %.1fms +%d -%d quads, %d notifications", took_ms, *sizes, notified)
     # How many others heard of it would tell of what the sender may not read
-    told = "" if readable is not None else f", {updated.notified} notifications"
-    # isJson as SEPA's engine spells it; its clients look at the status alone
-    body = f'{{"response": {{"body": "Update done{told}", "isJson": false}}}}'
-    headers = sequence_header(updated, readable)
-    if delta is not None and wants_quads(request):
-        seen = delta.seen_by(readable)
-        is_counted = request.parameters().one("quads") == "count"
-        body = f'{body[:-1]}, "quads": {count_quads(seen) if is_counted else encode_quad_delta(seen)}}}'
-        headers.append(("Preference-Applied", "return=representation"))
-    return Reply(200, JSON_TYPE, body.encode(), headers)
+    body = _DONE if readable is not None else _DONE_FOR % notified
+    if quads is None or delta is None:
+        return Reply(200, JSON_TYPE, body, (), told_sequence(updated, readable))
+    body = b'%b, "quads": %b}' % (body[:-1], quads(delta.seen_by(readable)).encode())
+    applied = [("Preference-Applied", "return=representation")]
+    return Reply(200, JSON_TYPE, body, applied, told_sequence(updated, readable))
 
 
-def sequence_header(updated: Updated, readable: Graphs) -> list[tuple[str, str]]:
+def told_sequence(updated: Updated, readable: Graphs) -> int | None:
     """Which record of the journal an update is, for those who follow it.
 
     There is one where the update changed something: whether it did is told to those only who may read every graph.
     """
-    if updated.sequence is None or readable is not None:
-        return []
-    return [(SEQUENCE, str(updated.sequence))]
+    return updated.sequence if readable is None else None
 
 
-def wants_quads(request: HttpRequest) -> bool:
-    """Whether the answer shall carry the quads: `?quads` in the URL, or RFC 7240's `Prefer: return=representation`.
+def _quads_wanted(request: HttpRequest) -> Callable[[QuadDelta], str] | None:
+    """How the answer shall carry the quads, if at all: `?quads` in the URL, or RFC 7240's `Prefer: return=representation`.
 
     With `?quads=count` it has their numbers only.
+
+    Raises:
+        MalformedRequest: the URL's parameters are wrong.
     """
-    prefer = request.header("prefer")
-    if prefer is not None and "return=representation" in prefer.replace(" ", "").lower():
-        return True
-    return "quads" in request.parameters()
+    asked = request.parameters().one("quads")
+    if (
+        asked is None
+        and "return=representation" not in (request.header("prefer") or "").replace(" ", "").lower()
+    ):
+        return None
+    return count_quads if asked == "count" else encode_quad_delta
 
 
 async def read_update(request: HttpRequest) -> Update:
@@ -184,5 +204,8 @@ def update_of(form: Parameters, access: Access) -> Update:
 
 
 def _dataset(sparql: str, graphs: Parameters, access: Access) -> Update:
-    using, using_named = graphs.all("using-graph-uri"), graphs.all("using-named-graph-uri")
-    return Update(sparql.removeprefix(MARK), using, using_named, access.rights)
+    return Update(sparql.removeprefix(MARK), *_graphs(graphs), access.rights)
+
+
+def _graphs(parameters: Parameters) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    return parameters.all("using-graph-uri"), parameters.all("using-named-graph-uri")

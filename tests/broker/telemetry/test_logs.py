@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import logging
+import re
 from contextvars import copy_context
 
 import httpx
 import pytest
+from support.faults import until
 from support.running import RunningBroker
 
 from triplewire.broker.telemetry.logs import JsonLines
@@ -69,13 +71,18 @@ def test_a_broker_that_logs_json(workers):
 
 
 def test_text_is_as_it_was():
-    """Time, level, logger and message."""
+    """Time, level, logger and message; a request's line comes a moment later, but before the next other one."""
     broker = RunningBroker.start()
     try:
-        httpx.post(
-            f"{broker.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}
-        ).raise_for_status()
-        said = broker.log
+        with httpx.Client(base_url=broker.http) as http:
+            http.post("/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}).raise_for_status()
+            until(lambda: " INFO triplewire.gates.sparql update ok " in broker.log, 5)
+            http.post("/update", data={"update": "INSERT DATA { <a:a> <a:b> 2, 3 }"}).raise_for_status()
+            assert http.post("/update", data={"update": "wrong"}).status_code == 400
+        *_, done, refused = broker.log.splitlines()
     finally:
         broker.stop()
-    assert " INFO triplewire.gates.sparql update ok " in said
+    assert re.fullmatch(
+        r"[\d-]{10} [\d:]{8},\d{3} INFO \S+ update ok [\d.]+ms \+2 -0 quads, 0 notifications", done
+    )
+    assert " ! POST /update " in refused

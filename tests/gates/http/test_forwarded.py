@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import httpx
 import pytest
+from support.raw import Raw
 from support.running import RunningBroker
 
 from triplewire.gates.http.forwarded import Forwarded
@@ -76,6 +77,13 @@ def test_one_client_behind_a_proxy_does_not_shut_out_the_others():
 
         assert [ask("1.2.3.4") for _ in range(4)] == [200, 200, 200, 429]
         assert ask("1.2.3.5") == 200
+        with Raw(broker.http) as raw:  # behind a head that is known, too
+            statuses = []
+            for address in ("1.2.3.6",) * 4 + ("1.2.3.7",):
+                head = f"X-Forwarded-For: {address}\r\nContent-Type: application/sparql-update\r\nContent-Length: 14"
+                raw.send(f"POST /update HTTP/1.1\r\nHost: x\r\n{head}\r\n\r\nINSERT DATA {{}}")
+                statuses.append(raw.response()[0])
+        assert statuses == [200, 200, 200, 429, 200]
         headers = {"Accept": "application/ld+json"}
         assert (
             httpx.get(f"{broker.streams}/streams", headers=headers).json()["@id"]

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import json
+import socket
 import time
+from contextlib import ExitStack
 
 import pytest
 from support.raw import Raw
 from support.running import RunningBroker
 
 QUERY = "SELECT ?v { <urn:s> <urn:p> ?v }"
+_FORM = b"x-www-form-urlencoded"
 
 
 @pytest.fixture(params=["in memory", "kept"])
@@ -87,6 +90,41 @@ def test_errors_and_origins_are_those_of_each_request(raw):
         raw.send(posted("/update", "INSERT DATA { <urn:s> <urn:p> 3 }", "Origin: http://a.example"))
         status, fields, _ = raw.response()
         assert (status, fields["Access-Control-Allow-Origin"]) == (200, "http://a.example")
+
+
+def test_many_at_a_time_each_get_their_own_in_order(running):
+    """Their responses go out together; also to who has sent more meanwhile, good or bad."""
+    with ExitStack() as stack:
+        all_raw = [stack.enter_context(Raw(running.http)) for _ in range(8)]
+        for turn in range(10, 30):
+            for body in (f"INSERT DATA {{ <urn:s#> <urn:p> {turn} }}", "SELECT ?v { <urn:s#> <urn:p> ?v }"):
+                kind = "update" if "INSERT" in body else "query"
+                for number, raw in enumerate(all_raw):
+                    raw.send(posted(f"/{kind}", body.replace("#", str(number)), kind=kind))
+            for raw in all_raw:
+                assert b"Update done" in raw.response()[2]
+                assert len(json.loads(raw.response()[2])["results"]["bindings"]) == turn - 9
+        for sent in (posted("/query", QUERY, kind="query"), b"no HTTP\r\n\r\n"):
+            for raw in all_raw:
+                raw.send(sent)
+        assert {(raw.response()[0], raw.response()[0]) for raw in all_raw} == {(200, 400)}
+
+
+def test_who_has_said_all_gets_its_answer(running, raw):
+    """As `nc` does it: it closes its half of the connection behind the request."""
+    for _ in range(20):
+        assert values(raw) == []
+        with Raw(running.http) as other:
+            other.send(posted("/query", QUERY, kind="query"))
+            other.socket.shutdown(socket.SHUT_WR)
+            assert other.response()[0] == 200
+
+
+def test_an_update_that_is_refused_for_its_url_changes_nothing(raw):
+    for path in ("/update?quads&quads=count", "/update?%ff"):
+        raw.send(posted(path, "update=INSERT+DATA+{<urn:s><urn:p>1}").replace(b"sparql-update", _FORM))
+        assert raw.response()[0] == 400
+    assert values(raw) == []
 
 
 def begin_slow(raw: Raw) -> None:
