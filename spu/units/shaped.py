@@ -47,7 +47,6 @@ class ShapedSpu:
         self._form = form
         self._cases = Cases(lifted)
         self._columns: dict[Shown, Shown] = {}
-        self._pickers: dict[tuple[Variable | Term, ...], Callable[[Row], Row]] = {}
         # Of ASK: the query, and whether it was true.
         self._truths: dict[Case, tuple[Query, bool]] = {}
 
@@ -136,7 +135,7 @@ class ShapedSpu:
             key = (id(case.columns), *mine)
             change = known.get(key)
             if change is None or change.vars is not case.names:
-                pick = self._picker(case.columns)
+                pick = picker(case.columns, self.way.places)
                 added, removed = new_bag(), new_bag()
                 for number in mine:
                     row, count = rows[number]
@@ -148,14 +147,6 @@ class ShapedSpu:
                 change = known[key] = BindingsDelta(case.names, added, removed)
             if change.added or change.removed:
                 found[case] = change
-        return found
-
-    def _picker(self, columns: tuple[Variable | Term, ...]) -> Callable[[Row], Row]:
-        found = self._pickers.get(columns)
-        if found is None:
-            found = picker(columns, self.way.places)
-            if len(self._pickers) < _FEW:
-                self._pickers[columns] = found
         return found
 
     def _flipped(self, case: Case, dataset: Dataset, *, came: bool) -> BindingsDelta:
