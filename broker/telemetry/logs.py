@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import atexit
 import contextlib
 import json
@@ -22,7 +21,6 @@ if TYPE_CHECKING:
 
 _TEXT = "%(asctime)s %(levelname)s %(name)s %(message)s"
 _write: Callable[[str], object] | None = None  # where lines of text go, once `configure` has said so
-_WAIT_S = 0.02
 _waiting: deque[tuple[float, str, str, tuple[object, ...]]] = deque()
 
 
@@ -36,28 +34,27 @@ def configure(level: str, form: str) -> None:
     _write = None if form == "json" else sys.stderr.write
     target = logging.StreamHandler(sys.stderr)
     target.setFormatter(JsonLines() if form == "json" else logging.Formatter(_TEXT))
-    target.addFilter(_write_waiting)
-    atexit.register(_write_waiting)
+    target.addFilter(write_waiting)
+    atexit.register(write_waiting)
     os.register_at_fork(after_in_child=_waiting.clear)
     logging.basicConfig(level=level.upper(), handlers=[target])
 
 
-def tell(logger: logging.Logger, text: str, *values: object) -> None:
-    """As `logger.info`, at a small part of the cost: for the line that each request has; on the event loop.
+def put_down(logger: logging.Logger, text: str, values: tuple[object, ...]) -> bool:
+    """As `logger.info`, at a small part of the cost: lines of text wait for `write_waiting`, or for any other line.
 
-    Lines of text are written together, a moment later or before any other line.
+    Returns whether this is the first that waits.
     """
     if not logger.isEnabledFor(logging.INFO):
-        return
+        return False
     if _write is None:
         logger.info(text, *values)
-        return
-    if not _waiting:
-        asyncio.get_running_loop().call_later(_WAIT_S, _write_waiting)
+        return False
     _waiting.append((time.time(), logger.name, text, values))
+    return len(_waiting) == 1
 
 
-def _write_waiting(_: logging.LogRecord | None = None) -> bool:
+def write_waiting(_: logging.LogRecord | None = None) -> bool:
     """Write the lines that wait; on any thread.  As a filter of other lines, it lets each pass."""
     lines = []
     with contextlib.suppress(IndexError):

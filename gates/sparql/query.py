@@ -6,7 +6,6 @@ A GET without a query gets the SPARQL 1.1 Service Description.
 from __future__ import annotations
 
 import asyncio
-import logging
 import time
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
@@ -23,13 +22,14 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.rights import Scope
-from triplewire.broker.telemetry.logs import tell
 from triplewire.broker.wire.marked_text import MARK
 from triplewire.broker.wire.media import GRAPHS, JSON, RESULTS, TSV, formats_of, negotiate
 from triplewire.broker.wire.results import encode_rows
 from triplewire.gates.http.prepared import Operation
 from triplewire.gates.http.request import FORM, ClientGone
 from triplewire.gates.http.response import HttpResponse, Reply, accepts_gzip
+
+from .request_log import tell
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -43,8 +43,6 @@ if TYPE_CHECKING:
     from triplewire.gates.http.request import HttpRequest
 
     from .graph_store import Quads
-
-log = logging.getLogger("triplewire.gates.sparql")
 
 SPARQL_QUERY = "application/sparql-query"
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
@@ -100,7 +98,7 @@ class QueryGate:
             found = look_up(query)
             if found is None:
                 return None
-            tell(log, _ANSWERED, (time.perf_counter() - started) * 1e3)
+            tell(_ANSWERED, (time.perf_counter() - started) * 1e3)
             return Reply(200, content_type, encode_rows(found.vars, found.rows).encode(), _BY_ACCEPT)
 
         return Operation(Scope.QUERY, answer)
@@ -141,7 +139,7 @@ class QueryGate:
             await self._send(request, response, answer if quads is None else quads(answer))
         finally:
             answer.close()
-        tell(log, _ANSWERED, (time.perf_counter() - started) * 1e3)
+        tell(_ANSWERED, (time.perf_counter() - started) * 1e3)
 
     async def _send(self, request: HttpRequest, response: HttpResponse, answer: Answer | Quads) -> None:
         assert answer.format is not None

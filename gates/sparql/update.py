@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import re
 import time
 from dataclasses import replace
@@ -12,12 +11,13 @@ from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MalformedRequest, MethodNotAllowed, UnsupportedMediaType
 from triplewire.broker.model import Update
 from triplewire.broker.rights import Scope
-from triplewire.broker.telemetry.logs import tell
 from triplewire.broker.wire.marked_text import MARK
 from triplewire.broker.wire.results import count_quads, encode_quad_delta
 from triplewire.gates.http.prepared import Later, Operation
 from triplewire.gates.http.request import FORM
 from triplewire.gates.http.response import JSON_TYPE, Reply
+
+from .request_log import tell
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
     from triplewire.gates.http.parameters import Parameters
     from triplewire.gates.http.request import HttpRequest
     from triplewire.gates.http.response import HttpResponse
-
-log = logging.getLogger("triplewire.gates.sparql")
 
 SPARQL_UPDATE = "application/sparql-update"
 KEY = "Idempotency-Key"
@@ -135,10 +133,10 @@ def _told(
     assert updated is not None, "an update has a reply"
     delta, notified, took_ms = updated.delta, updated.notified, (time.perf_counter() - started) * 1e3
     if delta is None:
-        tell(log, "update ok %.1fms quads unknown, %d notifications", took_ms, notified)
+        tell("update ok %.1fms quads unknown, %d notifications", took_ms, notified)
     else:
         sizes = len(delta.inserted), len(delta.deleted)
-        tell(log, "update ok %.1fms +%d -%d quads, %d notifications", took_ms, *sizes, notified)
+        tell("update ok %.1fms +%d -%d quads, %d notifications", took_ms, *sizes, notified)
     # How many others heard of it would tell of what the sender may not read
     body = _DONE if readable is not None else _DONE_FOR % notified
     if quads is None or delta is None:

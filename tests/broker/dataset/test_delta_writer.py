@@ -43,26 +43,21 @@ def test_a_write_that_fails_half_way_is_taken_back(history):
                 {quad.graph_name for quad in delta.inserted} - before.graphs - {DefaultGraph()}
             )
             with pytest.raises(StoreError, match="full"):
-                write_alone(Full(store, len(delta.inserted)), replace(delta, implied=implied))
+                write_alone(Full(store), replace(delta, implied=implied))
             assert World.of(store) == before
         write_alone(store, delta)
         assert World.of(store) == world
 
 
 class Full:
-    """A store that fails once, with the last quad."""
+    """A store that fails with the last quad of several, and keeps the others."""
 
-    def __init__(self, store, room):
-        self.remove, self.remove_graph = store.remove, store.remove_graph
-        self._store, self._room = store, room
+    def __init__(self, store):
+        self.add, self.remove, self.remove_graph = store.add, store.remove, store.remove_graph
 
-    def add(self, quad):
-        self._room -= 1
-        if not self._room:
-            raise OSError("it is full")
-        self._store.add(quad)
-
-    def extend(self, _):
+    def extend(self, quads):
+        for quad in list(quads)[:-1]:
+            self.add(quad)
         raise OSError("it is full")
 
 
