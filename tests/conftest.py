@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import os
 import random
+import sysconfig
 from functools import cache
 from pathlib import Path
 
@@ -20,6 +21,10 @@ settings.load_profile("quick")
 
 # Each client would read all the system's certificates anew, for 30 ms.
 httpx._transports.default.create_ssl_context = cache(httpx.create_ssl_context)
+
+# Its compiled parts would turn Python's lock on again.
+if sysconfig.get_config_var("Py_GIL_DISABLED"):
+    os.environ["AIOKAFKA_NO_EXTENSIONS"] = "1"
 
 SHARED = Path(__file__).parents[2] / "shared"
 

@@ -12,7 +12,11 @@ def exclusive(path: str, owner: object) -> sqlite3.Connection:
     Raises:
         sqlite3.Error: the file can't be used, or somebody else has it.
     """
-    file = sqlite3.connect(path, isolation_level=None, check_same_thread=False, timeout=0.2)
+    # A statement that is kept has the file locked after `close`, until the thread that made it frees it: without
+    # Python's lock no other thread can
+    file = sqlite3.connect(
+        path, isolation_level=None, check_same_thread=False, timeout=0.2, cached_statements=0
+    )
     weakref.finalize(owner, file.close).atexit = False  # a thread may still use it then
     file.execute("PRAGMA locking_mode = EXCLUSIVE")
     file.execute("PRAGMA journal_mode = WAL")

@@ -14,11 +14,11 @@ import atexit
 import inspect
 import json
 import os
-import select
 import socket
 import subprocess
 import sys
 import threading
+import time
 from pathlib import Path
 
 _COMMAND = [sys.executable, "-P", "-m"]
@@ -123,13 +123,9 @@ class _Preloaded:
 
     def waitpid(self, pid, flags):
         """As `os.waitpid`, which can wait for own children only."""
-        if not flags & os.WNOHANG:
-            ended = os.pidfd_open(pid)
-            try:
-                select.select([ended], [], [])
-            finally:
-                os.close(ended)
-        return tuple(self.ask({"wait": pid}))
+        while not (ended := tuple(self.ask({"wait": pid})))[0] and not flags & os.WNOHANG:
+            time.sleep(0.002)
+        return ended
 
     def close(self):
         self._socket.close()

@@ -109,7 +109,9 @@ def test_a_subscription_that_begins_anew_is_followed(world, query):
     """Also where it alone held its query: the unit must not forget what the new first results came from."""
     write(world, "INSERT DATA { :a :p 1 }")
     world.subscribe(query)
+    world.check()  # on a busy machine first results may be worked out beside the core
     world.begin_anew()
+    world.check()
     write(world, "INSERT DATA { :b :p 5 }", "DELETE DATA { :a :p 1 }", "DELETE DATA { :b :p 5 }")
     (told,) = world.told.values()
     assert told.sequence > 0

@@ -101,8 +101,9 @@ def test_a_copy_collects_no_garbage():
 
     before = gc.get_threshold()
     gc.callbacks.append(note)
-    gc.set_threshold(1)
+    gc.set_threshold(1, 0)  # without Python's lock, only the 0 has it collect whatever the size of the heap
     try:
+        assert [[] for _ in range(1000)]
         assert copy(lambda: b"%d" % (os.getpid() in collecting)) == b"0"
     finally:
         gc.set_threshold(*before)

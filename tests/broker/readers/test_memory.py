@@ -1,4 +1,7 @@
-"""A limit on what a process may use more; each in a fresh interpreter, which has no memory that it does not use."""
+"""A limit on what a process may use more; each in a fresh interpreter, which has no memory that it does not use.
+
+Memory is asked of the C library, as Oxigraph does: free-threaded Python has its own from address space that it took before.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,15 @@ from textwrap import dedent
 
 PROLOGUE = """
 from triplewire.broker.readers.memory import MemoryLimit
+import ctypes
 MB = 1 << 20
+malloc = ctypes.CDLL(None).malloc
+malloc.restype = ctypes.c_void_p
+
+def take(megabytes):
+    if malloc(ctypes.c_size_t(megabytes * MB)) is None:
+        raise MemoryError
+    return megabytes
 """
 
 
@@ -23,9 +34,9 @@ def test_more_than_is_allowed():
     assert said("""
         with MemoryLimit(64 * MB).lifted():
             pass
-        print(len(bytearray(32 * MB)) // MB)
+        print(take(32))
         try:
-            bytearray(96 * MB)
+            take(96)
         except MemoryError:
             print("refused")
     """) == ["32", "refused"]
@@ -38,10 +49,10 @@ def test_what_comes_while_it_is_lifted_is_not_counted():
         kept = []
         for _ in range(3):
             with limit.lifted():
-                kept.append(bytearray(100 * MB))
-            kept.append(bytearray(15 * MB))
+                kept.append(take(100))
+            kept.append(take(15))
         try:
-            bytearray(40 * MB)
+            take(40)
         except MemoryError:
             print("refused", len(kept))
     """) == ["refused", "6"]
@@ -52,5 +63,5 @@ def test_no_limit():
     assert said("""
         with MemoryLimit(0).lifted():
             pass
-        print(len(bytearray(200 * MB)) // MB)
+        print(take(200))
     """) == ["200"]

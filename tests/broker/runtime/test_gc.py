@@ -85,7 +85,7 @@ def test_what_the_start_made_is_left_out():
 
 
 _BUSY = """
-import sys
+import ctypes, sys
 from triplewire.broker.runtime.gc import give_back
 if sys.argv[1] == "yes":
     give_back()
@@ -93,26 +93,29 @@ if sys.argv[1] == "yes":
 def resident():
     return int(open("/proc/self/statm").read().split()[1]) * 4096
 
+# Free-threaded Python does not have its objects from the C library; Oxigraph does
+library = ctypes.CDLL(None)
+library.malloc.restype, library.free.argtypes = ctypes.c_void_p, [ctypes.c_void_p]
+
+def block(size):
+    return ctypes.memset(library.malloc(size), 1, size)
+
 for size in (1, 2, 4, 8):  # glibc raises its thresholds with each that is freed
-    large = bytes(size * 1_000_000)
+    library.free(block(size * 1_000_000))
 before = resident()
-kept = []
 for _ in range(40):
-    large = bytes(3_000_000)
-    kept.append(bytes(2000))
-    more = bytes(3_000_000)
-    kept.append(bytes(2000))
-    del large, more
+    large, _, more, _ = map(block, (3_000_000, 2000, 3_000_000, 2000))
+    library.free(large)
+    library.free(more)
 print(resident() - before)
 """
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="glibc is Linux's")
 def test_large_blocks_go_back():
-    """What is kept is what is used; without it no less is kept."""
+    """What is kept is what is used; without it much more is kept."""
     kept = {}
     for told in ("no", "yes"):
         done = subprocess.run([sys.executable, "-c", _BUSY, told], capture_output=True, text=True, check=True)
         kept[told] = int(done.stdout)
-    assert kept["yes"] < 1_000_000
-    assert kept["yes"] <= kept["no"]
+    assert kept["yes"] < 1_000_000 < kept["no"]
