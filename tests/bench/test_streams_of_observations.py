@@ -92,6 +92,20 @@ def ours(query, bulk, most):
     return done / sum(took), took, cpu_s / done, peak
 
 
+def stored_only():
+    """The same of Oxigraph alone, which tells nobody and does not know what has changed: nothing on it can be faster."""
+    store = pyoxigraph.Store()
+    for text in held():
+        store.update(text)
+    texts = [insertion(range(at, at + BULK)) for at in range(HELD, HELD + STREAMED, BULK)]
+    took, busy = [], time.thread_time()
+    for text in texts:
+        began = time.perf_counter()
+        store.update(text)
+        took.append(time.perf_counter() - began)
+    return STREAMED / sum(took), took, (time.thread_time() - busy) / STREAMED, peak_mb()
+
+
 def asked_again(query):
     """The same of a store that is asked the whole query after each observation."""
     store = pyoxigraph.Store()
@@ -168,12 +182,14 @@ def test_streams_of_observations(query, pathway, table):
         "Pathway, 1 a commit": [],
         "ours, 1 an update": [],
         f"ours, {BULK} an update": [],
+        "stored only (pyoxigraph)": [],
     }
     for _ in range(RUNS):
         for name, run in zip(("Pathway, as it likes", "Pathway, 1 a commit"), pathway(query), strict=True):
             runs[name].append(run)
         runs["ours, 1 an update"].append(apart(ours, query, 1, SINGLE))
         runs[f"ours, {BULK} an update"].append(apart(ours, query, BULK, STREAMED))
+        runs["stored only (pyoxigraph)"].append(apart(stored_only))
     runs["asked again (pyoxigraph)"] = [apart(asked_again, query)]
     reference = max(rate for rate, *_ in runs["Pathway, as it likes"])
     for name, results in runs.items():
