@@ -19,6 +19,7 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.model import Bindings, QuadDelta
 from triplewire.broker.sparql.budget import Rests
+from triplewire.broker.sparql.guard import JENA_MARKS
 from triplewire.broker.sparql.lexer import is_variable_name, shape
 from triplewire.broker.sparql.names import in_full
 from triplewire.broker.sparql.prologues import declarations
@@ -75,6 +76,8 @@ class _Slots:
 
 @lru_cache(maxsize=4096)
 def _node(text: str) -> NamedNode | Literal:
+    if any(map(text.__contains__, JENA_MARKS)):  # the guard may refuse it
+        raise ValueError(text)
     return Constant(0).term(text)
 
 

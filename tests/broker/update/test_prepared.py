@@ -99,6 +99,7 @@ def test_rows_are_in_their_order():
         "SELECT ?o { GRAPH ?g { <urn:a> <urn:b> ?o } }",
         "SELECT ?o { GRAPH <urn:none> {} <urn:a> <urn:b> ?o }",
         "SELECT * { GRAPH <urn:none> {} }",
+        "SELECT ?o { GRAPH <urn:x-arq:UnionGraph> { <urn:a> <urn:b> ?o } }",
         "SELECT ?o ?o { <urn:a> <urn:b> ?o }",
         "SELECT ?o FROM <urn:g> { <urn:a> <urn:b> ?o }",
         "SELECT ?o { <urn:a> <urn:b>/<urn:c> ?o }",
