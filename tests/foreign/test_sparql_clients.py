@@ -163,8 +163,9 @@ def test_sparqlwrapper_names_graphs(endpoint: str) -> None:
 @pytest.mark.parametrize(("method", "how"), WAYS)
 def test_sparqlwrapper_is_told_of_bad_queries(endpoint: str, method: str, how: str) -> None:
     """A malformed query is its QueryBadFormed, which only a 400 is."""
-    with pytest.raises(QueryBadFormed):
+    with pytest.raises(QueryBadFormed) as refused:
         wrapper(endpoint, "SELECT ?x WHERE { ?x }", method=method, how=how).query()
+    refused.value.__context__.close()  # it leaves urllib's response open
 
 
 # rdflib.
