@@ -77,9 +77,8 @@ class _Star(NamedTuple):
 
     number: int
     subject: _Place
-    patterns: tuple[
-        tuple[Term, Term | None, int], ...
-    ]  # predicate, and the object's place; fixed objects first
+    # Predicate, and the object's term or slot; fixed objects first
+    patterns: tuple[tuple[Term, Term | None, int], ...]
     steps: tuple[_Step, ...]
 
 
