@@ -257,20 +257,20 @@ class EmbeddedStore:
 
     def apply(self, update: Update, before: Before = nobody) -> QuadDelta:
         """See `Store`; the exact change.  Raises RequestError or StoreError; then nothing has changed."""
-        dataset, key = self.dataset, update.key
-        dataset.recover()
-        if key and self.repeats.knows(key):
+        self.dataset.recover()
+        if update.key and self.repeats.knows(update.key):
             delta = QuadDelta(frozenset(), frozenset())
         else:
-            find = self._short_data.delta if "DATA" in update.sparql else self._planner.prepared
-            found = find(dataset.store, update)
-            delta = self._planned(update) if found is None else found
-        self._write(delta, before, key)
-        if key:
-            self.repeats.done(key)
+            delta = self._planned(update)
+        self._write(delta, before, update.key)
+        self.repeats.done(update.key)
         return delta
 
     def _planned(self, update: Update) -> QuadDelta:
+        if (short := self._short_data.delta(self.dataset.store, update)) is not None:
+            return short
+        if (prepared := self._planner.prepared(self.dataset.store, update)) is not None:
+            return prepared
         text, rows = without_rows(update.sparql) or (update.sparql, None)
         check_update(text, self._limits)
         for graph in (*update.using_graphs, *update.using_named_graphs):

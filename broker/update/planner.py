@@ -76,6 +76,7 @@ class Planner:
         """What an update will change, where one like it was read before and that takes a look at most; else None."""
         if (
             len(update.sparql) > PIECE
+            or "DATA" in update.sparql
             or (update.rights is not ALL and update.rights != ALL)
             or update.using_graphs
             or update.using_named_graphs

@@ -368,7 +368,7 @@ class Connection(HttpToolsProtocol):
         found = self._declined or self._tried(body)
         self._declined = None
         if isinstance(found, Declined):
-            self.scope[COUNTED] = found is Declined.COUNTED  # type: ignore[literal-required]
+            self.scope[COUNTED] = found is Declined.COUNTED  # type: ignore[literal-required]  # a key of ours
             return False
         assert not isinstance(found, Later), "the parser may have read the next request"
         self._send(found)

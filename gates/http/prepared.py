@@ -7,7 +7,7 @@ it, and to do what its body says.  Whatever is wrong with a head is told by the 
 
 from __future__ import annotations
 
-from enum import Enum
+from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 
@@ -47,8 +47,8 @@ class Later(NamedTuple, Generic[_T]):
 class Declined(Enum):
     """A request has to take the longer way; nothing has changed."""
 
-    UNCOUNTED = False
-    COUNTED = True
+    UNCOUNTED = auto()
+    COUNTED = auto()  # by the quotas
 
 
 class Operation(NamedTuple):

@@ -251,8 +251,7 @@ class HttpRequest:
         Raises:
             UnsupportedMediaType, MalformedRequest: see `decoded`.
         """
-        if self.head.foreign_charset is not None:  # before anything is read
-            raise self._foreign_charset()
+        self._check_charset()  # before anything is read
         body = await self.body()
         if len(body) > _LARGE_BYTES:
             pieces = (body[at : at + PIECE] for at in range(0, len(body), PIECE))
@@ -267,8 +266,7 @@ class HttpRequest:
             UnsupportedMediaType: another charset than UTF-8 is named.
             MalformedRequest: it is not UTF-8.
         """
-        if self.head.foreign_charset is not None:
-            raise self._foreign_charset()
+        self._check_charset()
         try:
             return body.decode("utf-8")
         except UnicodeDecodeError as error:
@@ -276,8 +274,10 @@ class HttpRequest:
                 return decoded(body)
             raise MalformedRequest(f"the body is not UTF-8: byte {error.start} is wrong") from error
 
-    def _foreign_charset(self) -> UnsupportedMediaType:
-        return UnsupportedMediaType(f"the body must be UTF-8, not {self.head.foreign_charset!s:.40}")
+    def _check_charset(self) -> None:
+        charset = self.head.foreign_charset
+        if charset is not None:
+            raise UnsupportedMediaType(f"the body must be UTF-8, not {charset:.40}")
 
     @property
     def media_type(self) -> str:

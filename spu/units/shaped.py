@@ -108,9 +108,12 @@ class ShapedSpu:
         if not came and not went:
             return {}
         met = self._met(came, went)
-        if self._form is not QueryForm.ASK:
-            return self._changes(met, [*came.items(), *went.items()], len(came))
-        changes = {case: self._flipped(case, dataset, came=rows[0] < len(came)) for case, rows in met.items()}
+        if self._form is QueryForm.ASK:
+            changes = {
+                case: self._flipped(case, dataset, came=rows[0] < len(came)) for case, rows in met.items()
+            }
+        else:
+            changes = self._changes(met, [*came.items(), *went.items()], len(came))
         return {case: change for case, change in changes.items() if change}
 
     def _met(self, *bags: Counter[Row]) -> dict[Case, list[int]]:
@@ -125,7 +128,7 @@ class ShapedSpu:
     def _changes(
         self, met: dict[Case, list[int]], rows: list[tuple[Row, int]], came: int
     ) -> dict[Case, BindingsDelta]:
-        """What each case is told, if anything; those that show the same of the same rows, the same: it is encoded once.
+        """What each case is told; those that show the same of the same rows, the same: it is encoded once.
 
         The first `came` of the rows have come, the others gone.
         """
@@ -145,8 +148,7 @@ class ShapedSpu:
                     # Rows that differ in what the case does not show cancel each other.
                     added, removed = added - removed, removed - added
                 change = known[key] = BindingsDelta(case.names, added, removed)
-            if change.added or change.removed:
-                found[case] = change
+            found[case] = change
         return found
 
     def _flipped(self, case: Case, dataset: Dataset, *, came: bool) -> BindingsDelta:
