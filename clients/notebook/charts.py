@@ -10,6 +10,7 @@ import tempfile
 import threading
 import time
 import uuid
+from contextvars import Context
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -135,8 +136,9 @@ class Chart:
         self.draw()
         self._thread: threading.Thread | None = None
         if screen is not None:
+            # Free-threaded Python would give it this cell's context, and pictures would go out as of a finished cell
             self._thread = threading.Thread(
-                target=self._follow, args=(version,), name="triplewire-chart", daemon=True
+                target=Context().run, args=(self._follow, version), name="triplewire-chart", daemon=True
             )
             self._thread.start()
 
