@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from itertools import islice
 from operator import itemgetter
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from pyoxigraph import Literal, NamedNode, Triple
 
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
     from triplewire.broker.model import Dataset, GraphName, Match, QuadDelta, Row, Term
     from triplewire.spu.analysis.analysis import BasicPattern
+    from triplewire.spu.analysis.occurrence import Graphs
 
     About: TypeAlias = dict[Term | None, list[tuple[Term, bool]]]
     Slots: TypeAlias = list[Term | None]
@@ -119,6 +120,7 @@ class JoinedRows:
         self._starts: dict[Term | None, list[_Start]] = {}
         starts = _starts([_places(triple, slots) for triple in pattern.triples])
         self._has_stars = any(start.star is not None for _, start in starts)
+        self._only = _OnePattern(starts[0][1], graphs, shown.values()) if len(starts) == 1 else None
         for_any = [start for predicate, start in starts if predicate is None]
         for predicate in {predicate for predicate, _ in starts}:
             own = [start for known, start in starts if known == predicate and known is not None]
@@ -146,6 +148,8 @@ class JoinedRows:
 
     def having(self, quads: AbstractSet[Quad], dataset: Dataset) -> Counter[Row]:
         """The solutions that these quads, which are there, are part of."""
+        if self._only is not None:
+            return self._only.rows(quads, self._most_rows)
         join = _Join(dataset.match, quads, self._shown, self._most_rows, {})
         if self._has_stars or len(quads) <= _AT_ONCE:
             self._join(self._by_subject(quads), join)
@@ -196,13 +200,43 @@ class JoinedRows:
                 slots[star.subject.slot] = subject
             join.fill(star, 0, about, slots, graph, is_new=False)
             return True
-        for first, second in start.repeats:
-            if terms[first] != terms[second]:
-                return False
+        if start.repeats and _differ(terms, start.repeats):
+            return False
         for slot, place in start.fills:
             slots[slot] = terms[place]
         join.extend(slots, start.steps, 0, graph)
         return False
+
+
+class _OnePattern:
+    """Needs no join: each quad that fits is a solution."""
+
+    def __init__(self, start: _Start, graphs: Graphs, shown: Iterable[int]) -> None:
+        """`shown` are slots; the one that no place fills is the graph's."""
+        self._terms = sorted(start.terms, key=lambda fixed: fixed[0] != 1)  # the predicate rules out most
+        self._repeats = start.repeats
+        self._graphs = graphs
+        self._each = graphs.is_each
+        self._shown = _picker(tuple([dict(start.fills).get(slot, -1) for slot in shown]))
+
+    def rows(self, quads: Iterable[Quad], most: int) -> Counter[Row]:
+        """Raises RequestTooLarge where they are more than `most`."""
+        found, count = new_bag(), 0
+        for quad in quads:
+            for place, term in self._terms:
+                if quad[place] != term:
+                    break
+            else:
+                graph = quad.graph_name
+                terms: list[Any] = [quad.subject, quad.predicate, quad.object, graph if self._each else None]
+                if graph not in self._graphs or (self._repeats and _differ(terms, self._repeats)):
+                    continue
+                count += 1
+                if count > most:
+                    raise _too_many(most)
+                row = self._shown(terms)
+                found[row] = found.get(row, 0) + 1
+        return found
 
 
 class _Join:
@@ -284,7 +318,7 @@ class _Join:
                 continue
             if step.fills:
                 terms = (quad.subject, quad.predicate, quad.object)
-                if step.repeats and any(terms[first] != terms[second] for first, second in step.repeats):
+                if step.repeats and _differ(terms, step.repeats):
                     continue
                 for slot, number in step.fills:
                     slots[slot] = terms[number]
@@ -358,11 +392,17 @@ class _Join:
     def _take(self, slots: Slots) -> None:
         self._count += 1
         if self._count > self._most_rows:
-            raise RequestTooLarge(
-                f"more than {self._most_rows} rows of the answer changed (limits.answer_rows)"
-            )
+            raise _too_many(self._most_rows)
         row = self._shown(slots)
         self.found[row] = self.found.get(row, 0) + 1
+
+
+def _too_many(most: int) -> RequestTooLarge:
+    return RequestTooLarge(f"more than {most} rows of the answer changed (limits.answer_rows)")
+
+
+def _differ(terms: Sequence[Term], repeats: Iterable[tuple[int, int]]) -> bool:
+    return any(terms[first] != terms[second] for first, second in repeats)
 
 
 def _about_after(changed: Changed, deleted: AbstractSet[Quad], match: Match) -> dict[Subject, About | None]:

@@ -90,13 +90,19 @@ shapes = st.sampled_from(
         ":a :p ?o ; :q :b ; :r ?x",
         ":a :p :b . :b :q :c",
         "[] ?v []",
+        "?s ?s ?s",
+        "?s :p ?s",
+        ":a ?v :b",
         "?s :p [ :q ?o ; :r [] ]",
         "?s :p ( ?o :a )",
         "?s :p ?o ; ?v ?x . ?x :q ?s , :a",
     ]
 )
 patterns = st.one_of(
-    shapes, stars, st.lists(st.one_of(triples, triples, stars), min_size=1, max_size=3).map(" . ".join)
+    shapes,
+    triples,
+    stars,
+    st.lists(st.one_of(triples, triples, stars), min_size=1, max_size=3).map(" . ".join),
 )
 wrappers = st.sampled_from(
     ["SELECT * {{ {} }}"] * 4
