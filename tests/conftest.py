@@ -22,9 +22,9 @@ settings.load_profile("quick")
 # Each client would read all the system's certificates anew, for 30 ms.
 httpx._transports.default.create_ssl_context = cache(httpx.create_ssl_context)
 
-# Its compiled parts would turn Python's lock on again.
 if sysconfig.get_config_var("Py_GIL_DISABLED"):
-    os.environ["AIOKAFKA_NO_EXTENSIONS"] = "1"
+    os.environ["AIOKAFKA_NO_EXTENSIONS"] = "1"  # its compiled parts would turn Python's lock on again
+    os.environ["MIMALLOC_PURGE_DELAY"] = "0"  # as docs/install.md tells users
 
 SHARED = Path(__file__).parents[2] / "shared"
 
