@@ -27,6 +27,9 @@ class SendQueue(Protocol):
     def begin(self, first: Notification) -> None:
         """The same for the answer to the subscribe of a resumable subscription."""
 
+    def flush(self) -> None:
+        """Send what was put now, where that takes no waiting; it is sent anyway."""
+
     def finish(self) -> None:
         """Nothing more comes."""
 

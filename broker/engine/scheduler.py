@@ -16,6 +16,7 @@ from collections import deque
 from concurrent.futures import Future
 from dataclasses import dataclass, replace
 from functools import partial
+from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, TypeVar
 
 from triplewire.broker.errors import (
@@ -40,12 +41,13 @@ from triplewire.broker.model import (
     Tick,
     Update,
 )
-from triplewire.broker.runtime.threads import Workers
+from triplewire.broker.runtime.threads import Workers, run_side_by_side
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import COURSE
 
 from .alarm import Alarm
 from .answer import Answer, call_on
+from .inboxes import Inboxes
 from .resumable import LostConnections
 
 if TYPE_CHECKING:
@@ -55,7 +57,6 @@ if TYPE_CHECKING:
     from triplewire.broker.model import (
         BackgroundResults,
         Bindings,
-        CoreMessage,
         Query,
         Request,
         SubscriberId,
@@ -115,9 +116,8 @@ class Scheduler:
         self._limits = limits
         self._loop = asyncio.get_running_loop()
         self._admitted = 0
-        self._inboxes: dict[SubscriberId, SendQueue] = {}
-        self._next_subscriber = 1
         self.away = LostConnections(limits, self._loop, lambda subscriber: self._enqueue(Leave(subscriber)))
+        self._inboxes = Inboxes(limits.sockets, self.away)
         # What is enqueued is counted on the event loop, what has begun on the core thread.
         self._enqueued = self._begun = 0
         self._bulk: deque[_Job] = deque()
@@ -139,6 +139,9 @@ class Scheduler:
         # Between the core and the answers, where those wait for the disk.
         self._handled: deque[tuple[_Job, Outcome | BrokerError]] = deque()
         self._syncer = Workers(1, "sync") if store.answers_when_synced else None
+        # Whether updates are for the core thread only because a disk may stall; then one that is alone is waited for
+        self._is_journal_quick = self._syncer is None and store.sequence is not None
+        self._alone: SimpleQueue[Outcome | BrokerError] = SimpleQueue()
         self._readers = Workers(config.readers, "reader")
         self._evaluators = Workers(config.evaluators, "evaluator")
         # Work that the core has given away, and subscribes that it answers with what comes of it.
@@ -184,19 +187,14 @@ class Scheduler:
         """
         if self._closing:
             raise ShuttingDown("the broker is shutting down")
-        if len(self._inboxes) >= self._limits.sockets:
-            raise TooManyRequests(f"there are {len(self._inboxes)} connections (limits.sockets)")
-        subscriber = self._next_subscriber
-        self._next_subscriber += 1
-        self._inboxes[subscriber] = inbox
-        return subscriber
+        return self._inboxes.add(inbox)
 
     def leave(self, subscriber: SubscriberId, *, lost: bool = False) -> None:
         """The connection is gone: nothing more is sent, its subscriptions end in their turn.  Never refused.
 
         Where it was `lost`, those that can be resumed go on for limits.resume_s.
         """
-        inbox = self._inboxes.pop(subscriber, None)
+        inbox = self._inboxes.remove(subscriber)
         if inbox is None or self._stopped:
             return
         kept = inbox.lose() if lost and not self._closing else frozenset()
@@ -226,10 +224,25 @@ class Scheduler:
                 return updated
         return await self._enqueue(request, bulk=bulk)
 
-    def queue(self, update: Update) -> asyncio.Future[Updated | None]:
-        """`submit` without a task, for an update that was not carried out `at_once`; it and its future raise the same."""
+    def queue(self, update: Update, *, is_alone: bool = False) -> Updated | asyncio.Future[Updated | None]:
+        """`submit` without a task, for an update that was not carried out `at_once`; it and its future raise the same.
+
+        One that `is_alone` does not wait for others to come with it, and has its reply now if the core needs just a moment.
+        """
         self._admit(update)
-        return self._enqueue(update)
+        if not is_alone or not self._is_journal_quick or self._admitted > len(self._later):
+            return self._enqueue(update)
+        began = self._busy_since = time.monotonic()
+        self._lane.submit(partial(self._run_alone, update))
+        try:
+            outcome = self._alone.get(timeout=_EACH_S)
+        except Empty:  # from here on it is a request as any other
+            job = _Job(update, self._loop.create_future(), began, began + self._config.timeout_s)
+            self._count_in()
+            self._lane.submit(lambda: self._ran(job, self._alone.get(), began))
+            return job.future
+        self._busy_since = None
+        return self._replied(outcome, began)
 
     def _admit(self, request: Request) -> None:
         if self._closing:
@@ -252,22 +265,25 @@ class Scheduler:
             return None
         began = time.monotonic()
         outcome = self._tried(update, self._core.at_once)
-        if outcome is None:
-            return None
+        return None if outcome is None else self._replied(outcome, began)
+
+    def _replied(self, outcome: Outcome | BrokerError, began: float) -> Updated:
+        """Hand out what comes of an update that had no place in the FIFO.  Raises its error."""
         took = time.monotonic() - began
+        if not isinstance(outcome, BrokerError) and outcome.messages:  # before anything else
+            self._inboxes.put_all(outcome.messages, None)
+            self.statistics.notifications += len(outcome.messages)
         self.waited.observe(0.0)
         self.worked.observe(took)
         if isinstance(outcome, BrokerError):
             self.statistics.failed += 1
             raise outcome
-        if outcome.messages:
-            self._put_all(outcome, None)
-            self.statistics.notifications += len(outcome.messages)
         self.statistics.updates += 1
         self.answered.observe(took)
         if outcome.aside is not None:
             self._put_aside(outcome.aside)
         self._alarm.set()
+        assert outcome.reply is not None, "an update of the embedded store has one"
         return outcome.reply
 
     def _return(self, request: Subscribe, resume: Resume) -> asyncio.Future[Updated | None]:
@@ -305,31 +321,30 @@ class Scheduler:
         return job.future
 
     def _give_place(self, job: _Job, *, bulk: bool = False) -> None:
+        self._count_in()
+        if not self._arrived:
+            if run_side_by_side():  # the core works while the loop reads the next request
+                self._to_core(job, bulk=bulk)
+                return
+            self._loop.call_soon(self._hand_over)
+        self._arrived.append((job, bulk))
+
+    def _count_in(self) -> None:
         if self._admitted == self._elsewhere:
             self._answered_at = time.monotonic()
         self._admitted += 1
         self._idle.clear()
-        if not self._arrived:
-            self._loop.call_soon(self.hand_over)
-        self._arrived.append((job, bulk))
 
-    def hand_over(self) -> None:
+    def _hand_over(self) -> None:
         """Give the core what has come in one turn of the event loop, and wait a moment for it where it is free.
 
         Two threads that both work pass Python's lock back and forth at each call of the system, which costs more than a
         small request.  A disk that stalls, or a request that takes long, holds up the loop for that moment only.
         """
         arrived, self._arrived = self._arrived, []
-        if not arrived:
-            return
         is_free = self._busy_since is None and self._enqueued == self._begun
         for job, bulk in arrived:
-            if bulk:
-                self._bulk.append(job)
-                self._lane.submit(self._run_bulk)
-            else:
-                self._enqueued += 1
-                self._lane.submit(partial(self._run_next, job))
+            self._to_core(job, bulk=bulk)
         if is_free:
             done = threading.Lock()
             done.acquire()
@@ -337,6 +352,14 @@ class Scheduler:
             self._lane.submit(done.release)
             done.acquire(timeout=min(_EACH_S * len(arrived), _TURN_S))
             self._deliver()
+
+    def _to_core(self, job: _Job, *, bulk: bool) -> None:
+        if bulk:
+            self._bulk.append(job)
+            self._lane.submit(self._run_bulk)
+        else:
+            self._enqueued += 1
+            self._lane.submit(partial(self._run_next, job))
 
     async def query(self, query: Query, choose: Choose, *, compress: bool = False) -> Answer:
         """The answer to a query, its first bytes already there; close it when done.
@@ -424,7 +447,13 @@ class Scheduler:
         began = self._busy_since = time.monotonic()
         if job.course is not None:
             job.course.done("wait")
-        outcome = self._handle(job)
+        self._ran(job, self._handle(job), began)
+
+    def _run_alone(self, update: Update) -> None:
+        """On the core thread."""
+        self._alone.put(self._tried(update, self._core.handle))
+
+    def _ran(self, job: _Job, outcome: Outcome | BrokerError, began: float) -> None:
         self._busy_since = None
         self.waited.observe(began - job.admitted)
         self.worked.observe(time.monotonic() - began)
@@ -532,7 +561,7 @@ class Scheduler:
             if not self._answered(job, job.request, outcome):
                 return
         else:
-            self._put_all(outcome, job.course)
+            self._inboxes.put_all(outcome.messages, job.course)
         self.statistics.notifications += len(outcome.messages)
         if outcome.reply is not None:
             self.statistics.updates += 1
@@ -554,7 +583,7 @@ class Scheduler:
             else:
                 self._tell(job, Outcome(messages=((request.subscriber, answer),)))
         for subscriber, message in aside.messages:
-            self._put(subscriber, message)
+            self._inboxes.put(subscriber, message)
         self.statistics.notifications += len(aside.messages)
         for task in aside.work:
             self._tasks.add(task)
@@ -591,37 +620,8 @@ class Scheduler:
             message = Notification(message.spuid, message.alias, message.sequence + 1, change)
         elif request.resume is not None:
             self.away.ended(request.resume.spuid)
-        self._put(subscriber, message, begins=request if request.resumable else None)
+        self._inboxes.put(subscriber, message, begins=request if request.resumable else None)
         return True
-
-    def _put_all(self, outcome: Outcome, course: Course | None) -> None:
-        if course is None:
-            for subscriber, message in outcome.messages:
-                self._put(subscriber, message)
-            return
-        course.go_on()
-        for subscriber, message in outcome.messages:
-            self._put(subscriber, message)
-            _told(course, message)
-
-    def _put(
-        self, subscriber: SubscriberId, message: CoreMessage, *, begins: Subscribe | None = None
-    ) -> None:
-        inbox = self._inboxes.get(subscriber)
-        if inbox is None and begins is None:
-            inbox = self.away.inbox(subscriber)
-        if inbox is None or isinstance(message, Resumed):
-            return
-        try:
-            if begins is not None and isinstance(message, Notification):
-                inbox.begin(message)
-                self.away.own(message.spuid, subscriber, begins.client)
-                return
-            inbox.put(message)
-            if not isinstance(message, Notification) and message.spuid is not None:
-                self.away.ended(message.spuid)
-        except Exception:  # the others, and the sender, go on
-            log.exception("! %d: a message could not be taken", subscriber)
 
     async def close(self, drain_s: float = 10.0) -> None:
         """Refuse what is new, finish what is admitted, stop the threads."""
@@ -635,9 +635,7 @@ class Scheduler:
             log.warning("! %d requests and %d queries were not finished", self._admitted, len(self._answers))
         for answer in list(self._answers):
             answer.close()
-        self.away.close()
-        for inbox in list(self._inboxes.values()):
-            inbox.finish()
+        self._inboxes.close()
         self._stopped = True
         self._lane.stop()
         self._readers.stop()
@@ -646,12 +644,3 @@ class Scheduler:
         if self._syncer is not None:
             self._syncer.stop()
             await asyncio.to_thread(self._syncer.join, 1.0)
-
-
-def _told(course: Course, message: CoreMessage) -> None:
-    """A message is in its outbox, or its connection has gone."""
-    if isinstance(message, Notification):
-        rows = {"added": message.delta.added.total(), "removed": message.delta.removed.total()}
-        course.done("notification", spuid=message.spuid, sequence=message.sequence, **rows)
-    else:
-        course.done("message", kind=type(message).__name__)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import sys
 import threading
 import time
 from queue import SimpleQueue
@@ -15,6 +16,11 @@ log = logging.getLogger("triplewire.broker.threads")
 
 # Oxigraph's parser and evaluator recurse; the guard's limits are set for far less than this.
 STACK_BYTES = 64 * 1024 * 1024
+
+
+def run_side_by_side() -> bool:
+    """Whether threads do: Python is free-threaded, and no extension has turned its lock on again."""
+    return not getattr(sys, "_is_gil_enabled", lambda: True)()
 
 
 class FairLock:

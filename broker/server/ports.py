@@ -14,8 +14,9 @@ from typing import TYPE_CHECKING, Any
 
 import uvicorn
 
-from triplewire.gates.http.connection import Bodies, connection_class
+from triplewire.gates.http.connection import connection_class
 from triplewire.gates.http.forwarded import Forwarded
+from triplewire.gates.http.held_bodies import Bodies
 from triplewire.gates.stream.port.protocol import Connection
 from triplewire.gates.websocket.server import listen, upgraded
 

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
+import re
 import socket
 import struct
-from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar
 
@@ -17,10 +16,12 @@ from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure
 
-from .prepared import COUNTED, Declined, Later
+from .held_bodies import Bodies
+from .prepared import COUNTED, Declined, Later, Waiting
 from .request import ClientGone
 
 if TYPE_CHECKING:
+    import asyncio
     from collections.abc import Iterable
 
     from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
@@ -39,6 +40,13 @@ _URL_BYTES = 0xFFFF
 _SHORT_BYTES = 16 * 1024  # of a body that may be answered at once
 _KNOWN_HEADS, _KNOWN_BYTES = 1024, 2048  # heads that are kept, and the size of one
 _UNKNOWN = None, 0
+# httpx, requests and Java's client write a head and its body one after the other.  So long a short body is waited for,
+# to be taken with its head as if they had come at once.
+_BODY_S = 0.02
+_HEAD_OF_SHORT_BODY = re.compile(
+    rb"POST (?=(?:[^\r]++\r\n)+?content-length: *+[1-9][0-9]{0,3}\r\n)(?:(?!expect:)[^\r]++\r\n)++\r\n",
+    re.IGNORECASE,
+)
 _NO_LINGER = struct.pack("ii", 1, 0)  # on, 0 s: what is not sent is dropped, and the peer gets a reset
 
 
@@ -65,31 +73,6 @@ def connection_class(
     return type("BoundedConnection", (Connection,), bounds)
 
 
-@dataclass(slots=True)
-class Bodies:
-    """The bodies of all requests that are not answered yet: each is within its limit, and many of them would be a lot.
-
-    What has to be inflated or decoded piece by piece, waits for its `turn`: between the pieces of one body others have
-    theirs, and those of many would add up.
-    """
-
-    most: int
-    size: int = 0
-    turn: asyncio.Lock = field(default_factory=asyncio.Lock)
-
-    def hold(self, size: int) -> None:
-        """So much more; a body that is alone is let through whatever its size.
-
-        Raises:
-            TooManyRequests: all together would be over `most`.
-        """
-        if self.size and self.size + size > self.most:
-            raise TooManyRequests(
-                f"the bodies of all requests together are over {self.most} bytes (limits.bodies_bytes)"
-            )
-        self.size += size
-
-
 class Connection(HttpToolsProtocol):
     """One HTTP connection: its headers must come within `header_timeout_s` and HEAD_BYTES."""
 
@@ -109,6 +92,9 @@ class Connection(HttpToolsProtocol):
     _parts: list[bytes] | None = None  # of a body that may be answered at once
     _answered_at = 0.0
     _chunk = b""  # what came last, where a request began with it
+    _head: tuple[bytes, asyncio.TimerHandle] | None = (
+        None  # not read yet, until its body comes or time is over
+    )
     _declined: Declined | None = None  # of a request whose head was known
     _early: bytes | None = None  # while a response comes later: what the client has sent meanwhile
     _unsent: Written | None = None  # until all requests of this turn of the event loop are carried out
@@ -146,6 +132,7 @@ class Connection(HttpToolsProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """The connection is gone."""
         self._headers_came()
+        self._take_head()
         self._lost = True
         self._let_go()
         self._uncount()
@@ -182,8 +169,31 @@ class Connection(HttpToolsProtocol):
             self.flow.pause_reading()
             return
         is_new = not (self._in_head or self._in_body)
+        if self._head is not None:
+            data = self._take_head() + data
+        elif is_new and data.endswith(b"\r\n\r\n") and self._waits_for_body(data):
+            return
         if not is_new or not self._answer_again(data):
             self._parse(data, is_new=is_new)
+
+    def _waits_for_body(self, data: bytes) -> bool:
+        if self.quick is None or len(data) > _KNOWN_BYTES or not _HEAD_OF_SHORT_BODY.fullmatch(data):
+            return False
+        self._unset_keepalive_if_required()
+        self._head = data, self.loop.call_later(_BODY_S, self._read_head)
+        return True
+
+    def _take_head(self) -> bytes:
+        if self._head is None:
+            return b""
+        (head, timer), self._head = self._head, None
+        timer.cancel()
+        return head
+
+    def _read_head(self) -> None:
+        """Wait no longer for a body."""
+        if head := self._take_head():
+            self._parse(head, is_new=True)
 
     def _parse(self, data: bytes, *, is_new: bool) -> None:
         self._chunk = data if is_new else b""
@@ -302,22 +312,17 @@ class Connection(HttpToolsProtocol):
         answer, length = self.heads.get(head, _UNKNOWN)
         if answer is None or len(body) != length or self._is_busy:
             return False
-        found = answer(body, self._address, True)
+        is_alone, self.last[0] = self.last[0] == id(self), id(self)
+        found = answer(body, self._address, Waiting.ALONE if is_alone else Waiting.WITH_OTHERS)
         if isinstance(found, Declined):
             self._declined = found
             return False
         if self._header_timer is not None:
             self._headers_came()
-        is_alone, self.last[0] = self.last[0] == id(self), id(self)
         if isinstance(found, Later):
-            if is_alone:
-                found.hurry()
-            if not found.done.done():
-                self._early = b""
-                found.done.add_done_callback(partial(self._send_later, found))
-                return True
-            found = found.result()
-        if is_alone:
+            self._early = b""
+            found.done.add_done_callback(partial(self._send_later, found))
+        elif is_alone:
             self._send(found)
         else:  # each write wakes a client, and leaves the processor's caches cold for the next request
             self._unsent = found
@@ -350,6 +355,7 @@ class Connection(HttpToolsProtocol):
     def shutdown(self) -> None:
         """The server ends; a response that is due goes out first."""
         self._send_unsent()
+        self._read_head()
         if self._early is None:
             super().shutdown()
         self._is_last = True
@@ -389,7 +395,7 @@ class Connection(HttpToolsProtocol):
         if answer is None:
             return Declined.UNCOUNTED
         self._know(answer, len(body))
-        return answer(body, self._address, False)
+        return answer(body, self._address, Waiting.NEVER)
 
     def _send(self, found: Written) -> None:
         """The response to a request that was answered at once."""

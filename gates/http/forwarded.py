@@ -50,8 +50,8 @@ class Forwarded:
         if "client" not in said:
             return answer
         behind = said["client"][0]
-        return lambda body, address, may_wait: answer(
-            body, behind if address is not None and self._trusts(address) else address, may_wait
+        return lambda body, address, waiting: answer(
+            body, behind if address is not None and self._trusts(address) else address, waiting
         )
 
     def _trusts(self, address: str) -> bool:

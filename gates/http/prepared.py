@@ -34,14 +34,18 @@ COUNTED = "triplewire.counted"  # in the scope of a request that the quotas know
 
 
 class Later(NamedTuple, Generic[_T]):
-    """What `result` returns, or raises, once `done` is.
-
-    The work begins with that of others at the end of this turn of the event loop, or by `hurry`, which may finish it too.
-    """
+    """What `result` returns, or raises, once `done` is."""
 
     done: asyncio.Future[Any]
     result: Callable[[], _T]
-    hurry: Callable[[], None]
+
+
+class Waiting(Enum):
+    """Whether a response may come `Later`."""
+
+    NEVER = auto()
+    ALONE = auto()  # no other connection has sent anything since this one's last request
+    WITH_OTHERS = auto()  # what comes in one turn of the event loop is better done together
 
 
 class Declined(Enum):
@@ -59,11 +63,11 @@ class Operation(NamedTuple):
     """
 
     scope: Scope
-    answer: Callable[[bytes, Access, bool], Reply | Later[Reply] | None]
+    answer: Callable[[bytes, Access, Waiting], Reply | Later[Reply] | None]
 
 
 # Takes a body, its sender's address, and whether the response may come `Later`.
-Answering: TypeAlias = "Callable[[bytes, str | None, bool], Written | Later[Written] | Declined]"
+Answering: TypeAlias = "Callable[[bytes, str | None, Waiting], Written | Later[Written] | Declined]"
 
 
 class Quick(Protocol):
@@ -93,7 +97,9 @@ class PreparedHead:
         self._authority = authority
         self._quotas = quotas
 
-    def answer(self, body: bytes, address: str | None, may_wait: bool) -> Written | Later[Written] | Declined:
+    def answer(
+        self, body: bytes, address: str | None, waiting: Waiting
+    ) -> Written | Later[Written] | Declined:
         """See `Answering`."""
         # An authority that has to look closer at a token, or at there being none, may take its time
         access = self._authority.known(self._token)
@@ -101,19 +107,19 @@ class PreparedHead:
             return Declined.UNCOUNTED
         try:
             if access.client or self._quotas.limits_addresses:
-                reply = self._within_quotas(body, access, address, may_wait)
+                reply = self._within_quotas(body, access, address, waiting)
             else:
-                reply = self._answer(body, access, may_wait)
+                reply = self._answer(body, access, waiting)
         except Exception as error:  # noqa: BLE001 - it is told, and logged
             reply = reply_to(error, self._request, access.client or address)
         if reply is None:
             return Declined.COUNTED
         if isinstance(reply, Later):
-            return Later(reply.done, partial(self._finished, reply, access.client or address), reply.hurry)
+            return Later(reply.done, partial(self._finished, reply, access.client or address))
         return written(self._request, reply)
 
     def _within_quotas(
-        self, body: bytes, access: Access, address: str | None, may_wait: bool
+        self, body: bytes, access: Access, address: str | None, waiting: Waiting
     ) -> Reply | Later[Reply] | None:
         quotas, client = self._quotas, access.client
         is_declined = False
@@ -122,9 +128,9 @@ class PreparedHead:
             quotas.request(client, None)
             if self._is_query:
                 with quotas.holding("queries", client, address):
-                    reply = self._answer(body, access, may_wait)
+                    reply = self._answer(body, access, waiting)
             else:
-                reply = self._answer(body, access, may_wait)
+                reply = self._answer(body, access, waiting)
             is_declined = reply is None
             return reply
         finally:

@@ -25,7 +25,7 @@ from triplewire.broker.rights import Scope
 from triplewire.broker.wire.marked_text import MARK
 from triplewire.broker.wire.media import GRAPHS, JSON, RESULTS, TSV, formats_of, negotiate
 from triplewire.broker.wire.results import encode_rows
-from triplewire.gates.http.prepared import Operation
+from triplewire.gates.http.prepared import Operation, Waiting
 from triplewire.gates.http.request import FORM, ClientGone
 from triplewire.gates.http.response import HttpResponse, Reply, accepts_gzip
 
@@ -92,7 +92,7 @@ class QueryGate:
             return None
         look_up, content_type = self._scheduler.look_up, JSON.content_type
 
-        def answer(body: bytes, access: Access, _: bool) -> Reply | None:
+        def answer(body: bytes, access: Access, _: Waiting) -> Reply | None:
             query = read(body, access)
             started = time.perf_counter()
             found = look_up(query)

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Protocol
 
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MalformedRequest, MethodNotAllowed, UnsupportedMediaType
-from triplewire.broker.model import Update
+from triplewire.broker.model import Update, Updated
 from triplewire.broker.rights import Scope
 from triplewire.broker.wire.marked_text import MARK
 from triplewire.broker.wire.results import count_quads, encode_quad_delta
-from triplewire.gates.http.prepared import Later, Operation
+from triplewire.gates.http.prepared import Later, Operation, Waiting
 from triplewire.gates.http.request import FORM
 from triplewire.gates.http.response import JSON_TYPE, Reply
 
@@ -22,7 +22,7 @@ from .request_log import tell
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from triplewire.broker.model import QuadDelta, Request, Updated
+    from triplewire.broker.model import QuadDelta, Request
     from triplewire.broker.rights import Access, Graphs
     from triplewire.gates.http.parameters import Parameters
     from triplewire.gates.http.request import HttpRequest
@@ -74,7 +74,7 @@ class UpdateGate:
         is_form, key, quads = request.media_type == FORM, _key(request), _quads_wanted(request)
         using, using_named = _graphs(request.parameters())
 
-        def answer(body: bytes, access: Access, may_wait: bool) -> Reply | Later[Reply] | None:
+        def answer(body: bytes, access: Access, waiting: Waiting) -> Reply | Later[Reply] | None:
             if is_form:
                 update = update_of(request.form_in(body), access)
             else:
@@ -85,12 +85,12 @@ class UpdateGate:
             updated = scheduler.at_once(update)
             if updated is not None:
                 return _told(updated, access.rights.read, quads, started)
-            if not may_wait:
+            if waiting is Waiting.NEVER:
                 return None
-            done = scheduler.queue(update)
-            return Later(
-                done, lambda: _told(done.result(), access.rights.read, quads, started), scheduler.hand_over
-            )
+            done = scheduler.queue(update, is_alone=waiting is Waiting.ALONE)
+            if isinstance(done, Updated):
+                return _told(done, access.rights.read, quads, started)
+            return Later(done, lambda: _told(done.result(), access.rights.read, quads, started))
 
         return Operation(Scope.UPDATE, answer)
 

@@ -69,7 +69,7 @@ _NO_SCOPE = ("insufficient_scope", 403, f"the token has no scope {Scope.SUBSCRIB
 
 
 class Leases:
-    """An `Inbox` for the scheduler, in front of an outbox."""
+    """A `SendQueue` for the scheduler, in front of an outbox."""
 
     def __init__(
         self,
@@ -165,7 +165,7 @@ class Leases:
     # What the core says.
 
     def put(self, message: Message) -> None:
-        """See `Inbox`."""
+        """See `SendQueue`."""
         if isinstance(message, Notification):
             if not message.sequence:
                 self._grant(message)
@@ -174,25 +174,29 @@ class Leases:
         self._outbox.put(message)
 
     def begin(self, first: Notification) -> None:
-        """See `Inbox`."""
+        """See `SendQueue`."""
         self._grant(first)
         self._outbox.begin(first)
 
+    def flush(self) -> None:
+        """See `SendQueue`."""
+        self._outbox.flush()
+
     def finish(self) -> None:
-        """See `Inbox`."""
+        """See `SendQueue`."""
         self._outbox.finish()
 
     def lose(self) -> frozenset[str]:
-        """See `Inbox`."""
+        """See `SendQueue`."""
         self.close()
         return self._outbox.lose()
 
     def reaches(self, spuid: str, sequence: int) -> bool:
-        """See `Inbox`."""
+        """See `SendQueue`."""
         return self._outbox.reaches(spuid, sequence)
 
     def hand_over(self, spuid: str, sequence: int) -> BindingsDelta | None:
-        """See `Inbox`."""
+        """See `SendQueue`."""
         return self._outbox.hand_over(spuid, sequence)
 
     def _grant(self, first: Notification) -> None:

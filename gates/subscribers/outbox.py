@@ -2,7 +2,8 @@
 
 Messages are taken without waiting and sent by one task, as many at once as there are.  Over a first bound the changes
 that wait are put together, one notification a subscription; over a second one, or when one send takes too long, the
-outbox is *slow*: it takes nothing more, and its connection is closed.
+outbox is *slow*: it takes nothing more, and its connection is closed.  Who has put a few may `flush` them, without
+waiting for the task's turn.
 
 Notifications get their numbers as they leave, so that on the wire those of a subscription rise by one.
 
@@ -16,7 +17,7 @@ import asyncio
 import math
 import time
 from collections import deque
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias
 
 from triplewire.broker.model import Notification
 from triplewire.broker.telemetry import metrics
@@ -51,6 +52,17 @@ class TakenOver(Exception):
     """The client has another connection by now; this one is closed."""
 
 
+class Socket(Protocol):
+    """A connection that can be written to without waiting."""
+
+    @property
+    def is_writable(self) -> bool:
+        """Whether it is open, and its buffer has room."""
+
+    def write(self, batch: Batch) -> None:
+        """Send it, or put it into the buffer."""
+
+
 class Backlog(NamedTuple):
     """What a subscriber has not read: `stalled_s` is how long the present write has taken."""
 
@@ -74,6 +86,7 @@ class Outbox:
         self.until = math.inf
         self.expire: Callable[[], None] = lambda: None
         self._arrived = asyncio.Event()
+        self._idle: Socket | None = None  # while `run` waits for messages, until it is flushed
         self._sending: asyncio.Timeout | None = None
         self._began = 0.0  # when what is being sent began to wait
         self._composing = False
@@ -121,8 +134,27 @@ class Outbox:
         self._closed = True
         self._arrived.set()
 
-    async def run(self, send: Callable[[Batch], Awaitable[None] | None]) -> None:
+    def flush(self) -> None:
+        """Write what waits now, if `run` has nothing else to do; what comes before its next turn leaves together."""
+        socket = self._idle
+        if socket is None or not self._queue or not socket.is_writable:
+            return
+        self._idle = None
+        try:
+            batch, size = self._batch()
+            if batch:
+                socket.write(batch)
+        except Exception:
+            self._give_up()  # a message is lost: better gone than silent
+            raise
+        self._bytes -= size
+
+    async def run(
+        self, send: Callable[[Batch], Awaitable[None] | None], socket: Socket | None = None
+    ) -> None:
         """Send what arrives until `finish`; where `send` returns something, that is waited for before the next.
+
+        `flush` writes into the `socket` that is behind `send`; without one it does nothing.
 
         Raises:
             SlowSubscriber: the reader does not keep up.
@@ -143,7 +175,11 @@ class Outbox:
             if self._closed:
                 return
             self._arrived.clear()
-            await self._arrived.wait()
+            self._idle = socket
+            try:
+                await self._arrived.wait()
+            finally:
+                self._idle = None
 
     # The connection is lost.
 
@@ -252,7 +288,9 @@ class Outbox:
     # What leaves.
 
     async def _send(self, send: Callable[[Batch], Awaitable[None] | None]) -> None:
-        batch, size = await self._batch()
+        batch, size = self._batch()
+        if not batch and self._queue and (large := self._large()) is not None:
+            await encoded(large)
         sending = send(batch) if batch else None
         if sending is not None:
             self._began = time.monotonic()
@@ -271,20 +309,16 @@ class Outbox:
         if self._queue:
             await asyncio.sleep(0)  # others have something to send, too
 
-    async def _batch(self) -> tuple[Batch, int]:
-        """What is sent next, and how much of the bound it takes."""
+    def _batch(self) -> tuple[Batch, int]:
+        """What is sent next, up to what must be encoded first; and how much of the bound it takes."""
         batch: Batch = []
         length = taken = 0
         while self._queue and length < BATCH_BYTES:
             if self.until <= self.now():
                 self.expire()
                 continue
-            large = self._large()
-            if large is not None:
-                if batch:
-                    break  # nothing that has been taken waits: its token could run out
-                await encoded(large)
-                continue
+            if self._large() is not None:
+                break  # nothing that has been taken waits: its token could run out
             message, size = self._leaving()
             taken += size
             if message is None:

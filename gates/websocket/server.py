@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
     from triplewire.broker.config import LimitsConfig, PathsConfig, WebSocketConfig
     from triplewire.broker.engine.scheduler import Scheduler
+    from triplewire.broker.model import SubscriberId
     from triplewire.broker.security.authority import Authority
     from triplewire.gates.quotas import Quotas
     from triplewire.gates.subscribers.outbox import Batch
@@ -229,14 +230,9 @@ class WebSocketGate:
             await connection.close(CLOSE_STRANGER, "no token was shown (security.stranger_s)")
 
     async def _write(self, session: Session, connection: ServerConnection) -> None:
-        def send(batch: Batch) -> Awaitable[None] | None:
-            if log.isEnabledFor(logging.DEBUG):
-                for _, text in batch:
-                    log.debug("> %d %.75s", session.subscriber, text.decode())
-            return _sent(connection, [text for _, text in batch])
-
+        socket = _Socket(connection, session.subscriber)
         try:
-            await session.outbox.run(send)
+            await session.outbox.run(socket.send, socket)
         except ConnectionClosed:
             pass
         except SlowSubscriber as error:
@@ -250,23 +246,38 @@ class WebSocketGate:
             connection.transport.abort()  # better gone than silent
 
 
-def _sent(connection: ServerConnection, texts: list[bytes]) -> Awaitable[None] | None:
-    """What `connection.send` does for one message, for all at once, and in one write to the socket.
+class _Socket:
+    """What `connection.send` does for one message, for all at once, and in one write."""
 
-    Returns what to wait for, if anything; it raises ConnectionClosed.
-    """
-    protocol = connection.protocol
-    if protocol.state is not State.OPEN:
-        return _drained(connection)
-    for text in texts:
-        protocol.send_text(text)
-    connection.transport.write(b"".join(protocol.data_to_send()))
-    return _drained(connection) if connection.paused else None
+    __slots__ = ("_connection", "_subscriber")
 
+    def __init__(self, connection: ServerConnection, subscriber: SubscriberId) -> None:
+        self._connection = connection
+        self._subscriber = subscriber
 
-async def _drained(connection: ServerConnection) -> None:
-    async with connection.send_context():
-        pass
+    @property
+    def is_writable(self) -> bool:
+        """See `Socket`."""
+        return self._connection.protocol.state is State.OPEN and not self._connection.paused
+
+    def write(self, batch: Batch) -> None:
+        """See `Socket`."""
+        protocol, is_logged = self._connection.protocol, log.isEnabledFor(logging.DEBUG)
+        for _, text in batch:
+            if is_logged:
+                log.debug("> %d %.75s", self._subscriber, text.decode())
+            protocol.send_text(text)
+        self._connection.transport.write(b"".join(protocol.data_to_send()))
+
+    def send(self, batch: Batch) -> Awaitable[None] | None:
+        """Write; returns what to wait for, if anything, which raises ConnectionClosed."""
+        if self._connection.protocol.state is State.OPEN:
+            self.write(batch)
+        return None if self.is_writable else self._drained()
+
+    async def _drained(self) -> None:
+        async with self._connection.send_context():
+            pass
 
 
 def _address(connection: ServerConnection) -> str | None:

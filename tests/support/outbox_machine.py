@@ -72,11 +72,20 @@ class OutboxMachine(RuleBasedStateMachine):
         self.room = 0
         self.away = None
         self.clients = dict(getattr(self, "clients", {}))
-        self.running = self.loop.create_task(self.outbox.run(self.send))
+        self.running = self.loop.create_task(self.outbox.run(self.send, self))
 
     async def send(self, batch):
         while self.room <= 0:  # noqa: ASYNC110 - turned step by step
             await asyncio.sleep(0)
+        self.room -= 1
+        self.wire.extend(text for _, text in batch)
+
+    @property
+    def is_writable(self):
+        return self.room > 0
+
+    def write(self, batch):
+        assert self.is_writable
         self.room -= 1
         self.wire.extend(text for _, text in batch)
 
@@ -105,12 +114,16 @@ class OutboxMachine(RuleBasedStateMachine):
             Notification(self.spuid(name), f"{name} {self.generation}", self.core_sequence[name], delta)
         )
 
-    @rule(name=names | plain, after=bags)
-    def update(self, name, after):
+    @rule(name=names | plain, after=bags, room=st.none() | st.integers(0, 2))
+    def update(self, name, after, room):
+        """Flushed where the socket's `room` is given."""
         delta = BindingsDelta.between(VARS, self.answers[name], after)
         self.answers[name] = after
         if delta and (self.away is None or name in self.away):
             self.put(name, delta)
+        if room is not None:
+            self.room = room
+            self.outbox.flush()
 
     @precondition(lambda self: self.away is None)
     @rule()

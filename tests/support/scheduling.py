@@ -30,10 +30,14 @@ class Inbox:
 
     def __init__(self):
         self.messages = []
+        self.flushed = 0  # so many messages
         self.finished = False
 
     def put(self, message):
         self.messages.append(message)
+
+    def flush(self):
+        self.flushed = len(self.messages)
 
     def finish(self):
         self.finished = True

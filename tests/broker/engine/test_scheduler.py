@@ -45,8 +45,42 @@ async def test_messages_come_before_the_reply(running):
     assert len(inbox.messages) == 2
 
 
+@pytest.mark.parametrize(("subscribers", "flushed"), [(1, 2), (8, 2), (9, 0)])
+async def test_a_few_notifications_are_sent_before_the_reply(running, subscribers, flushed):
+    """Many are not waited for."""
+    one = running()
+    inboxes = [(await one.subscribed())[0] for _ in range(subscribers)]
+    await one.scheduler.submit(insert(1))
+    assert {(len(inbox.messages), inbox.flushed) for inbox in inboxes} == {(2, flushed)}
+
+
+async def test_a_flush_that_fails_is_its_subscriber_s_alone(running):
+    one = running()
+    (broken, _), (other, _) = await one.subscribed(), await one.subscribed()
+    broken.flush = lambda: 1 / 0
+    assert await one.scheduler.submit(insert(1)) == Updated(notified=2)
+    assert other.flushed == 2
+
+
+async def test_without_python_s_lock_the_loop_never_waits_for_the_core(running, monkeypatch):
+    """Which begins at once, and keeps the order."""
+    monkeypatch.setattr(scheduler, "run_side_by_side", lambda: True)
+    monkeypatch.setattr(scheduler, "_EACH_S", 5)
+    monkeypatch.setattr(scheduler, "_TURN_S", 5)
+    one = running()
+    one.gate.clear()
+    requests = [insert(number) for number in range(10)]
+    began, waiting = time.monotonic(), [one.scheduler.queue(request) for request in requests]
+    await turn()
+    assert time.monotonic() - began < 2.5
+    one.gate.set()
+    assert await asyncio.gather(*waiting) == [Updated()] * 10
+    assert one.order == requests
+
+
 async def test_the_loop_waits_for_the_core_once_and_only_while_that_is_free(running, monkeypatch):
     """A request that does not end, as on a disk that stalls, holds up the loop for a moment; those behind it not at all."""
+    monkeypatch.setattr(scheduler, "run_side_by_side", lambda: False)
     monkeypatch.setattr(scheduler, "_EACH_S", 0.5)
     monkeypatch.setattr(scheduler, "_TURN_S", 0.5)
     one = running()

@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import CanonicalizationAlgorithm, Dataset, NamedNode
 from support.deltas import examples
+from support.stores import embedded
 
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
@@ -128,3 +129,10 @@ def test_a_client_with_rights_adds_to_its_own_graph_only():
     (quad,) = SHORT.delta(filled(), Update(text("urn:g"), rights=rights)).inserted
     assert quad.graph_name == NamedNode("urn:g")
     assert SHORT.delta(filled(), Update(text("urn:other"), rights=rights)) is None
+
+
+@pytest.mark.parametrize("words", ["INSERT DATA", "insert data", "Insert\n\tData"])
+def test_the_store_takes_the_short_way_however_it_is_spelled(words):
+    store = embedded()
+    store._planner = None
+    assert len(store.apply(Update(f"{words} {{ <urn:a> <urn:p> 1, 2 }}")).inserted) == 2

@@ -14,7 +14,7 @@ from support.sparql import Sparql
 from support.subscriber import Subscriber
 
 from triplewire.broker.errors import TooManyRequests
-from triplewire.gates.http.connection import Bodies
+from triplewire.gates.http.held_bodies import Bodies
 
 pytestmark = pytest.mark.xdist_group("gates-http-connection")
 

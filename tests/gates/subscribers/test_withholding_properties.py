@@ -22,10 +22,17 @@ class WithholdingMachine(OutboxMachine):
         self.withheld = set()
 
     async def send(self, batch):
+        self.check(batch)
+        await super().send(batch)
+
+    def write(self, batch):
+        self.check(batch)
+        super().write(batch)
+
+    def check(self, batch):
         """What has been withheld is never handed to a connection."""
         leaving = {message.spuid[0] for message, _ in batch if isinstance(message, Notification)}
         assert not leaving & self.withheld
-        await super().send(batch)
 
     @precondition(lambda self: self.away is None)
     @rule(names=st.sets(names | plain, min_size=1))

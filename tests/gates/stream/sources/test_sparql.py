@@ -113,7 +113,7 @@ async def test_a_subscription_that_ends_is_made_again(broker):
     source = SparqlSource(stream, Query(VALUES), broker.scheduler, LimitsConfig())
     async with running(source.run()):
         await until(lambda: len(stream.history) == 1)
-        (inbox,) = broker.scheduler._inboxes.values()
+        (inbox,) = broker.scheduler._inboxes._open.values()
         spuid = kept(stream)[0].partition("#")[0]
         inbox.put(Failure("subscription_failed", 500, "it failed", spuid=spuid))
         await until(lambda: len(stream.history) == 2)
