@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from functools import lru_cache
-from itertools import islice
+from itertools import filterfalse, islice
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
@@ -199,8 +199,10 @@ class PreparedUpdate:
             self._solution(slots, quad, deleted, inserted)
         if self.is_optional and not found:
             self._solution(slots, None, deleted, inserted)
-        gone = [quad for quad in deleted if quad not in inserted and quad in store]
-        return QuadDelta(frozenset([quad for quad in inserted if quad not in store]), frozenset(gone))
+        is_there = store.__contains__
+        return QuadDelta(
+            frozenset(filterfalse(is_there, inserted)), frozenset(filter(is_there, deleted - inserted))
+        )
 
     def _solution(
         self, slots: Sequence[Any], found: Quad | None, deleted: set[Quad], inserted: set[Quad]

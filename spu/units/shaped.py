@@ -47,6 +47,7 @@ class ShapedSpu:
         self._form = form
         self._cases = Cases(lifted)
         self._columns: dict[Shown, Shown] = {}
+        self._picked: tuple[object, object, Callable[[Row], Row]] | None = None
         # Of ASK: the query, and whether it was true.
         self._truths: dict[Case, tuple[Query, bool]] = {}
 
@@ -138,7 +139,7 @@ class ShapedSpu:
             key = (id(case.columns), *mine)
             change = known.get(key)
             if change is None or change.vars is not case.names:
-                pick = picker(case.columns, self.way.places)
+                pick = self._picker(case.columns)
                 added, removed = new_bag(), new_bag()
                 for number in mine:
                     row, count = rows[number]
@@ -150,6 +151,13 @@ class ShapedSpu:
                 change = known[key] = BindingsDelta(case.names, added, removed)
             found[case] = change
         return found
+
+    def _picker(self, columns: tuple[Variable | Term, ...]) -> Callable[[Row], Row]:
+        """The last one is kept: most cases share their columns.  A way may have other places after each update."""
+        last, places = self._picked, self.way.places
+        if last is None or last[0] is not columns or last[1] is not places:
+            last = self._picked = columns, places, picker(columns, places)
+        return last[2]
 
     def _flipped(self, case: Case, dataset: Dataset, *, came: bool) -> BindingsDelta:
         query, was = self._truths[case]

@@ -46,7 +46,7 @@ class Changes(Protocol):
 
     @property
     def places(self) -> Mapping[str, int]:
-        """Where each variable is in a row."""
+        """Where each variable is in a row; where that changes, it is another mapping."""
 
     @property
     def words(self) -> str:
