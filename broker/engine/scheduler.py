@@ -1,6 +1,7 @@
 """The one way in: a bounded FIFO with one core thread behind it, and reader threads for queries beside it.
 
-Small updates that find nobody before them are carried out at once, on the event loop.
+Small updates that find nobody before them are carried out at once, on the event loop; with a journal, it waits a moment
+for the core thread instead.
 
 Above this file everything is asyncio, below it nothing is.  Gates submit nouns and await replies; what a request means
 for subscribers goes into their outboxes in the order the core made it, whether or not the sender still waits.
@@ -139,8 +140,8 @@ class Scheduler:
         # Between the core and the answers, where those wait for the disk.
         self._handled: deque[tuple[_Job, Outcome | BrokerError]] = deque()
         self._syncer = Workers(1, "sync") if store.answers_when_synced else None
-        # Whether updates are for the core thread only because a disk may stall; then one that is alone is waited for
-        self._is_journal_quick = self._syncer is None and store.sequence is not None
+        # Where updates are for the core thread only because a journal's disk may stall, one that is alone is waited for.
+        self._waits_for_one = self._syncer is None and store.sequence is not None
         self._alone: SimpleQueue[Outcome | BrokerError] = SimpleQueue()
         self._readers = Workers(config.readers, "reader")
         self._evaluators = Workers(config.evaluators, "evaluator")
@@ -230,7 +231,7 @@ class Scheduler:
         One that `is_alone` does not wait for others to come with it, and has its reply now if the core needs just a moment.
         """
         self._admit(update)
-        if not is_alone or not self._is_journal_quick or self._admitted > len(self._later):
+        if not is_alone or not self._waits_for_one or self._admitted > len(self._later):
             return self._enqueue(update)
         began = self._busy_since = time.monotonic()
         self._lane.submit(partial(self._run_alone, update))

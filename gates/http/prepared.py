@@ -44,7 +44,7 @@ class Waiting(Enum):
     """Whether a response may come `Later`."""
 
     NEVER = auto()
-    ALONE = auto()  # no other connection has sent anything since this one's last request
+    ALONE = auto()  # the last request that came this way was of the same connection
     WITH_OTHERS = auto()  # what comes in one turn of the event loop is better done together
 
 

@@ -47,11 +47,8 @@ _ORDERLY_S = 1.0  # the next message waits so long for the one before it
 CLOSE_STRANGER = 1008  # a policy is violated (RFC 6455, 7.4.1)
 # What a client closes with when it is done: normally, going away, or without a code (RFC 6455, 7.4.1).
 _GOODBYES = frozenset({1000, 1001, 1005})
-_WHOLE_TEXT, _TWO_BYTES, _EIGHT_BYTES = (
-    0x81,
-    126,
-    127,
-)  # in a frame's head: its kind, and how its length follows
+# In a frame's head: its kind, and how its length follows.
+_WHOLE_TEXT, _TWO_BYTES, _EIGHT_BYTES = 0x81, 126, 127
 _SPEAKS_WEBSOCKET = (
     "This port speaks WebSocket: subscribe at ws://<host>:<this port>/subscribe.\n"
     "SPARQL over HTTP, and a page that tells more, are on the HTTP port.\n"

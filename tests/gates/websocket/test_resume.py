@@ -139,6 +139,7 @@ def test_who_does_not_come_back_in_time_begins_anew(hasty):
     with Sparql(hasty.http) as sparql:
         lost = Subscriber(hasty.ws)
         spuid = lost.subscribe(ALL, resume={})["spuid"]
+        sparql.wait_for_health(subscriptions=1)  # the first answer can take longer than resume_s
         cut(lost)
         sparql.wait_for_health(within_s=3, subscriptions=0, away=1)
         sparql.wait_for_health(within_s=3, subscriptions=0, away=0, units=0)
