@@ -76,8 +76,8 @@ log = logging.getLogger("triplewire.broker.scheduler")
 _R = TypeVar("_R")
 _T = TypeVar("_T")
 
-# So long the event loop stands back for the core: for each request that it hands over, and for all of one turn.
-_EACH_S, _TURN_S = 0.001, 0.005
+# So long the event loop stands back for the core: for one request, and for all of one turn.
+_EACH_S, _TURN_S = 0.001, 0.01
 
 
 @dataclass(slots=True)
@@ -337,21 +337,24 @@ class Scheduler:
         self._idle.clear()
 
     def _hand_over(self) -> None:
-        """Give the core what has come in one turn of the event loop, and wait a moment for it where it is free.
+        """Give the core what has come in one turn of the event loop, and wait for it while its requests are short.
 
         Two threads that both work pass Python's lock back and forth at each call of the system, which costs more than a
-        small request.  A disk that stalls, or a request that takes long, holds up the loop for that moment only.
+        small request.  A disk that stalls, or a request that takes long, holds up the loop for a moment only.
         """
         arrived, self._arrived = self._arrived, []
-        is_free = self._busy_since is None and self._enqueued == self._begun
+        is_quick = self.busy_s() < _EACH_S
         for job, bulk in arrived:
             self._to_core(job, bulk=bulk)
-        if is_free:
+        if is_quick:
             done = threading.Lock()
             done.acquire()
             self._is_woken = True
             self._lane.submit(done.release)
-            done.acquire(timeout=min(_EACH_S * len(arrived), _TURN_S))
+            until = time.monotonic() + _TURN_S
+            while not done.acquire(timeout=_EACH_S):
+                if self.busy_s() >= _EACH_S or time.monotonic() >= until:
+                    break
             self._deliver()
 
     def _to_core(self, job: _Job, *, bulk: bool) -> None:

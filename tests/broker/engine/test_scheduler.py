@@ -78,7 +78,7 @@ async def test_without_python_s_lock_the_loop_never_waits_for_the_core(running, 
     assert one.order == requests
 
 
-async def test_the_loop_waits_for_the_core_once_and_only_while_that_is_free(running, monkeypatch):
+async def test_the_loop_waits_once_for_a_request_that_takes_long(running, monkeypatch):
     """A request that does not end, as on a disk that stalls, holds up the loop for a moment; those behind it not at all."""
     monkeypatch.setattr(scheduler, "run_side_by_side", lambda: False)
     monkeypatch.setattr(scheduler, "_EACH_S", 0.5)
@@ -92,6 +92,23 @@ async def test_the_loop_waits_for_the_core_once_and_only_while_that_is_free(runn
     assert 0.5 <= time.monotonic() - began < 2.5
     one.gate.set()
     assert await asyncio.gather(*waiting) == [Updated()] * 10
+
+
+@pytest.mark.parametrize(("turn_s", "is_all"), [(60, True), (0.1, False)])
+async def test_the_loop_waits_for_short_requests_as_long_as_a_turn_may_take(
+    running, monkeypatch, turn_s, is_all
+):
+    """Together they take longer than one may."""
+    monkeypatch.setattr(scheduler, "run_side_by_side", lambda: False)
+    monkeypatch.setattr(scheduler, "_EACH_S", 0.4)
+    monkeypatch.setattr(scheduler, "_TURN_S", turn_s)
+    one = running()
+    one.store.dataset.listen(lambda _: time.sleep(0.02))
+    waiting = [one.scheduler.queue(insert(number)) for number in range(60)]
+    await asyncio.sleep(0)
+    assert waiting[0].done()
+    assert waiting[-1].done() is is_all
+    assert await asyncio.gather(*waiting) == [Updated()] * 60
 
 
 async def test_the_queue_is_bounded(running):
