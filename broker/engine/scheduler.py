@@ -157,6 +157,11 @@ class Scheduler:
         return self._admitted
 
     @property
+    def is_crowded(self) -> bool:
+        """Whether half as many requests wait for the core as may."""
+        return 2 * (self._admitted - self._elsewhere) >= self._config.queue_size
+
+    @property
     def reading(self) -> int:
         """Queries that run or wait for a reader thread."""
         return len(self._answers)

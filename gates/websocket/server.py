@@ -202,13 +202,12 @@ class WebSocketGate:
         try:
             async for message in connection:
                 receiving = asyncio.create_task(session.receive(message))
-                # One after the other; but an answer that takes long holds up neither the next nor the goodbye
-                done, waiting = await asyncio.wait((receiving,), timeout=_ORDERLY_S)
-                for task in waiting:
-                    tasks.add(task)
-                    task.add_done_callback(tasks.discard)
-                for task in done:
-                    task.result()
+                await self._before_the_next(receiving, connection)
+                if receiving.done():
+                    receiving.result()
+                else:
+                    tasks.add(receiving)
+                    receiving.add_done_callback(tasks.discard)
         except ConnectionClosed:
             pass
         except Exception:
@@ -220,6 +219,15 @@ class WebSocketGate:
             for task in tuple(tasks):
                 task.cancel()
             log.info("= %d closed with %s", session.subscriber, connection.close_code)
+
+    async def _before_the_next(self, receiving: asyncio.Task[None], connection: ServerConnection) -> None:
+        """One message after the other; but an answer that takes long holds up neither the next nor the goodbye.
+
+        Where it does because many wait for the core, the next would only fill the queue.
+        """
+        await asyncio.wait((receiving,), timeout=_ORDERLY_S)
+        while not receiving.done() and self._scheduler.is_crowded and connection.state is State.OPEN:
+            await asyncio.wait((receiving,), timeout=_ORDERLY_S)
 
     def _wrong_path(self, connection: ServerConnection) -> str | None:
         path = connection.request.path.partition("?")[0] if connection.request else ""
