@@ -209,6 +209,7 @@ _ALONE = (
     "::test_a_broker_that_is_there_is_used",
     "::test_a_flood_of_statuses_is_refused",
     "::test_a_hundred_readers_that_stall_and_wake",
+    "::test_a_writer_that_never_rests_starves_nobody",
     "::test_hundreds_of_copies",
     "::test_memory_grows_by_readers_that_stall",
     "::test_others_are_answered_as_if_nobody_meant_harm",

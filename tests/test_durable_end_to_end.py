@@ -8,6 +8,7 @@ import threading
 
 import httpx
 import pytest
+from support.faults import fill
 from support.running import RunningBroker
 
 from triplewire.broker.journal.segment import first_sequences, segment_path
@@ -105,8 +106,7 @@ def test_a_full_disk_refuses_updates_and_nothing_else(tmp_path, mode):
     try:
         broker = started(mode, tmp_path)
         update(broker, "INSERT DATA { <urn:s> <urn:p> 'before' }").raise_for_status()
-        free = os.statvfs(mount)
-        (mount / "filler").write_bytes(bytes(free.f_bavail * free.f_bsize - 8192))
+        filler = fill(mount, 8192)
         big = f"INSERT DATA {{ <urn:s> <urn:p> '{os.urandom(20_000).hex()}' }}"
         for _ in range(2):
             refused = update(broker, big)
@@ -114,7 +114,7 @@ def test_a_full_disk_refuses_updates_and_nothing_else(tmp_path, mode):
             assert refused.json()["error"] == "store_error"
             assert "No space left" in refused.json()["error_description"]
             assert rows(broker, "SELECT ?o { ?s ?p ?o }") == ["before"]
-        (mount / "filler").unlink()
+        filler.unlink()
         update(broker, "INSERT DATA { <urn:s> <urn:p> 'after' }").raise_for_status()
         broker.kill()
         broker = started(mode, tmp_path)

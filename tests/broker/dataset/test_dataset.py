@@ -13,6 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, NamedNode, Quad
 from support.deltas import EX, World, examples, histories, replacement
+from support.faults import fill
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset import dataset as module
@@ -271,8 +272,7 @@ def test_a_full_disk(tmp_path, engine):
     filler = mount / "filler"
     try:
         dataset.write(replacement(1))
-        free = os.statvfs(mount)
-        filler.write_bytes(bytes(free.f_bavail * free.f_bsize - 16384))
+        fill(mount, 16384)
         number = 2
         with pytest.raises(StoreError, match="No space left"):  # noqa: PT012 - sooner or later
             while True:
