@@ -242,11 +242,12 @@ class Topology:
         free = {node: self._graph.free(node) for node in self._graph.open}
         order = list(free)
         self._rng.shuffle(order)
+        most = max(self._sampled, self._graph.degree)  # a newcomer may need all that there are
         pairs: list[tuple[str, str]] = []
         for at, node in enumerate(order):
             others = order[at + 1 :]
-            if len(others) > self._sampled > 1:
-                others = self._rng.sample(others, self._sampled)
+            if len(others) > most and self._sampled > 1:
+                others = self._rng.sample(others, most)
             found = [peer for peer in others if free[peer] and self._suits(node, peer)]
             while free[node] and found:
                 (peer,) = self._rng.choices(

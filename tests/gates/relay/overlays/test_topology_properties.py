@@ -116,3 +116,10 @@ class Overlay(RuleBasedStateMachine):
 
 TestOverlay = Overlay.TestCase
 TestOverlay.settings = settings(max_examples=examples(100), stateful_step_count=30, deadline=None)
+
+
+def test_few_nodes_are_all_linked_where_fewer_are_sampled():
+    topology = Topology(between, degree=6, seed=1, sampled=4)
+    for node in ("a6", "a0", "c2", "c5", "b1", "a3", "b4"):
+        topology.join(node)
+    assert {len(topology.neighbours(node)) for node in topology} == {6}
