@@ -211,7 +211,9 @@ _ALONE = (
     "::test_a_hundred_readers_that_stall_and_wake",
     "::test_a_writer_that_never_rests_starves_nobody",
     "::test_hundreds_of_copies",
+    "::test_items_take_as_long_as_the_tracker_tells",
     "::test_memory_grows_by_readers_that_stall",
+    "::test_no_row_after_its_token_s_end",
     "::test_others_are_answered_as_if_nobody_meant_harm",
 )
 # Of those that start Spark, which takes seconds a job, this one goes through most of what it does.

@@ -39,6 +39,7 @@ def read_slowly(parts):
 def test_a_slow_reader_does_not_fill_the_memory(broker, sparql):
     """300,000 rows are about 70 MB; of them the broker holds some chunks."""
     process = psutil.Process(broker.process.pid)
+    sparql.health()  # the first answer loads FastAPI
     before = process.memory_info().rss
     with Raw(broker.http) as raw:
         raw.send(REQUEST, "Connection: close\r\n\r\n")

@@ -279,6 +279,7 @@ async def test_workers_end_with_the_main_process():
     main.kill()
     await main.wait()
     await until(lambda: not any(map(_is_alive, pids)))
+    await main.communicate()  # they had its output, too
 
 
 def _is_alive(pid):
