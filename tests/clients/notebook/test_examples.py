@@ -58,7 +58,11 @@ def test_a_broker_that_is_there_is_used(monkeypatch, tmp_path, fresh_broker):
     monkeypatch.setenv("TRIPLEWIRE_URL", fresh_broker.http)
     notebook = nbformat.read(NOTEBOOK, as_version=4)
     wanted = [cell for cell in notebook.cells if cell.cell_type == "code" and cell.id != "close"]
-    notebook.cells = [*wanted, nbformat.v4.new_code_cell("time.sleep(1); picture.stop(); picture.drawn")]
+    # How many pictures the cells have had time for depends on the machine
+    more = (
+        "while picture.drawn < 4: measured('kitchen', 30, 20); time.sleep(0.2)\npicture.stop(); picture.drawn"
+    )
+    notebook.cells = [*wanted, nbformat.v4.new_code_cell(more)]
     client = NotebookClient(notebook, timeout=60, resources={"metadata": {"path": str(tmp_path)}})
     first = []
     client.on_cell_executed = lambda cell, **_: (
