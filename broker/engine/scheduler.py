@@ -276,14 +276,14 @@ class Scheduler:
     def _replied(self, outcome: Outcome | BrokerError, began: float) -> Updated:
         """Hand out what comes of an update that had no place in the FIFO.  Raises its error."""
         took = time.monotonic() - began
-        if not isinstance(outcome, BrokerError) and outcome.messages:  # before anything else
-            self._inboxes.put_all(outcome.messages, None)
-            self.statistics.notifications += len(outcome.messages)
         self.waited.observe(0.0)
         self.worked.observe(took)
         if isinstance(outcome, BrokerError):
             self.statistics.failed += 1
             raise outcome
+        if outcome.messages:
+            self._inboxes.put_all(outcome.messages, None)
+            self.statistics.notifications += len(outcome.messages)
         self.statistics.updates += 1
         self.answered.observe(took)
         if outcome.aside is not None:

@@ -7,8 +7,7 @@ version of Oxigraph wrote it; lines of another version are read and written anew
 from __future__ import annotations
 
 import re
-from itertools import islice, repeat
-from operator import attrgetter, ne
+from itertools import islice
 from typing import TYPE_CHECKING
 
 import pyoxigraph
@@ -25,7 +24,6 @@ _AT_ONCE = 10_000
 _IRI = rb'<[^<>"\\\x00-\x20]*+>'
 _PLAIN = re.compile(rb'^%b %b (?:%b|"[^<>"\\\r\n]*+"(?:\^\^%b)?+)( %b)?+ \.$' % ((_IRI,) * 5), re.MULTILINE)
 _FEW_BYTES = 2048
-_GRAPH, _DEFAULT = attrgetter("graph_name"), DefaultGraph()
 
 
 def lines(quads: Collection[Quad]) -> bytes:
@@ -62,7 +60,9 @@ def _is_plain(text: bytes, quads: list[Quad]) -> bool:
     """Whether each of a few lines surely has as many terms as its quad: to start a reader takes longer."""
     if len(text) > _FEW_BYTES:
         return False
-    return list(map(bool, _PLAIN.findall(text))) == list(map(ne, map(_GRAPH, quads), repeat(_DEFAULT)))
+    return list(map(bool, _PLAIN.findall(text))) == [
+        type(quad.graph_name) is not DefaultGraph for quad in quads
+    ]
 
 
 def read_lines(text: bytes) -> Iterator[Quad]:
@@ -119,6 +119,5 @@ def read_graph(text: str) -> NamedNode | BlankNode:
 
 def graphs_of(quads: Iterable[Quad]) -> set[NamedNode | BlankNode]:
     """The named graphs that quads are in."""
-    found = {_GRAPH(quad) for quad in quads}
-    found.discard(_DEFAULT)
-    return found
+    found = {quad.graph_name for quad in quads}
+    return {graph for graph in found if isinstance(graph, NamedNode | BlankNode)}

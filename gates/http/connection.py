@@ -40,7 +40,7 @@ _URL_BYTES = 0xFFFF
 _SHORT_BYTES = 16 * 1024  # of a body that may be answered at once
 _KNOWN_HEADS, _KNOWN_BYTES = 1024, 2048  # heads that are kept, and the size of one
 _UNKNOWN = None, 0
-# httpx, requests and Java's client write a head and its body one after the other.  So long a short body is waited for,
+# Clients such as httpx write a head and its body one after the other.  So long a short body is waited for,
 # to be taken with its head as if they had come at once.
 _BODY_S = 0.02
 _HEAD_OF_SHORT_BODY = re.compile(
@@ -92,9 +92,7 @@ class Connection(HttpToolsProtocol):
     _parts: list[bytes] | None = None  # of a body that may be answered at once
     _answered_at = 0.0
     _chunk = b""  # what came last, where a request began with it
-    _head: tuple[bytes, asyncio.TimerHandle] | None = (
-        None  # not read yet, until its body comes or time is over
-    )
+    _head: tuple[bytes, asyncio.TimerHandle] | None = None  # not read yet: it waits for its body
     _declined: Declined | None = None  # of a request whose head was known
     _early: bytes | None = None  # while a response comes later: what the client has sent meanwhile
     _unsent: Written | None = None  # until all requests of this turn of the event loop are carried out
