@@ -1,24 +1,29 @@
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
-# Of tests: they share the machine with the servers that they start, and often wait
+# Test workers. There may be more than cores, because tests often wait for the servers that they start.
 WORKERS ?= 3
 # Tests start hundreds of Python processes, which would all compile everything
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run test test-all check lint types typing-links bench docs lock clean
+.PHONY: run test test-all interop soak check lint types typing-links bench docs lock clean
 
 run: $(VENV)/run.ok           ## start the broker on its defaults
 	$(BIN)/triplewire serve
 
 PYTEST := $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 
-test: $(VENV)/dev.ok typing-links  ## the tests that find nearly every fault, in some minutes
-	$(PYTEST) -m "not slow"
+test: $(VENV)/dev.ok typing-links  ## the quick tests
+	$(PYTEST) -m "not slow and not interop and not soak"
 
-test-all: $(VENV)/dev.ok typing-links  ## all tests, with all examples of Hypothesis
-	$(PYTEST) --hypothesis-profile=full --timeout 600 -m "not alone"
-	$(BIN)/pytest -m alone
+test-all: $(VENV)/dev.ok typing-links  ## also the slow tests: processes, kills, Spark, Kafka, the browser
+	$(PYTEST) --hypothesis-profile=full --timeout 600 -m "not interop and not soak"
+
+interop: $(VENV)/dev.ok       ## other people's clients, proxies and stores
+	$(PYTEST) --timeout 600 -m interop
+
+soak: $(VENV)/dev.ok typing-links  ## random search, fuzzing and endurance; gates nothing
+	$(PYTEST) --hypothesis-profile=soak --timeout 3600 -m "(soak or hypothesis) and not interop"
 
 check: lint types test        ## what lands must pass
 
@@ -39,7 +44,7 @@ bench: $(VENV)/dev.ok         ## ratios, measured in one run
 
 docs: $(VENV)/dev.ok typing-links  ## the book in build/docs, and the examples in the documents, run
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
-	$(BIN)/pytest -q tests/test_readme.py tests/docs
+	$(BIN)/pytest -q tests/project/test_readme.py tests/docs
 
 $(VENV)/bin/python:
 	$(PYTHON) -m venv $(VENV)

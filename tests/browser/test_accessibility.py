@@ -11,7 +11,7 @@ from support.npm import installed
 from support.pages import SHEET, ask, follow, opened, said, show, write
 from support.secured import SecuredBroker
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 HERE = Path(__file__).parent
 SCREENSHOTS = HERE.parents[1] / "build" / "screenshots"
 PREFIXES = "PREFIX ex: <http://example.org/> PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>"

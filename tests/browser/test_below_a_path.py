@@ -7,7 +7,7 @@ from foreign.test_proxies import Site
 from playwright.sync_api import expect
 from support.pages import cells, follow, opened, show
 
-pytestmark = [pytest.mark.foreign, pytest.mark.xdist_group("browser")]
+pytestmark = pytest.mark.slow
 
 
 def test_all_is_found(browser, tmp_path):

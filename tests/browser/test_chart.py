@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import expect
 from support.pages import SHEET, ask, opened, said
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 XSD = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>"
 
 

@@ -17,7 +17,7 @@ from support.running import RunningBroker
 
 from triplewire.clients import ClientSettings, Iri, connect
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 MODULE = Path(__file__).parents[2] / "gates" / "web" / "client" / "triplewire.js"
 QUICK = ClientSettings(timeout_s=20, backoff_first_s=0.02, backoff_longest_s=0.2)
 QUERY = "SELECT ?n ?v { ?n <urn:v> ?v }"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 READ = """(async () => {
     const base = new URL(".", arguments[1]).href;
     const { tableOf } = await import(base + "csv.js");

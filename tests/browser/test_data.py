@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import expect
 from support.pages import SHEET, cells, opened, said, show
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 TURTLE = """@prefix ex: <http://example.org/> .
 ex:kitchen a ex:Room ; ex:temperature 21.5 .
 ex:cellar a ex:Room ; ex:temperature 12 ."""

@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 from support.pages import SHEET, ask, cells, follow, opened, said, update, write
 from support.running import RunningBroker
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 XSD = "http://www.w3.org/2001/XMLSchema#"
 
 

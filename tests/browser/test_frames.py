@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import expect
 from support.pages import SHEET, ask, opened
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 ROWS = 100_000
 RATE = 100
 SECONDS = 4

@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import expect
 from support.pages import opened
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 PROFILE = {
     "host": "elsewhere.example.org",
     "namespaces": {"ex": "http://example.org/"},

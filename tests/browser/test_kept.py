@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import expect
 from support.pages import SHEET, ask, cells, follow, opened, said, show, write
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 
 
 def change(broker, text):

@@ -9,7 +9,7 @@ from playwright.sync_api import expect
 from support.pages import SHEET, cells, follow, opened, said, show, update
 from support.secured import SecuredBroker
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 REFUSED = ("Failed to load resource",)
 
 

@@ -7,7 +7,7 @@ import pytest
 from playwright.sync_api import expect
 from support.pages import SHEET, ask, follow, opened
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 PLACES = """PREFIX geo: <http://www.opengis.net/ont/geosparql#> SELECT ?thing ?where ?value {
   VALUES (?thing ?where ?value) {
     (<urn:rome> "POINT(12.5 41.9)"^^geo:wktLiteral 21)

@@ -6,6 +6,7 @@ import json
 from importlib.resources import files
 
 import pytest
+from support.requirements import W3C_DATA
 
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.jsap.forced_bindings import bind
@@ -13,7 +14,7 @@ from triplewire.jsap.lexical import XSD, form
 from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import ForcedBinding
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 URI = ForcedBinding("uri")
 TEXTS = [
     "SELECT ?v ?o WHERE { ?v <urn:p> ?o FILTER(BOUND(?v) && ?v != '?v') } ORDER BY ?v",
@@ -232,11 +233,12 @@ def test_ticks_are_round(call):
     ]
 
 
-def test_no_fault_is_found_where_there_is_none(call, shared):
+@pytest.mark.needs_data("w3c")
+def test_no_fault_is_found_where_there_is_none(call):
     """All queries and updates of the W3C's tests that are SPARQL 1.1, as if the broker had refused them."""
     texts = [
         file.read_text(encoding="utf-8")
-        for file in sorted((shared / "w3c").rglob("*.r[qu]"))
+        for file in sorted(W3C_DATA.rglob("*.r[qu]"))
         if "bad" not in file.name
         and "syntax-esc" not in file.name
         and "BINDINGS" not in file.read_text("utf-8")

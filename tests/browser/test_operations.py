@@ -15,7 +15,7 @@ from support.running import RunningBroker
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 SCREENSHOTS = Path(__file__).parents[2] / "build" / "screenshots"
 SPARQL = {"Content-Type": "application/sparql-update"}
 

@@ -21,7 +21,7 @@ from support.secured import SecuredBroker
 from triplewire.gates.relay.overlays.paths import fastest
 from triplewire.gates.relay.tracker.routes import overlay_assets
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 HERE = Path(__file__).parent
 SCREENSHOTS = HERE.parents[1] / "build" / "screenshots"
 PATIENT = (

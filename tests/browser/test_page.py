@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import expect
 from support.pages import opened, show
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 TABS = ["Data", "Query", "Update", "JSAP", "Streams", "Operations"]
 
 

@@ -12,8 +12,6 @@ import pytest
 from playwright.sync_api import expect
 from support.pages import SHEET, ask, cells, opened, said, show, update, write
 
-pytestmark = pytest.mark.xdist_group("browser")
-
 
 @pytest.fixture(scope="module")
 def page(browser, broker):

@@ -7,7 +7,7 @@ import pytest
 from playwright.sync_api import expect
 from support.pages import SHEET, ask, cells, follow, opened
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 NUMBERS = " ".join(map(str, range(40)))
 
 

@@ -12,7 +12,7 @@ from support.pages import opened, show
 from support.running import RunningBroker
 from support.running_tracker import RunningTracker
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 
 
 def publish(broker, body):

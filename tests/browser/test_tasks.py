@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import expect
 from support.pages import SHEET, cells, opened, said, write
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 SCREENSHOTS = Path(__file__).parents[2] / "build" / "screenshots"
 VIEW = {"viewport": {"width": 1100, "height": 700}}
 

@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import expect
 from support.pages import opened, update
 
-pytestmark = pytest.mark.xdist_group("browser")
+pytestmark = pytest.mark.slow
 
 
 def test_an_update_is_sent_and_can_be_sent_again(browser, broker):

@@ -5,7 +5,10 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
+import pytest
 from support.npm import installed
+
+pytestmark = pytest.mark.slow
 
 VENDOR = Path(__file__).parents[2] / "gates" / "web" / "page" / "vendor"
 

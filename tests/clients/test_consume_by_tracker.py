@@ -16,6 +16,8 @@ from support.running_tracker import RunningTracker
 
 from triplewire.clients.streams import Item, StreamConsumer, StreamPublisher, StreamSettings
 
+pytestmark = pytest.mark.slow
+
 QUICK = StreamSettings(backoff_first_s=0.05, backoff_longest_s=0.5, tracker_s=2.0)
 PUBLISHERS = ("left", "right")
 

@@ -6,8 +6,11 @@ import subprocess
 import sys
 import time
 
+import pytest
 from support import preloaded
 from support.applications import CHAT
+
+pytestmark = pytest.mark.slow
 
 
 def test_the_program_runs_many_users_and_counts(broker):

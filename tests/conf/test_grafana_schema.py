@@ -30,7 +30,7 @@ type Variable = Plain<VariableModel> & {{ definition?: string }};
 """
 OPTIONS = ("--noEmit", "--strict", "--skipLibCheck", "--module", "esnext", "--moduleResolution", "bundler")
 
-pytestmark = pytest.mark.xdist_group("grafana-schema")
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")

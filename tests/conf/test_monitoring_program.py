@@ -12,6 +12,8 @@ from support import preloaded
 from support.applications import MONITORING, until, until_async
 from support.monitoring import PRESENT, STORED, clean, rows
 
+pytestmark = pytest.mark.slow
+
 PROGRAM = (sys.executable, "-P", "-m", "triplewire.conf.monitoring")
 TOPICS = (
     "PREFIX monitor: <http://example.org/monitoring#> SELECT ?o ?t { ?o monitor:hasMqttTopic ?t } ORDER BY ?t"

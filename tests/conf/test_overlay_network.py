@@ -14,6 +14,8 @@ from support import preloaded
 
 from triplewire.conf.overlay.__main__ import Arrivals, Network, shown
 
+pytestmark = pytest.mark.slow
+
 PROGRAM = (sys.executable, "-P", "-m", "triplewire.conf.overlay", "--port", "0")
 
 

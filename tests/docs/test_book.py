@@ -14,7 +14,7 @@ from support.book_pages import headless_chromium
 
 ROOT = Path(__file__).parents[2]
 
-pytestmark = pytest.mark.xdist_group("book")
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")

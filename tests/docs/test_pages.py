@@ -13,7 +13,7 @@ DOCS = Path(__file__).parents[2] / "docs"
 PAGES = sorted(path for path in DOCS.rglob("*.md") if "examples" not in path.parts)
 WITH_SPARK = {"use/import.md"}
 
-pytestmark = pytest.mark.xdist_group("book")
+pytestmark = pytest.mark.slow
 
 
 def _parameter(path):

@@ -14,9 +14,9 @@ import subprocess
 import venv
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING
 
-import pytest
+from support.requirements import missing, program
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -106,11 +106,6 @@ def run(command: list[str], cwd: Path | None = None) -> None:
     assert done.returncode == 0, said
 
 
-def program(name: str) -> str:
-    """The path of a program that must be on this machine."""
-    return shutil.which(name) or missing(f"there is no program {name} on this machine")
-
-
 def conda_program(name: str) -> str:
     """A program of conda-forge, where Debian has none."""
     micromamba = program("micromamba")
@@ -132,7 +127,7 @@ def python2() -> Path:
             continue
         if answer.stdout == "2.7":
             return candidate
-    pytest.skip("there is no Python 2.7 on this machine, which Autobahn|Testsuite needs")
+    return missing("Python 2.7")
 
 
 def _pythons2() -> Iterator[Path]:
@@ -140,13 +135,6 @@ def _pythons2() -> Iterator[Path]:
     yield from sorted(versions.glob("2.7.*/bin/python2.7"), reverse=True)
     if found := shutil.which("python2.7"):
         yield Path(found)
-
-
-def missing(reason: str) -> NoReturn:
-    """Skip, or fail in CI, where everything must be there."""
-    if os.environ.get("CI"):
-        pytest.fail(reason)
-    pytest.skip(reason)
 
 
 def environment(**more: str) -> dict[str, str]:

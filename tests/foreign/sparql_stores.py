@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import httpx
-from foreign.installs import environment, install, program, run
+from foreign.installs import environment, install, run
+from support.requirements import program
 from support.running import free_port
 
 if TYPE_CHECKING:

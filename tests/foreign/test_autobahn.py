@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-pytestmark = [pytest.mark.foreign, pytest.mark.xdist_group("autobahn"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
 PACKAGES = ("autobahntestsuite==0.8.2", "zope.interface<6")
 AGENT = "triplewire"

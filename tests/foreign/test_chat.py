@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from foreign.foreigner import Foreigner
-from foreign.installs import HERE, environment, node_packages, program, python_packages
+from foreign.installs import HERE, environment, node_packages, python_packages
 from foreign.test_sepy import SEPY
+from support.requirements import JSAP_DATA, program
 
 from triplewire.clients import GenericClient
 from triplewire.jsap import Profile
@@ -18,7 +19,7 @@ from triplewire.jsap import Profile
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-pytestmark = [pytest.mark.foreign, pytest.mark.xdist_group("sepy"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.interop, pytest.mark.needs_data("jsap"), pytest.mark.timeout(300)]
 PATIENCE_S = 20
 
 
@@ -111,9 +112,9 @@ def rows(bindings: list[dict[str, Any]]) -> frozenset[tuple[str, str]]:
 
 
 @pytest.fixture
-def room(jsap: dict[str, Any], shared: Path) -> Iterator[list[Any]]:
+def room(jsap: dict[str, Any]) -> Iterator[list[Any]]:
     """One client of each kind."""
-    profile = json.loads((shared / "jsap" / "chat.jsap").read_text(encoding="utf-8")) | jsap
+    profile = json.loads((JSAP_DATA / "chat.jsap").read_text(encoding="utf-8")) | jsap
     clients = [kind(profile) for kind in (Sepy, SepaJs, Ours)]
     yield clients
     for client in clients:

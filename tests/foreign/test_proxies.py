@@ -16,9 +16,10 @@ from urllib.parse import unquote
 
 import httpx
 import pytest
-from foreign.installs import conda_program, environment, program
+from foreign.installs import conda_program, environment
 from support.book_blocks import blocks_of
 from support.certificates import LocalAuthority
+from support.requirements import program
 from support.running import RunningBroker, free_port
 
 from triplewire.clients import ClientSettings, Subscriber
@@ -33,7 +34,7 @@ from triplewire.clients.streams import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-pytestmark = [pytest.mark.foreign, pytest.mark.xdist_group("proxies"), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
 PAGE = Path(__file__).parents[2] / "docs" / "run" / "proxies.md"
 SILENCE_S = float(
     os.environ.get("TRIPLEWIRE_TEST_SILENCE_S", "65")

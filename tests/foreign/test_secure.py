@@ -9,13 +9,14 @@ from urllib.parse import urlsplit
 
 import pytest
 from foreign.foreigner import Foreigner, Raised
-from foreign.installs import HERE, environment, node_packages, program, python_packages
+from foreign.installs import HERE, environment, node_packages, python_packages
+from support.requirements import program
 from support.secured import SecuredBroker
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-pytestmark = [pytest.mark.foreign, pytest.mark.xdist_group("foreign-secure"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
 IDENTITY = "SEPATest"
 LIFE_S = 5.2

@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from foreign.foreigner import Foreigner, Raised
-from foreign.installs import HERE, environment, node_packages, program
+from foreign.installs import HERE, environment, node_packages
+from support.requirements import JSAP_DATA, program
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
-pytestmark = [pytest.mark.foreign, pytest.mark.xdist_group("sepa-js"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
 HELLO = "SELECT ?said WHERE { <js> <says> ?said }"
 
@@ -311,9 +312,10 @@ def test_a_producer_reaches_a_consumer(application: Foreigner) -> None:
     application.event("lamp", "unsubscribed")
 
 
-def test_the_chat_of_sepa(sepa: Foreigner, jsap: dict[str, Any], shared: Path) -> None:
+@pytest.mark.needs_data("jsap")
+def test_the_chat_of_sepa(sepa: Foreigner, jsap: dict[str, Any]) -> None:
     """Its profile as it is: a user registers once, and is heard of, as with sepy and our own clients."""
-    chat = json.loads((shared / "jsap" / "chat.jsap").read_text(encoding="utf-8"))
+    chat = json.loads((JSAP_DATA / "chat.jsap").read_text(encoding="utf-8"))
     sepa.do("profile", jsap=chat | jsap)
     sepa.do("consume", name="users", id="USERS", bindings={})
     assert values(sepa.event("users", "notification")["addedResults"], "userName") == []

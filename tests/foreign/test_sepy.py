@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from foreign.foreigner import Foreigner, Raised
 from foreign.installs import environment, python_packages
+from support.requirements import JSAP_DATA
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-pytestmark = [pytest.mark.foreign, pytest.mark.xdist_group("sepy"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
 SEPY = ("sepy==0.43.2.1", "requests", "setuptools<81", "websocket-client", "PyYAML")
 PREFIX = "http://sensors.example/"
@@ -251,9 +252,10 @@ def test_a_generated_profile_reaches_the_broker(sepy: Foreigner, jsap: dict[str,
     sepy.do("unsubscribe", spuid=spuid)
 
 
-def test_the_chat_of_sepa(sepy: Foreigner, jsap: dict[str, Any], shared: Path) -> None:
+@pytest.mark.needs_data("jsap")
+def test_the_chat_of_sepa(sepy: Foreigner, jsap: dict[str, Any]) -> None:
     """Its profile names the same graph as the default one and by GRAPH: a user registers once, and is heard of."""
-    profile = json.loads((shared / "jsap" / "chat.jsap").read_text(encoding="utf-8"))
+    profile = json.loads((JSAP_DATA / "chat.jsap").read_text(encoding="utf-8"))
     sepy.do("open", jsap=profile | jsap)
     spuid = sepy.do("subscribe", name="users", entry="USERS", alias="users", bindings={})
     assert results(sepy, "users") == ([], [])

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Self
 import httpx
 import pytest
 from foreign.foreigner import Foreigner
-from foreign.installs import HERE, environment, node_packages, program
+from foreign.installs import HERE, environment, node_packages
 from foreign.sparql_stores import FUSEKI, from_maven
 from rdflib import RDF, Dataset, Graph, Literal, Namespace, URIRef
 from rdflib.plugins.stores.sparqlstore import SPARQLStore, SPARQLUpdateStore
@@ -31,6 +31,7 @@ from SPARQLWrapper import (
 )
 from SPARQLWrapper.SPARQLExceptions import QueryBadFormed
 from sseclient import SSEClient
+from support.requirements import program
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
 
     from support.running import RunningBroker
 
-pytestmark = [pytest.mark.foreign, pytest.mark.xdist_group("sparql-clients"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
 EX = Namespace("http://example.org/")
 SOME = """PREFIX ex: <http://example.org/>

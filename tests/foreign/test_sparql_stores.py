@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from foreign.sparql_stores import RunningStore
 
-pytestmark = [pytest.mark.foreign, pytest.mark.xdist_group("stores"), pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(400)]
 DEFAULT = f"{EX}default"
 
 

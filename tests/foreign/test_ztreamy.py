@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-pytestmark = [pytest.mark.foreign, pytest.mark.xdist_group("ztreamy"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
 PACKAGES = ("ztreamy==0.5", "tornado==4.5.3", "pycurl==7.43.0.5", "requests<2.28", "rdflib-jsonld<0.6")
 GIVEN = "TRIPLEWIRE_ZTREAMY_PYTHON"

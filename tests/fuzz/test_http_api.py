@@ -24,7 +24,7 @@ from support.running import RunningBroker
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-pytestmark = [pytest.mark.xdist_group("fuzz-http-api"), pytest.mark.timeout(FUZZ_S * 3 + 180)]
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(FUZZ_S * 3 + 180)]
 
 ENDLESS = {"/subscribe", "/journal"}  # fuzzed by what they refuse only
 CHECKS = [status_code_conformance, content_type_conformance, response_schema_conformance]

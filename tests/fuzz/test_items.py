@@ -25,7 +25,7 @@ from triplewire.broker.wire.item_json import (
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import KNOWN, ItemError, ItemLimits, encode_head, encode_item
 
-pytestmark = pytest.mark.timeout(FUZZ_S * 2 + 120)
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(FUZZ_S * 2 + 120)]
 
 LIMITS = ItemLimits(header_bytes=300, headers=12, body_bytes=100)
 # What a reader may keep of what it was given, with room for a bytearray to grow.

@@ -15,7 +15,7 @@ from support.raw import Raw
 from support.sparql import Sparql
 from support.subscriber import FENCE, Subscriber
 
-pytestmark = [pytest.mark.xdist_group("fuzz-messages"), pytest.mark.timeout(FUZZ_S * 2 + 120)]
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(FUZZ_S * 2 + 120)]
 
 MEMBERS = [
     "subscribe",

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 from support.fuzzing import FUZZ_S, TEXT_CHECKS, fuzz, texts
 
-pytestmark = [pytest.mark.xdist_group("fuzz-texts"), pytest.mark.timeout(FUZZ_S * 2 + 120)]
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(FUZZ_S * 2 + 120)]
 
 
 @pytest.mark.parametrize("check", TEXT_CHECKS, ids=lambda check: check.__name__)

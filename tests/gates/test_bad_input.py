@@ -11,8 +11,6 @@ from support.subscriber import Subscriber
 
 from . import bad_graphs, bad_http, bad_messages
 
-pytestmark = pytest.mark.xdist_group("gates-bad-input")
-
 KEPT = "INSERT DATA { <http://ex/kept> <http://ex/p> 1 }"
 
 

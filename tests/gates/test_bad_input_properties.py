@@ -11,8 +11,6 @@ from support.examples import examples
 from support.raw import Raw
 from support.subscriber import Subscriber
 
-pytestmark = pytest.mark.xdist_group("gates-bad-input-properties")
-
 ANY = settings(max_examples=examples(150), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 WORDS = [
     "SELECT",

@@ -11,8 +11,6 @@ from support.raw import Raw
 from support.sparql import Sparql
 from support.subscriber import Subscriber, bag, fold, values
 
-pytestmark = pytest.mark.xdist_group("gates-bug-reports")
-
 STORE, TURTLE = "/rdf-graph-store", {"Content-Type": "text/turtle"}
 
 

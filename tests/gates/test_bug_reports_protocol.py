@@ -11,8 +11,6 @@ from support.running import RunningBroker
 from support.sparql import QUERY, UPDATE, Sparql
 from support.subscriber import Subscriber, values
 
-pytestmark = pytest.mark.xdist_group("gates-bug-reports-protocol")
-
 FORM = "application/x-www-form-urlencoded"
 INCREMENT = "DELETE { <c> <n> ?n } INSERT { <c> <n> ?m } WHERE { <c> <n> ?n BIND(?n + 1 AS ?m) }"
 

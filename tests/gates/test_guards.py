@@ -13,8 +13,6 @@ import pytest
 from support.sparql import Sparql
 from support.subscriber import Subscriber
 
-pytestmark = pytest.mark.xdist_group("gates-guards")
-
 DEEP, LONG = 5_000, 20_000
 
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 import pytest
 from support.secured import SecuredBroker
 
-pytestmark = pytest.mark.xdist_group("gates-quotas")
-
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):

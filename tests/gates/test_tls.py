@@ -19,8 +19,6 @@ from triplewire.broker.config import TlsConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.gates.tls import Certificate
 
-pytestmark = pytest.mark.xdist_group("gates-tls")
-
 QUERY = "SELECT ?o { ?s <p> ?o }"
 
 

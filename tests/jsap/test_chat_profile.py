@@ -8,19 +8,20 @@ from urllib.parse import urlsplit
 
 import pytest
 import websockets
+from support.requirements import JSAP_DATA
 
 from triplewire.clients import Consumer, Producer
 from triplewire.jsap import Profile
 
-pytestmark = pytest.mark.xdist_group("jsap")
+pytestmark = pytest.mark.needs_data("jsap")
 
 
 @pytest.fixture
-def chat(shared, broker):
+def chat(broker):
     """The profile as it is, at the running broker."""
     http, ws = urlsplit(broker.http).port, urlsplit(broker.ws).port
     places = {"sparql11protocol.port": http, "sparql11seprotocol.availableProtocols.ws.port": ws}
-    return Profile.load(shared / "jsap" / "chat.jsap", overrides={"host": "127.0.0.1", **places})
+    return Profile.load(JSAP_DATA / "chat.jsap", overrides={"host": "127.0.0.1", **places})
 
 
 async def test_a_user_registers_once_and_everybody_hears_of_it(chat, broker):

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
+from support.requirements import JSAP_DATA
 
 from triplewire.jsap import Profile, check
 from triplewire.jsap.check_entries import query_fault, sample_values, update_fault
 
-FOLDER = Path(__file__).parents[2].parent / "shared" / "jsap"
-FILES = sorted(path.relative_to(FOLDER).as_posix() for path in FOLDER.rglob("*.jsap"))
+FILES = sorted(path.relative_to(JSAP_DATA).as_posix() for path in JSAP_DATA.rglob("*.jsap"))
 
-pytestmark = pytest.mark.skipif(
-    not FILES, reason="the folder of outside test data is not beside this checkout"
-)
+pytestmark = pytest.mark.needs_data("jsap")
 
 WRONG = {
     "error: updates.WRONG.sparql, line 1, column 39: not SPARQL near '}} WHERE {GRAPH <http://sepate'",
@@ -109,14 +105,14 @@ def test_all_files_are_known():
 @pytest.mark.parametrize("name", FILES)
 def test_what_is_wrong_is_told(name):
     """Exactly that, and nothing else."""
-    assert {str(problem) for problem in check(FOLDER / name)} == EXPECTED[name]
+    assert {str(problem) for problem in check(JSAP_DATA / name)} == EXPECTED[name]
 
 
 @pytest.mark.parametrize("name", FILES)
 def test_all_others_are_sparql(name):
     """Bound with defaults, or samples where there is none, Oxigraph takes each text that `check` has nothing against."""
-    profile = Profile.load(FOLDER / name)
-    reported = {problem.path for problem in check(FOLDER / name) if problem.severity == "error"}
+    profile = Profile.load(JSAP_DATA / name)
+    reported = {problem.path for problem in check(JSAP_DATA / name) if problem.severity == "error"}
     for kind, bind, fault in (
         ("updates", profile.update, update_fault),
         ("queries", profile.query, query_fault),
@@ -131,7 +127,7 @@ def test_all_others_are_sparql(name):
 @pytest.mark.parametrize("name", FILES)
 def test_urls_of_all_entries(name):
     """Where a host is known, every entry can be sent somewhere."""
-    profile = Profile.load(FOLDER / name)
+    profile = Profile.load(JSAP_DATA / name)
     if profile.host is not None:
         for query in profile.queries:
             assert profile.query_url(query).startswith(("http://", "https://"))
@@ -142,7 +138,7 @@ def test_urls_of_all_entries(name):
 
 def test_the_chat_from_send_to_sent():
     """Values of the caller's, defaults, graphs and URLs of a real application."""
-    chat = Profile.load(FOLDER / "chat.jsap")
+    chat = Profile.load(JSAP_DATA / "chat.jsap")
     update = chat.update("SEND", text='"Ciao?" \\ ?text', sender="chat:Ann", receiver="chat:Bob")
     assert (
         r'schema:text "\"Ciao?\" \\ ?text" ; schema:sender <http://wot.arces.unibo.it/chat#Ann>'
@@ -155,6 +151,6 @@ def test_the_chat_from_send_to_sent():
 
 def test_included_files_of_file_uris():
     """file:///queries.jsap is the file beside the one that includes it."""
-    profile = Profile.load(FOLDER / "include" / "sepatest.jsap")
+    profile = Profile.load(JSAP_DATA / "include" / "sepatest.jsap")
     assert set(profile.queries) == {"WRONG", "VAIMEE", "ALL", "RANDOM", "RANDOM1", "COUNT"}
     assert len(profile.updates) == 5

@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
+from support.requirements import W3C_DATA
 
 from triplewire.broker.errors import ProfileError
 from triplewire.jsap import ForcedBinding, bind
 from triplewire.jsap.check_entries import query_fault, update_fault
 from triplewire.jsap.places import Place, read
 
-FOLDER = Path(__file__).parents[2].parent / "shared" / "w3c"
-QUERIES, UPDATES = sorted(FOLDER.rglob("*.rq")), sorted(FOLDER.rglob("*.ru"))
+QUERIES, UPDATES = sorted(W3C_DATA.rglob("*.rq")), sorted(W3C_DATA.rglob("*.ru"))
 
-pytestmark = pytest.mark.skipif(
-    not QUERIES, reason="the folder of outside test data is not beside this checkout"
-)
+pytestmark = pytest.mark.needs_data("w3c")
 
 
 def _texts(paths, fault):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from support.requirements import JSAP_DATA
 from support.stores import PROLOGUE
 
 from triplewire.broker.model import Query
@@ -62,15 +63,16 @@ def test_one_line_of_words(text, words):
 
 def explanations(folder):
     for name in PROFILES:
-        profile = Profile.load(folder / "jsap" / f"{name}.jsap")
+        profile = Profile.load(folder / f"{name}.jsap")
         for query_id, entry in profile.queries.items():
             query = profile.query(query_id, sample_values(entry, profile.namespaces))
             yield f"{name} {query_id.rpartition('/')[2]}: {explain(analyse(query), analyse)}"
 
 
-def test_the_explanations_of_the_applications_queries(shared):
+@pytest.mark.needs_data("jsap")
+def test_the_explanations_of_the_applications_queries():
     """All of them, as they stand in the table beside this file."""
-    assert TABLE.read_text(encoding="utf-8").splitlines() == list(explanations(shared))
+    assert TABLE.read_text(encoding="utf-8").splitlines() == list(explanations(JSAP_DATA))
 
 
 @pytest.mark.parametrize(

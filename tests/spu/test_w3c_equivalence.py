@@ -20,7 +20,7 @@ from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, pars
 from support.equivalence import Disagreement, Gone, Judged, Tally, reproduction, shrunk
 from support.examples import examples
 from support.random_updates import Updates, block, wishes
-from w3c.manifests import ROOT, Data, cases, path_of
+from w3c.manifests import Data, cases, path_of
 
 from triplewire.broker.model import Query, Update
 from triplewire.broker.sparql.lexer import splice, tokens
@@ -43,7 +43,8 @@ _FAILURES = 3  # so many are shown before the test gives up
 _FORMATS = {".ttl": RdfFormat.TURTLE, ".rdf": RdfFormat.RDF_XML, ".nt": RdfFormat.N_TRIPLES}
 
 pytestmark = [
-    pytest.mark.skipif(not ROOT.is_dir(), reason="the W3C suites are not beside this checkout"),
+    pytest.mark.slow,
+    pytest.mark.needs_data("w3c"),
     pytest.mark.timeout(0 if "TRIPLEWIRE_PAIRS" in os.environ else 120),
 ]
 

@@ -16,6 +16,8 @@ import pytest
 from support import preloaded
 from support.archives import archived, broker_at, fill, told
 
+pytestmark = pytest.mark.slow
+
 # Each kill is a start of Spark.
 KILLS = int(os.environ.get("TRIPLEWIRE_KILLS", "1"))
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from triplewire.broker.model import Notification
     from triplewire.clients.live_query import LiveQuery
 
-pytestmark = [pytest.mark.xdist_group("stress-coming-back"), pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 CLIENTS = 1000
 VALUES = "SELECT ?s ?v { ?s <urn:v> ?v }"

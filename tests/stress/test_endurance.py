@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
     from support.running import RunningBroker
 
-pytestmark = [pytest.mark.xdist_group("stress-endurance")]
+pytestmark = pytest.mark.slow
 
 WATCHED = "SELECT ?v WHERE { <urn:watched> <urn:v> ?v }"
 

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from support.running import RunningBroker
 
-pytestmark = [pytest.mark.xdist_group("stress-hostile")]
+pytestmark = pytest.mark.slow
 
 HOSTILE_S = float(os.environ.get("TRIPLEWIRE_HOSTILE_S", "3"))
 IS_LONG = HOSTILE_S >= 10

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from support.running import RunningBroker
 
-pytestmark = [pytest.mark.xdist_group("stress-patterns")]
+pytestmark = pytest.mark.slow
 
 N = 10
 GRAPH = "<http://stress.example/graph>"

@@ -20,6 +20,8 @@ from support.faults import Asking, fill, leftovers, no_descriptors, small_disk, 
 from support.running import RunningBroker
 from support.subscriber import Folded, Subscriber, bag
 
+pytestmark = pytest.mark.soak
+
 SECONDS = float(os.environ.get("TRIPLEWIRE_SOAK_S", "3"))
 SEED = int(os.environ.get("TRIPLEWIRE_SOAK_SEED", "0")) or random.randrange(1, 1 << 30)
 WRITERS, KEPT = 2, 300

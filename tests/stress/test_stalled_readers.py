@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from support.running import RunningBroker
 
-pytestmark = [pytest.mark.xdist_group("stress-stalled")]
+pytestmark = pytest.mark.slow
 
 STALL_S = float(os.environ.get("TRIPLEWIRE_STALL_S", "4"))
 RATE = float(os.environ.get("TRIPLEWIRE_STALL_RATE", "500"))

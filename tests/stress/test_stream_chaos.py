@@ -50,11 +50,7 @@ SETTINGS = (
 # worker that begins anew, and what a thousand connections have fragmented.
 ROOM_MB = 16
 
-pytestmark = [
-    pytest.mark.xdist_group("stress-streams"),
-    pytest.mark.slow,
-    pytest.mark.timeout(CHAOS_S + 200),
-]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(CHAOS_S + 200)]
 
 
 @contextmanager

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from support.running import RunningBroker
 
-pytestmark = [pytest.mark.xdist_group("stress-stream-reports")]
+pytestmark = pytest.mark.slow
 
 LONGER = float(os.environ.get("TRIPLEWIRE_REPORTS", "1"))
 MIB = 1 << 20

@@ -1,16 +1,25 @@
-"""How many examples Hypothesis tries: the profile `full` has all of them, `quick` a fifth, the same in each run."""
+"""Hypothesis profiles.
+
+`quick` (the default) and `full` are seeded, so they try the same examples in every run. `soak` searches at random.
+Set TRIPLEWIRE_EXAMPLES to give every test that uses `examples` that many.
+"""
 
 from __future__ import annotations
 
+import os
+
 from hypothesis import HealthCheck, settings
 
-_ALL = 100
-# A busy machine is no fault of the code
-_PATIENT = {"deadline": None, "suppress_health_check": [HealthCheck.too_slow]}
-settings.register_profile("full", max_examples=_ALL, print_blob=True, **_PATIENT)
-settings.register_profile("quick", max_examples=_ALL // 5, derandomize=True, **_PATIENT)
+_FULL = 100
+# A busy machine is no fault of the code.
+_NO_TIMING = {"deadline": None, "suppress_health_check": [HealthCheck.too_slow]}
+settings.register_profile("quick", max_examples=_FULL // 5, derandomize=True, **_NO_TIMING)
+settings.register_profile("full", max_examples=_FULL // 2, derandomize=True, **_NO_TIMING)
+settings.register_profile("soak", max_examples=_FULL * 2, derandomize=False, print_blob=True, **_NO_TIMING)
 
 
 def examples(count: int) -> int:
-    """So many with the profile `full`, and at least ten with another."""
-    return max(min(count, 10), count * settings.default.max_examples // _ALL)
+    """Scale a test's number of examples by the profile: a fifth for `quick`, half for `full`, double for `soak`."""
+    if "TRIPLEWIRE_EXAMPLES" in os.environ:
+        return int(os.environ["TRIPLEWIRE_EXAMPLES"])
+    return max(min(count, 10), count * settings.default.max_examples // _FULL)

@@ -13,8 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from foreign.installs import environment, missing, program, run
+from foreign.installs import environment, run
 
+from support.requirements import missing, program
 from triplewire.clients.historic.errors import NoJava
 from triplewire.clients.historic.spark.java import java_home
 

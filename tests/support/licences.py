@@ -1,6 +1,6 @@
 """The licences of what comes with the broker, as the installed packages' own metadata tell them.
 
-`python tests/support/licences.py > THIRD_PARTY.md` writes the list; tests/test_distribution.py says whether it is true.
+`python tests/support/licences.py > THIRD_PARTY.md` writes the list; tests/project/test_distribution.py says whether it is true.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The W3C's manifests of query, update and syntax tests, read into plain values.
 
-The suites are not part of this project; they are looked for in a folder beside the checkout.  Where they are missing
-there are no cases, and pytest skips the tests that would have had them.  All IRIs are those by which the W3C publishes
+The suites are not part of this project; see `support.requirements`. Where they are missing there are no cases, so every
+test that uses them needs the mark `needs_data("w3c")`. All IRIs are those by which the W3C publishes
 the suites, so nothing depends on where the folder is.
 """
 
@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urljoin
 
 from pyoxigraph import BlankNode, NamedNode, RdfFormat, Store
+from support.requirements import W3C_DATA
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
     Term = NamedNode | BlankNode | Literal
 
-ROOT = Path(__file__).parents[3] / "shared" / "w3c"
+ROOT = W3C_DATA
 BASE = "https://w3c.github.io/rdf-tests/sparql/"
 
 RDF = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"

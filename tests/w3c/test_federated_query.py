@@ -14,13 +14,14 @@ from w3c.manifests import Data, cases
 from w3c.results import MEDIA_TYPES, Answer, check, read
 from w3c.skips import parametrize, parametrize_listed
 
+pytestmark = pytest.mark.needs_data("w3c")
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from w3c.endpoints import Engine
     from w3c.manifests import Case
 
-pytestmark = pytest.mark.xdist_group("w3c")
 
 CASES = [case for case in cases("QueryEvaluationTest") if "/service/" in case.name]
 NOWHERE = {"http://invalid.endpoint.org/sparql": "http://127.0.0.1:1/sparql"}

@@ -7,11 +7,10 @@ import pytest
 from w3c.exchanges import TURTLE, Dialogue, Exchange, dialogues
 from w3c.manifests import Data, manifests
 
-pytestmark = pytest.mark.xdist_group("w3c")
-
 PROSE = "sparql11/http-rdf-update/manifest.ttl"
 
 
+@pytest.mark.needs_data("w3c")
 @pytest.mark.parametrize(
     "dialogue", dialogues("sparql11/graph-store-protocol/manifest-*.ttl"), ids=lambda found: found.name
 )
@@ -113,7 +112,8 @@ def test_the_tests_in_prose_hold(gate, name):
     dialogue.play(gate, target, {"$STORE$": gate.url + gate.store_path})
 
 
-def test_every_test_in_prose_is_here(shared):
+@pytest.mark.needs_data("w3c")
+def test_every_test_in_prose_is_here():
     """The table has the tests of the manifest, no more and no fewer."""
     (manifest,) = manifests(PROSE)
 

@@ -12,11 +12,11 @@ from w3c.exchanges import dialogues
 if TYPE_CHECKING:
     from w3c.exchanges import Dialogue, Exchange
 
-pytestmark = pytest.mark.xdist_group("w3c")
 
 PREFIX = "/sparql/"  # what each absolute path of the manifest begins with, to be replaced by the endpoint's
 
 
+@pytest.mark.needs_data("w3c")
 @pytest.mark.parametrize(
     "dialogue", dialogues("sparql11/protocol/manifest.ttl"), ids=lambda found: found.name
 )

@@ -12,10 +12,11 @@ from w3c.manifests import cases
 from w3c.results import MEDIA_TYPES, TRIPLE, Answer, Disagreement, check, read
 from w3c.skips import parametrize, parametrize_listed
 
+pytestmark = pytest.mark.needs_data("w3c")
+
 if TYPE_CHECKING:
     from w3c.manifests import Case
 
-pytestmark = pytest.mark.xdist_group("w3c")
 
 # Those with remote endpoints are in test_federated_query.py.
 CASES = [case for case in cases("QueryEvaluationTest", "CSVResultFormatTest") if "/service/" not in case.name]

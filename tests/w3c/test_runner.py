@@ -160,14 +160,16 @@ SIGNS, SYNTAXES = ("Positive", "Negative"), ("SyntaxTest", "SyntaxTest11", "Upda
 SYNTAX_KINDS = tuple(sign + syntax for sign in SIGNS for syntax in SYNTAXES)
 
 
-def test_only_tests_of_the_suites_are_listed(shared):
+@pytest.mark.needs_data("w3c")
+def test_only_tests_of_the_suites_are_listed():
     """A name in skips.toml is the name of a test, and not of an update: all of those pass."""
     found = cases("QueryEvaluationTest", "CSVResultFormatTest", *SYNTAX_KINDS)
 
     assert set(listed()) <= {case.name for case in found}
 
 
-def test_the_suites_are_read_whole(shared):
+@pytest.mark.needs_data("w3c")
+def test_the_suites_are_read_whole():
     """There are as many tests as the manifests enter, entailment aside."""
     counts = Counter(
         (case.name.partition("/")[0], case.kind)

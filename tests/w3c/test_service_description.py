@@ -9,8 +9,6 @@ from pyoxigraph import NamedNode, RdfFormat, Store
 
 from w3c.endpoints import expect
 
-pytestmark = pytest.mark.xdist_group("w3c")
-
 at_each_endpoint = pytest.mark.parametrize("endpoint", ["query_path", "both_path"])
 
 SD = "http://www.w3.org/ns/sparql-service-description#"

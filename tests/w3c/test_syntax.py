@@ -9,7 +9,8 @@ from w3c.manifests import Data, cases
 from w3c.results import Disagreement
 from w3c.skips import parametrize, parametrize_listed
 
-pytestmark = pytest.mark.xdist_group("w3c")
+pytestmark = pytest.mark.needs_data("w3c")
+
 
 POSITIVE = cases("PositiveSyntaxTest", "PositiveSyntaxTest11", "PositiveUpdateSyntaxTest11")
 NEGATIVE = cases("NegativeSyntaxTest", "NegativeSyntaxTest11", "NegativeUpdateSyntaxTest11")

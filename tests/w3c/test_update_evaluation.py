@@ -13,9 +13,8 @@ from w3c.results import Answer, check
 if TYPE_CHECKING:
     from w3c.manifests import Case
 
-pytestmark = pytest.mark.xdist_group("w3c")
 
-
+@pytest.mark.needs_data("w3c")
 @pytest.mark.parametrize("case", cases("UpdateEvaluationTest"), ids=lambda case: case.name)
 def test_the_update_leaves_the_expected_dataset(gate, case):
     """After the update the broker holds the suite's quads, up to the names of blank nodes."""

@@ -1,4 +1,4 @@
-"""What a dataset does by itself after its disk has failed; real brokers live through the same in tests/test_faults.py."""
+"""What a dataset does by itself after its disk has failed; real brokers live through the same in tests/end_to_end/test_faults.py."""
 
 from __future__ import annotations
 

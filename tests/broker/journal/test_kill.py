@@ -8,11 +8,14 @@ import sys
 import threading
 
 import pyoxigraph
+import pytest
 from support.deltas import replacement
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.recovery import recover
+
+pytestmark = pytest.mark.slow
 
 CHILD = """
 import sys

@@ -13,6 +13,8 @@ from triplewire.broker.model import QuadDelta
 from triplewire.broker.readers.forking import run_forked
 from triplewire.broker.wire.media import CSV
 
+pytestmark = pytest.mark.slow
+
 THREADS = 4
 
 

@@ -12,7 +12,6 @@ from triplewire.broker.errors import EndpointError
 from triplewire.broker.model import Query
 from triplewire.broker.wire.media import CSV, JSON, N_TRIPLES, TSV, TURTLE, XML
 
-pytestmark = pytest.mark.xdist_group("store")
 SELECT = Query("SELECT ?x { ?s ?p ?x }")
 ASK = Query("ASK {}")
 CONSTRUCT = Query("CONSTRUCT WHERE { ?s ?p ?o }")

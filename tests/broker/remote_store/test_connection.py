@@ -12,7 +12,6 @@ from support.stores import remote
 from triplewire.broker.errors import EndpointAway, EndpointError, StoreError
 from triplewire.broker.model import Query, Update
 
-pytestmark = pytest.mark.xdist_group("store")
 SELECT = Query("SELECT ?x { ?s ?p ?x }")
 INSERT = Update("INSERT DATA { <a> <b> 1 }")
 NEPTUNE = '{"code":"ConcurrentModificationException","detailedMessage":"try again"}'

@@ -11,7 +11,6 @@ from triplewire.broker.errors import EndpointError, RequestError, StoreError
 from triplewire.broker.model import GraphEdit, GraphWrite, Query, Update
 from triplewire.broker.wire.media import CSV, JSON, TURTLE
 
-pytestmark = pytest.mark.xdist_group("store")
 SELECT = Query("SELECT ?x { ?s ?p ?x }")
 CONSTRUCT = Query("CONSTRUCT WHERE { ?s ?p ?o }")
 INSERT = Update("INSERT DATA { <a> <b> 1 }")

@@ -13,7 +13,6 @@ import websockets
 from support.running import RunningBroker
 from support.stub_endpoint import Stub
 
-pytestmark = pytest.mark.xdist_group("store")
 RESULTS = "application/sparql-results+json"
 
 

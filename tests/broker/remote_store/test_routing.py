@@ -26,7 +26,7 @@ from triplewire.broker.errors import BrokerError, EndpointError
 from triplewire.broker.model import GraphEdit, GraphWrite, Query, Subscribe, Update
 from triplewire.spu.units.construct import StableConstruct
 
-pytestmark = pytest.mark.xdist_group("store")
+pytestmark = pytest.mark.slow
 WRITES = st.builds(
     GraphWrite,
     st.sampled_from(GraphEdit),

@@ -15,7 +15,6 @@ from triplewire.broker.model import GraphEdit, GraphWrite, Query, QueryForm, Upd
 from triplewire.broker.remote_store.store import graph_update
 from triplewire.broker.wire.media import CSV, JSON, N_TRIPLES, RDF_XML, TSV, TURTLE, XML
 
-pytestmark = pytest.mark.xdist_group("store")
 SELECT = Query("SELECT ?x { ?s ?p ?x }")
 CONSTRUCT = Query("CONSTRUCT WHERE { ?s ?p ?o }")
 INSERT = Update("INSERT DATA { <a> <b> 1 }")

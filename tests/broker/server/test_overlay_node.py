@@ -10,6 +10,8 @@ from triplewire.broker.errors import ConfigError, ShuttingDown
 from triplewire.broker.security.authority import OpenAuthority
 from triplewire.broker.server.overlay_node import OverlayNode
 
+pytestmark = pytest.mark.slow
+
 
 def joining(**settings):
     config = Config(relay=RelayConfig(trackers=("http://127.0.0.1:9",), port=0, **settings))

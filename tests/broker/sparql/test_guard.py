@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
 from support.own_time import own_time
+from support.requirements import JSAP_DATA, W3C_DATA
 from support.sparql_strategies import queries, updates
 from support.worst_texts import EXPRESSIONS, GROUPS, JOINS, OPERATORS, TERMS, TOGETHER, as_query, as_update
 
@@ -184,21 +185,21 @@ def sparql_of(document):
                 yield from sparql_of(value)
 
 
-def test_the_applications_of_sepa_pass(shared):
+@pytest.mark.needs_data("jsap")
+def test_the_applications_of_sepa_pass():
     """Every query and update of their profiles."""
-    texts = [
-        text for path in (shared / "jsap").rglob("*.jsap") for text in sparql_of(json.loads(path.read_text()))
-    ]
+    texts = [text for path in JSAP_DATA.rglob("*.jsap") for text in sparql_of(json.loads(path.read_text()))]
     assert len(texts) > 150
     for text in texts:
         check_query(text, LIMITS)
         check_update(text, LIMITS)
 
 
-def test_the_tests_of_the_w3c_pass(shared):
+@pytest.mark.needs_data("w3c")
+def test_the_tests_of_the_w3c_pass():
     """Those of syntax that must be refused, too: that is Oxigraph's to say."""
     found = 0
-    for path in (shared / "w3c").rglob("*.r[qu]"):
+    for path in W3C_DATA.rglob("*.r[qu]"):
         (check_query if path.suffix == ".rq" else check_update)(
             path.read_bytes().decode(errors="replace"), LIMITS
         )

@@ -30,6 +30,8 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.sparql.guard import check_query, check_update
 
+pytestmark = pytest.mark.slow
+
 LIMITS = LimitsConfig()
 FAMILIES = (
     EXPRESSIONS

@@ -23,9 +23,6 @@ from triplewire.broker.store.embedded import named_node
 from triplewire.broker.wire.media import JSON
 from triplewire.broker.wire.results import parse_results
 
-pytestmark = pytest.mark.xdist_group("store")
-
-
 # --- queries ----------------------------------------------------------------------------------------------------
 
 

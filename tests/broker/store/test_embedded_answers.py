@@ -16,9 +16,6 @@ from triplewire.broker.model import GraphEdit, GraphWrite, Query, QueryForm, Upd
 from triplewire.broker.wire.media import GRAPHS, JSON, RESULTS, TURTLE, formats_of, negotiate
 from triplewire.broker.wire.results import parse_results
 
-pytestmark = pytest.mark.xdist_group("store")
-
-
 # --- the Graph Store Protocol -----------------------------------------------------------------------------------
 
 TRIPLES = f'_:x <{EX}p> "new" .\n_:x <{EX}q> _:x .\n'

@@ -12,6 +12,8 @@ from support.following import caught_up
 from support.running import RunningBroker
 from support.subscriber import Subscriber
 
+pytestmark = pytest.mark.slow
+
 TRACE, PARENT = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 SAMPLED, NOT_SAMPLED = (f"00-{TRACE}-{PARENT}-{flags}" for flags in ("01", "00"))
 

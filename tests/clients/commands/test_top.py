@@ -19,6 +19,8 @@ from support.secured import SecuredBroker
 
 from triplewire.clients import cli
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def broker():

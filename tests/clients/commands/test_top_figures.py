@@ -9,6 +9,8 @@ from support.running import RunningBroker
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost
 from triplewire.clients.commands.top_figures import Interval, MetricsClient, Reading
 
+pytestmark = pytest.mark.slow
+
 
 class Page:
     """What a broker may show, by the library that brokers use."""

@@ -7,6 +7,8 @@ import pytest
 from triplewire.clients.commands.top import duration, lines, number, size
 from triplewire.clients.commands.top_figures import Interval, Reading
 
+pytestmark = pytest.mark.slow
+
 BEFORE = """
 triplewire_healthy 1
 triplewire_updates_total 100

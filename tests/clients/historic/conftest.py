@@ -30,3 +30,11 @@ def spark(tmp_path_factory, pytestconfig):
         # py4j leaves the sockets of its connections to the collector.
         warnings.simplefilter("ignore", ResourceWarning)
         session.stop()
+
+
+@pytest.hookimpl(tryfirst=True)  # before tests are deselected by their marks
+def pytest_collection_modifyitems(items):
+    """Mark the tests that use the `spark` fixture as slow, because each Spark job takes seconds."""
+    for item in items:
+        if "spark" in item.fixturenames and not item.get_closest_marker("spark_smoke_test"):
+            item.add_marker("slow")

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from tests.support.agents import over_stdio
 from tests.support.running import RunningBroker
+
+pytestmark = pytest.mark.slow
 
 VALUES = "SELECT ?v WHERE { <http://x/a> <http://x/value> ?v }"
 

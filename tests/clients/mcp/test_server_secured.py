@@ -10,6 +10,8 @@ import pytest
 from tests.support.agents import listening, over_http, over_stdio
 from tests.support.secured import SecuredBroker
 
+pytestmark = pytest.mark.slow
+
 HIDDEN = "SELECT ?o { GRAPH <http://localhost/hidden> { ?s ?p ?o } }"
 INSERT = "INSERT DATA {{ GRAPH <http://localhost/hidden> {{ <x:a> <x:p> {0} }} }}"
 

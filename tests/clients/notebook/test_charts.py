@@ -8,6 +8,8 @@ from PIL import Image
 from triplewire.clients import ClientSettings
 from triplewire.clients.notebook import Live, chart
 
+pytestmark = pytest.mark.slow
+
 QUICK = ClientSettings(timeout_s=5, backoff_first_s=0.01, backoff_longest_s=0.05)
 SELECT = "SELECT ?room ?t { ?room <urn:t> ?t }"
 

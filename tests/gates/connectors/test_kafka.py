@@ -20,7 +20,7 @@ from triplewire.gates.connectors.input import Away
 from triplewire.gates.connectors.kafka import KafkaSink, KafkaSource
 from triplewire.gates.connectors.output import Event, Undelivered
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 @pytest.fixture(scope="module")

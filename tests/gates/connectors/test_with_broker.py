@@ -14,6 +14,8 @@ from support.webhooks import WebhookServer, folded, once
 
 from triplewire.clients import SparqlClient
 
+pytestmark = pytest.mark.slow
+
 COUNT = "SELECT ?n { <urn:counter> <urn:n> ?n }"
 ROOMS = "SELECT ?room ?n { ?room <urn:seen> ?n }"
 

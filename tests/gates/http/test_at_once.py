@@ -11,8 +11,6 @@ import pytest
 from support.raw import Raw
 from support.sparql import Sparql
 
-pytestmark = pytest.mark.xdist_group("gates-http-at-once")
-
 SELECT = "SELECT ?o { <urn:quick> <urn:p> ?o }"
 REPLACE = (
     "DELETE { <urn:quick> <urn:q> ?o } INSERT { <urn:quick> <urn:q> 5 } WHERE { <urn:quick> <urn:q> ?o }"

@@ -16,8 +16,6 @@ from support.subscriber import Subscriber
 from triplewire.broker.errors import TooManyRequests
 from triplewire.gates.http.held_bodies import Bodies
 
-pytestmark = pytest.mark.xdist_group("gates-http-connection")
-
 ASK = "GET /query?query=ASK%20%7B%7D HTTP/1.1\r\nHost: x\r\n"
 HEALTH = "GET /health HTTP/1.1\r\nHost: x\r\n\r\n"
 POST = "POST /query HTTP/1.1\r\nHost: x\r\nContent-Type: application/sparql-query\r\n"

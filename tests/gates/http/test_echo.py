@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
-pytestmark = pytest.mark.xdist_group("gates-http")
-
 
 def test_a_request_comes_back(sparql):
     """Its method, its headers and its body, and no secret that a proxy may have added."""

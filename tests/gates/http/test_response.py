@@ -6,8 +6,6 @@ import gzip
 
 import pytest
 
-pytestmark = pytest.mark.xdist_group("gates-http")
-
 ORIGIN = {"Origin": "https://dashboard.example.org"}
 PATHS = [
     "/query",

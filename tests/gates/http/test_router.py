@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-pytestmark = pytest.mark.xdist_group("gates-http")
-
 
 @pytest.mark.parametrize(
     "path", ["/query", "/query/", "/secure/query", "/secure/query/", "/sparql", "/secure/sparql", "/%71uery"]

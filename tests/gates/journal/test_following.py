@@ -15,6 +15,8 @@ from support.running import RunningBroker
 
 from triplewire.clients.subscriber import Subscriber
 
+pytestmark = pytest.mark.slow
+
 # 10,000 take some minutes.
 RANDOM_UPDATES = int(os.environ.get("TRIPLEWIRE_RANDOM_UPDATES", "400"))
 
@@ -226,7 +228,7 @@ def test_a_follower_that_is_killed_begins_anew(pair):
 
 
 def test_nothing_to_follow_is_told():
-    """A leader that keeps nothing; one that is not there is waited for (tests/test_faults.py)."""
+    """A leader that keeps nothing; one that is not there is waited for (tests/end_to_end/test_faults.py)."""
     leader = RunningBroker.start()
     try:
         with pytest.raises(RuntimeError, match="start with --data"):

@@ -24,7 +24,7 @@ from triplewire.clients.historic.journal.place import OriginError, Place
 TAKEOVERS = int(os.environ.get("TRIPLEWIRE_TAKEOVERS", "3"))
 AWAY_S = float(os.environ.get("TRIPLEWIRE_AWAY_S", "1"))
 # On a busy machine, Kafka takes a minute to start
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 SEED = int(os.environ.get("TRIPLEWIRE_SEED", "1"))
 
 

@@ -28,6 +28,8 @@ from triplewire.gates.relay.protocol.messages import LINK_LIMITS, Certified, Hea
 from triplewire.gates.relay.protocol.parcels import chain_name, varint
 from triplewire.gates.relay.protocol.tickets import TrackerKey, decoded, encoded
 
+pytestmark = pytest.mark.slow
+
 PUBLISHERS = ("n01", "n02")
 
 

@@ -21,6 +21,8 @@ from support.resilience import Asked, Flow, a_tracker, check_whole, either, link
 
 from triplewire.gates.relay.overlays.paths import figures
 
+pytestmark = pytest.mark.slow
+
 NODES = either(12, 64)
 LASTS_S = either(6.0, 300.0)
 EVERY_S = either(0.0, 600.0 / 64)  # a tenth of 64 a minute

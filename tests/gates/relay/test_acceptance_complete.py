@@ -13,6 +13,7 @@ import time
 from contextlib import AsyncExitStack
 from itertools import pairwise
 
+import pytest
 from support.aws_delays import REGIONS
 from support.overlay import STREAM, Overlay, items, tracker, until
 from support.relay_readers import Poster, Reader
@@ -21,6 +22,8 @@ from support.resilience import Asked, Flow, a_tracker, check_whole, either
 
 from triplewire.broker.wire.gap_items import Missing
 from triplewire.gates.relay.chains.chains import Sequencer
+
+pytestmark = pytest.mark.slow
 
 
 async def test_lost_sends_and_a_node_killed_again_and_again():

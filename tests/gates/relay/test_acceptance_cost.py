@@ -24,6 +24,8 @@ from support.running_tracker import RunningTracker
 from triplewire.broker.wire.items import encode_item
 from triplewire.gates.relay.overlays.paths import fastest
 
+pytestmark = pytest.mark.slow
+
 DEGREE = 4
 HOP_MS = 0.5
 MOST_RDP = 1.2

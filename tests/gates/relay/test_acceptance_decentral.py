@@ -11,10 +11,13 @@ import time
 from contextlib import asynccontextmanager
 
 import httpx
+import pytest
 from support.overlay import STREAM, Overlay, Recorder, items, tracker, until
 from support.resilience import FULL, Asked, Flow, check_whole, either, kill, links_lost, links_of, soon
 from support.running import RunningBroker
 from support.running_tracker import RunningTracker
+
+pytestmark = pytest.mark.slow
 
 NODES = either(8, 32)
 OTHER = "traffic"

@@ -19,6 +19,8 @@ from triplewire.gates.relay.chains.forwarding import Forwarding
 from triplewire.gates.relay.protocol.messages import Certified, Heads, Join, Resent, Wanted
 from triplewire.gates.relay.protocol.tickets import TrackerKey, encoded
 
+pytestmark = pytest.mark.slow
+
 DEGREE = 4
 
 

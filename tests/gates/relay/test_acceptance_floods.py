@@ -24,6 +24,8 @@ from triplewire.gates.relay.protocol.messages import Certified, Join, Leave, Res
 from triplewire.gates.relay.protocol.parcels import chain_name
 from triplewire.gates.relay.protocol.tickets import TrackerKey
 
+pytestmark = pytest.mark.slow
+
 LINK_BYTES = 256 * 1024
 UNREAD_BYTES = 1024 * 1024
 

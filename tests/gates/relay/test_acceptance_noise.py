@@ -16,6 +16,8 @@ from support.running_tracker import RunningTracker
 
 from triplewire.clients.streams import AsyncStreamConsumer
 
+pytestmark = pytest.mark.slow
+
 LINGER_S = 1.0
 HEARTBEAT_S = 0.5
 QUIET, LOUD = "quiet", "loud"

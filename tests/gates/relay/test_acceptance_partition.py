@@ -33,7 +33,7 @@ TRACKER = (
 )
 RELAY = (OPEN, *either(("relay.ping_s=0.5", "relay.silent_s=2", "relay.dial_s=1"), ()))
 
-pytestmark = pytest.mark.timeout(either(120, 300))
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(either(120, 300))]
 
 
 def options(settings):

@@ -19,6 +19,8 @@ import psutil
 import pytest
 from support import preloaded
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[3]
 RELAY = ROOT / "gates" / "relay"
 # What the project needed before there was an overlay; cryptography came with pyjwt[crypto]

@@ -12,6 +12,8 @@ from triplewire.gates.relay.overlays.delays import Delays
 from triplewire.gates.relay.overlays.paths import quantile
 from triplewire.gates.relay.overlays.topology import Topology
 
+pytestmark = pytest.mark.slow
+
 MANY = 2048
 
 

@@ -6,8 +6,6 @@ import pyoxigraph
 import pytest
 from pyoxigraph import NamedNode, RdfFormat
 
-pytestmark = pytest.mark.xdist_group("gates-endpoint")
-
 SD = "http://www.w3.org/ns/sparql-service-description#"
 
 

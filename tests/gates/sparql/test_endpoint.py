@@ -5,8 +5,6 @@ from __future__ import annotations
 import pytest
 from support.sparql import QUERY, UPDATE, Sparql
 
-pytestmark = pytest.mark.xdist_group("gates-endpoint")
-
 
 @pytest.fixture(scope="module")
 def same_path(broker_with):

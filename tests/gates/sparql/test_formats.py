@@ -11,8 +11,6 @@ import pyoxigraph
 import pytest
 from pyoxigraph import RdfFormat
 
-pytestmark = pytest.mark.xdist_group("gates-formats")
-
 JSON, XML = "application/sparql-results+json", "application/sparql-results+xml"
 CSV, TSV = "text/csv; charset=utf-8", "text/tab-separated-values; charset=utf-8"
 TURTLE, TRIPLES = "text/turtle; charset=utf-8", "application/n-triples; charset=utf-8"

@@ -6,8 +6,6 @@ import pyoxigraph
 import pytest
 from pyoxigraph import RdfFormat
 
-pytestmark = pytest.mark.xdist_group("gates-graph-store")
-
 STORE, TURTLE = "/rdf-graph-store", {"Content-Type": "text/turtle"}
 G = {"graph": "http://ex/g"}
 

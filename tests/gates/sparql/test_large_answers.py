@@ -12,7 +12,7 @@ import pytest
 from support.raw import Raw
 from support.sparql import Sparql
 
-pytestmark = pytest.mark.xdist_group("gates-large-answers")
+pytestmark = pytest.mark.slow
 
 DIGITS = "0 1 2 3 4 5 6 7 8 9"
 ROWS = 300_000

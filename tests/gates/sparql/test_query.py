@@ -6,8 +6,6 @@ import pytest
 from support.raw import Raw
 from support.running import RunningBroker
 
-pytestmark = pytest.mark.xdist_group("gates-query")
-
 XSD = "http://www.w3.org/2001/XMLSchema#"
 FORM, QUERY = "application/x-www-form-urlencoded", "application/sparql-query"
 WHERE_FROM = "SELECT ?o FROM <http://ex/a> WHERE { ?s ?p ?o }"

@@ -5,8 +5,6 @@ from __future__ import annotations
 import httpx
 import pytest
 
-pytestmark = pytest.mark.xdist_group("gates-update")
-
 UPDATE = "application/sparql-update"
 COPY = "INSERT { <http://ex/copied> <http://ex/p> ?o } WHERE { <http://ex/s> <http://ex/p> ?o }"
 COPIED = "SELECT ?o WHERE { <http://ex/copied> <http://ex/p> ?o }"

@@ -6,8 +6,6 @@ import pyoxigraph
 import pytest
 from pyoxigraph import RdfFormat
 
-pytestmark = pytest.mark.xdist_group("gates-graph-store")
-
 STORE = "/rdf-graph-store"
 QUADS = {"Content-Type": "application/n-quads"}
 TRIG = {"Content-Type": "application/trig"}

@@ -14,8 +14,6 @@ from support.raw import Raw
 from support.sparql import Sparql
 from support.subscriber import bag, fold, values
 
-pytestmark = pytest.mark.xdist_group("gates-sse")
-
 ALL = "SELECT ?s ?o { ?s <p> ?o }"
 EVENTS = {"Accept": "text/event-stream"}
 FORM, QUERY = "application/x-www-form-urlencoded", "application/sparql-query"

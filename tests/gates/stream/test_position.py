@@ -12,8 +12,6 @@ from support.lone_stream import LoneStream
 
 from triplewire.clients.streams import Item, StreamConsumer, StreamPublisher
 
-pytestmark = pytest.mark.xdist_group("streams")
-
 
 @pytest.fixture(scope="module")
 def stream():

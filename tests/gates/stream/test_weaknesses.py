@@ -27,6 +27,8 @@ from triplewire.gates.stream.fanout.consumers import Consumer
 
 from .serving import Client, item, on_uvloop, serving, until
 
+pytestmark = pytest.mark.slow
+
 PATHS = ["stream", "compressed", "priority"]
 
 

@@ -10,7 +10,6 @@ import pytest
 
 from triplewire.gates.web.assets import assets, matches
 
-pytestmark = pytest.mark.xdist_group("gates-http")
 BASE = assets().base
 
 

@@ -9,8 +9,6 @@ import pytest
 
 from triplewire.gates.web.pages import _policy
 
-pytestmark = pytest.mark.xdist_group("gates-http")
-
 
 def test_the_page_knows_the_paths(sparql):
     """Their places are filled in; nothing comes from elsewhere."""

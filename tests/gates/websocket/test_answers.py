@@ -5,8 +5,6 @@ from __future__ import annotations
 import pytest
 from support.subscriber import bag, values
 
-pytestmark = pytest.mark.xdist_group("gates-websocket-answers")
-
 XSD = "http://www.w3.org/2001/XMLSchema#"
 
 

@@ -5,11 +5,8 @@ from __future__ import annotations
 import random
 from concurrent.futures import ThreadPoolExecutor
 
-import pytest
 from support.sparql import Sparql
 from support.subscriber import Subscriber, bag, fold, values
-
-pytestmark = pytest.mark.xdist_group("gates-websocket-order")
 
 ALL = "SELECT ?s ?n { ?s <n> ?n }"
 

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import time
 
-import pytest
 from support.subscriber import Subscriber, values
-
-pytestmark = pytest.mark.xdist_group("gates-websocket-passing-time")
 
 DUE = "SELECT ?s { ?s <due> ?t FILTER(?t <= NOW()) }"
 

@@ -11,7 +11,7 @@ from support.secured import SecuredBroker
 from support.subscriber import values
 from websockets.exceptions import ConnectionClosed
 
-pytestmark = pytest.mark.xdist_group("gates-websocket-renewal")
+pytestmark = pytest.mark.slow
 
 QUERY = "SELECT ?o { ?s <p> ?o }"
 LIFE_S = 1.0

@@ -6,8 +6,6 @@ import pytest
 from support.sparql import Sparql
 from support.subscriber import Subscriber, values
 
-pytestmark = pytest.mark.xdist_group("gates-websocket-resume")
-
 ALL = "SELECT ?s ?o { ?s <p> ?o }"
 OTHER = "SELECT ?o { ?s <p> ?o }"
 

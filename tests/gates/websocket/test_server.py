@@ -17,8 +17,6 @@ from websockets.frames import Frame, Opcode
 
 from triplewire.gates.websocket.server import text_head
 
-pytestmark = pytest.mark.xdist_group("gates-websocket-server")
-
 ALL = "SELECT ?s ?o { ?s <p> ?o }"
 SUBSCRIBE = json.dumps({"subscribe": {"sparql": ALL}})
 

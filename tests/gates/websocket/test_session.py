@@ -7,8 +7,6 @@ import re
 import pytest
 from support.subscriber import Subscriber, values
 
-pytestmark = pytest.mark.xdist_group("gates-websocket-session")
-
 ALL = "SELECT ?s ?o WHERE { ?s <p> ?o }"
 SPUID = re.compile(r"sepa://subscription/[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 

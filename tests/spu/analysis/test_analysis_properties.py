@@ -477,7 +477,8 @@ def _read(file, graph):
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
 @pytest.mark.slow
-def test_the_suites_queries_are_understood_soundly(shared, case):
+@pytest.mark.needs_data("w3c")
+def test_the_suites_queries_are_understood_soundly(case):
     """On their own data, with random changes of it."""
     world = world_of(case)
     query = Query(case.text)
@@ -495,7 +496,8 @@ def test_the_suites_queries_are_understood_soundly(shared, case):
         W3C_UNKNOWN[case.name + " " + found.wellness[0]] += 1
 
 
-def test_few_of_the_suites_queries_are_not_understood(shared):
+@pytest.mark.needs_data("w3c")
+def test_few_of_the_suites_queries_are_not_understood():
     """Those that are not stand here."""
     print(len(CASES), *W3C_UNKNOWN, sep="\n")
     assert len(W3C_UNKNOWN) <= 5

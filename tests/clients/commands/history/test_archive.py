@@ -13,6 +13,8 @@ from support.following import journal, rows, update
 
 from triplewire.clients.cli import REFUSED, USAGE, run
 
+pytestmark = pytest.mark.slow
+
 SOSA = "PREFIX sosa: <http://www.w3.org/ns/sosa/> PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> "
 PROV = "PREFIX prov: <http://www.w3.org/ns/prov#> PREFIX time: <http://www.w3.org/2006/time#> "
 SENSOR = "http://example.org/s"

@@ -15,7 +15,7 @@ from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.execution.execution import apply_rules, joined, records
 from triplewire.clients.historic.sources.sources import table_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800), pytest.mark.xdist_group("rml_on_spark")]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 AT_ONCE = 8  # cases in one job of Spark's: a job costs more than all that a case has to do
 
 

@@ -10,16 +10,17 @@ import sys
 import pyspark
 import pytest
 from aiokafka import AIOKafkaProducer
-from foreign.installs import install, program, run
+from foreign.installs import install, run
 from pyoxigraph import Literal, NamedNode, Quad
 from support.kafka import RunningKafka
+from support.requirements import program
 
 from triplewire.broker.journal.quad_lines import WRITER
 from triplewire.broker.journal.record import Record, encode
 from triplewire.broker.model import QuadDelta
 from triplewire.clients.historic.journal.change_rows import rows_of
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 SOURCE = f"org.apache.spark:spark-sql-kafka-0-10_2.13:{pyspark.__version__}"
 PROGRAM = """

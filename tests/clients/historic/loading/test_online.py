@@ -20,6 +20,8 @@ from triplewire.clients.historic.part_files import PartsError
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
+pytestmark = pytest.mark.slow
+
 LINES = observations(400)
 SMALL = ChunkSettings(first_lines=100, least_lines=100, most_lines=100)
 EVERYTHING = OnlineSettings(chunks=SMALL, keep_s=0.0)

@@ -51,7 +51,7 @@ def read(out):
     return found
 
 
-@pytest.mark.parametrize("compression", ["gzip", "none"])
+@pytest.mark.parametrize("compression", [pytest.param("gzip", marks=pytest.mark.spark_smoke_test), "none"])
 def test_sorted_globally_each_line_once(spark, tmp_path, compression, monkeypatch):
     """In the order of their bytes, all lines of a subject in one part, and rejected rows beside them."""
     monkeypatch.setattr(sorting, "_SMALL", 1)

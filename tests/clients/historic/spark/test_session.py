@@ -5,7 +5,11 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
 from triplewire.clients.historic.spark.session import session_settings
+
+pytestmark = pytest.mark.slow
 
 
 def test_the_session_thinks_in_utc_and_ansi(spark):

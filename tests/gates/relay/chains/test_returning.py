@@ -25,6 +25,8 @@ from triplewire.gates.relay.protocol.parcels import seal, unpack
 from triplewire.gates.relay.protocol.tickets import Certificate
 from triplewire.gates.relay.replication import OverlayFeed
 
+pytestmark = pytest.mark.slow
+
 KEY = Ed25519PrivateKey.generate()
 CHAIN, OTHER = b"12345678", b"abcdefgh"
 

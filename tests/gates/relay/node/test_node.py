@@ -31,6 +31,8 @@ from triplewire.gates.relay.protocol.statuses import Neighbour, StreamInstructio
 from triplewire.gates.relay.protocol.tickets import TrackerKey
 from triplewire.gates.relay.tracker.access import TrackerAccess
 
+pytestmark = pytest.mark.slow
+
 
 async def admitted(node):
     """Ask as a publisher does: on a busy machine, the tracker's first answer takes longer than a short `dial_s`."""

@@ -24,6 +24,8 @@ from triplewire.gates.relay.node.trackers import Trackers
 from triplewire.gates.relay.protocol.statuses import Instructions, Status, StreamInstructions, StreamStatus
 from triplewire.gates.relay.protocol.tickets import TrackerKey
 
+pytestmark = pytest.mark.slow
+
 NOBODY = "http://127.0.0.1:9"
 _IN = StreamStatus(consumers=1)
 

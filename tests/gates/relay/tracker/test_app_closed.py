@@ -15,8 +15,6 @@ from support.secured import SecuredBroker
 
 from triplewire.broker.rights import Scope
 
-pytestmark = pytest.mark.xdist_group("tracker-closed")
-
 CLOSED = (
     ("PUT", "/nodes/n"),
     ("DELETE", "/nodes/n"),

@@ -18,6 +18,8 @@ from support.simulated_nodes import a_status
 
 from triplewire.gates.relay.protocol.statuses import Instructions, StatusLimits
 
+pytestmark = pytest.mark.slow
+
 NOW = ("--set", "tracker.collect_s=0")
 
 

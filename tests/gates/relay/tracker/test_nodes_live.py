@@ -9,6 +9,8 @@ import httpx
 import pytest
 from support.overlay import STREAM, Overlay, items, neighbours_of, tracker, until
 
+pytestmark = pytest.mark.slow
+
 
 async def publish(overlay, name, some, together=3, apart_s=0.0):
     """Publish at one node, so many items at a time."""

@@ -13,8 +13,6 @@ from support.streams import until
 from triplewire.broker.errors import BrokerRefused
 from triplewire.clients.streams import AsyncStreamConsumer, AsyncStreamPublisher, new_item
 
-pytestmark = pytest.mark.xdist_group("tracker-closed")
-
 TAKEN_OUT = f"{PREFIXES} DELETE DATA {{ GRAPH <{GRAPH}> {{ <urn:s:weather> tw:mayPublish 'other' }} }}"
 
 

@@ -17,6 +17,8 @@ from triplewire.gates.relay.protocol.statuses import StreamStatus
 from triplewire.gates.relay.protocol.tickets import TrackerKeys, decoded
 from triplewire.gates.relay.tracker.access import Everybody
 
+pytestmark = pytest.mark.slow
+
 DEGREE = 4
 
 

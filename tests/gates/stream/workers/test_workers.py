@@ -21,6 +21,8 @@ from triplewire.gates.stream.workers.workers import Workers
 
 from ..serving import Port, item, until
 
+pytestmark = pytest.mark.slow
+
 
 @asynccontextmanager
 async def working(count=2, *, stream=None, authority=None, gate=None, limits=None, **more):

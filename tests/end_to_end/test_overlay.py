@@ -27,6 +27,8 @@ from triplewire.clients.streams import AsyncStreamConsumer, StreamPublisher, Str
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+pytestmark = pytest.mark.slow
+
 QUICK = ("--set", "relay.linger_s=0.5")
 
 

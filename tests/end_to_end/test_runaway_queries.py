@@ -10,6 +10,8 @@ import httpx
 import pytest
 from support.running import RunningBroker
 
+pytestmark = pytest.mark.slow
+
 LIMIT_S = 1.0
 QUADS = 2000
 RUNAWAYS = {

@@ -29,7 +29,9 @@ from triplewire.broker.server import app
 from triplewire.clients import cli
 from triplewire.clients.commands.serve import serve
 
-ROOT = Path(__file__).parents[1]
+pytestmark = pytest.mark.slow
+
+ROOT = Path(__file__).parents[2]
 FOLDERS = ("broker", "clients", "conf", "gates", "jsap", "spu")
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
 VERSION = PROJECT["version"]

@@ -18,12 +18,10 @@ from support.book_blocks import blocks_of, look_at
 if TYPE_CHECKING:
     from support.running import RunningBroker
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 BLOCKS = blocks_of(README)
 TIMES = 3
-
-pytestmark = pytest.mark.xdist_group("readme")
 
 
 def block(beginning: str) -> str:

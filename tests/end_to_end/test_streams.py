@@ -22,6 +22,8 @@ from triplewire.broker.wire.items import Item, encode_item
 from triplewire.clients.streams import StreamPublisher, new_item
 from triplewire.clients.streams.consumer import StreamConsumer
 
+pytestmark = pytest.mark.slow
+
 READING = "@prefix sosa: <http://www.w3.org/ns/sosa/> . <urn:o{n}> sosa:madeBySensor <urn:s1> ; sosa:hasSimpleResult {n} ."
 
 

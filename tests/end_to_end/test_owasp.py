@@ -12,8 +12,6 @@ from urllib.parse import urlsplit
 import pytest
 from support.secured import SecuredBroker
 
-pytestmark = pytest.mark.xdist_group("secure")
-
 OPEN = {"/", "/health", "/oauth/register", "/oauth/token", "/oauth/revoke", "/oauth/jwks"}
 PARAMETERS = re.compile(r"\{[^}]*\}")
 

@@ -9,8 +9,6 @@ import pytest
 from support.events import EventStream
 from support.secured import PERMISSIONS, SecuredBroker
 
-pytestmark = pytest.mark.xdist_group("secure")
-
 SERVES = ("/query", "/update", "/sparql", "/subscribe", "/rdf-graph-store", "/rdf-graph-store/a", "/journal")
 CLOSED = (
     *SERVES,

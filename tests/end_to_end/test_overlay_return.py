@@ -17,6 +17,8 @@ from triplewire.broker.wire.gap_items import missing_of
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.clients.streams import StreamPublisher, new_item
 
+pytestmark = pytest.mark.slow
+
 QUICK = ("--set", "relay.backfill_s=0.5", "--set", "relay.linger_s=30")
 
 

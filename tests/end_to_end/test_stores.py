@@ -10,7 +10,7 @@ import websockets
 from support.running import RunningBroker
 from support.stub_endpoint import Stub
 
-pytestmark = pytest.mark.xdist_group("stores")
+pytestmark = pytest.mark.slow
 EX = "PREFIX ex: <http://example.org/> "
 
 

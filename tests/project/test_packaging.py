@@ -8,7 +8,7 @@ from pathlib import Path
 
 from triplewire.clients.cli import installed_version
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 FOLDERS = ("broker", "clients", "conf", "gates", "jsap", "spu")
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 

@@ -19,6 +19,8 @@ from support import preloaded
 from support.faults import Asking, fill, leftovers, no_descriptors, small_disk, tracebacks, until
 from support.running import RunningBroker, RunningOxigraph, free_port
 
+pytestmark = pytest.mark.slow
+
 
 def started(folder, *settings, engine="memory", env=None):
     sets = [f"--set={each}" for each in (f"store.engine={engine}", *settings)]

@@ -11,6 +11,8 @@ from support.running import RunningBroker
 from support.sparql import Sparql
 from support.subscriber import Subscriber, values
 
+pytestmark = pytest.mark.slow
+
 QUADS = 3_000
 PRODUCT = "?a ?b ?c . ?d ?e ?f . ?g ?h ?i"  # more solutions than anybody can wait for
 COUNTED = f"SELECT (COUNT(*) AS ?n) {{ {PRODUCT} }}"

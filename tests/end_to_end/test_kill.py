@@ -16,6 +16,8 @@ import httpx
 import pytest
 from support.running import RunningBroker
 
+pytestmark = pytest.mark.slow
+
 KILLS = int(os.environ.get("TRIPLEWIRE_KILLS", "4"))
 WRITERS = 3
 # Everything happens all the time: new segments, snapshots, renewals, and segments that go.

@@ -16,6 +16,8 @@ from triplewire.broker.journal.record import decode
 from triplewire.broker.journal.recovery import recover
 from triplewire.broker.journal.segment import SegmentReader, first_sequences, segment_path
 
+pytestmark = pytest.mark.slow
+
 WRITERS = 3
 
 

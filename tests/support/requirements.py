@@ -1,0 +1,58 @@
+"""What tests need from outside the repository: programs, and other people's test data.
+
+A test whose requirement is missing is skipped, and the run ends with one line that names what was missing. In CI the
+test fails instead. CONTRIBUTING.md says where to get the programs and the data.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections import Counter
+from pathlib import Path
+from typing import NoReturn
+
+import pytest
+
+DATA_VARIABLE = "TRIPLEWIRE_TEST_DATA"
+# The fallback does not exist, so that modules can look for files while they are collected, and find none.
+_DATA_ROOT = Path(os.environ.get(DATA_VARIABLE) or os.devnull).resolve()
+W3C_DATA = _DATA_ROOT / "w3c"
+JSAP_DATA = _DATA_ROOT / "jsap"
+
+_DATA_SETS = {
+    "w3c": (W3C_DATA / "sparql11" / "manifest-all.ttl", f"the W3C SPARQL suites (${DATA_VARIABLE}/w3c)"),
+    "jsap": (JSAP_DATA / "chat.jsap", f"SEPA's JSAP files (${DATA_VARIABLE}/jsap)"),
+}
+_SKIP_PREFIX = "missing: "
+
+
+def missing(requirement: str) -> NoReturn:
+    """Skip the current test for lack of `requirement`, a short noun phrase. In CI, fail it."""
+    __tracebackhide__ = True
+    if os.environ.get("CI"):
+        pytest.fail(f"CI must provide {requirement}", pytrace=False)
+    pytest.skip(_SKIP_PREFIX + requirement)
+
+
+def program(name: str) -> str:
+    """Return the path of a program that the current test needs."""
+    __tracebackhide__ = True
+    return shutil.which(name) or missing(f"the program {name}")
+
+
+def require_data(name: str) -> None:
+    """Check that the outside data set `name` is present. The mark `needs_data` calls this."""
+    __tracebackhide__ = True
+    landmark, description = _DATA_SETS[name]
+    if not landmark.is_file():
+        missing(description)
+
+
+def summarize_missing(skipped_reports: list[pytest.TestReport]) -> str | None:
+    """Build the line that names the missing requirements, or return None if nothing was missing."""
+    reasons = (report.longrepr[2] for report in skipped_reports if isinstance(report.longrepr, tuple))
+    counts = Counter(reason.partition(_SKIP_PREFIX)[2] for reason in reasons if _SKIP_PREFIX in reason)
+    if not counts:
+        return None
+    return f"NOT RUN: the tests that need {'; '.join(sorted(counts))}. See CONTRIBUTING.md."
