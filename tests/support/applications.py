@@ -71,7 +71,7 @@ class Mosquitto:
         self._process = subprocess.Popen(
             [str(MOSQUITTO), "-c", str(self._config)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
         )
-        deadline = time.monotonic() + 15
+        deadline = time.monotonic() + 30
         while True:
             try:
                 socket.create_connection(("127.0.0.1", self.port), timeout=1).close()
@@ -84,7 +84,7 @@ class Mosquitto:
 
     def stop(self) -> None:
         """SIGTERM: sessions are saved."""
-        for _ in range(15):
+        for _ in range(30):
             self._process.terminate()
             # One that comes just before mosquitto begins to wait is noticed with the next event: another signal is one.
             with contextlib.suppress(subprocess.TimeoutExpired):

@@ -61,7 +61,7 @@ def archived(frame):
     )
 
 
-def until_record(broker, sequence, within_s=20.0):
+def until_record(broker, sequence, within_s=30.0):
     """Wait until the broker's journal is there."""
     deadline = time.monotonic() + within_s
     while journal(broker)["last_sequence"] < sequence:

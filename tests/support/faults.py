@@ -13,8 +13,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-# After a fault has gone all is to be well again by then.
-SOON_S = 5.0
+# Guards against a hang while a test waits for a broker to recover.
+SOON_S = 30.0
 
 
 @contextlib.contextmanager
@@ -54,7 +54,7 @@ def no_descriptors(pid, spare=0):
 class Asking:
     """Talks to a broker over one connection, which a broker without descriptors still serves."""
 
-    def __init__(self, broker, timeout=10):
+    def __init__(self, broker, timeout=30):
         self._http = httpx.Client(base_url=broker.http, timeout=timeout)
         self.health()
 

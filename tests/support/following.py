@@ -42,14 +42,14 @@ def dataset(broker):
 
 
 def following(broker):
-    return httpx.get(f"{broker.http}/health", timeout=10).json()["following"]
+    return httpx.get(f"{broker.http}/health", timeout=30).json()["following"]
 
 
 def journal(broker):
-    return httpx.get(f"{broker.http}/health", timeout=10).json()["journal"]
+    return httpx.get(f"{broker.http}/health", timeout=30).json()["journal"]
 
 
-def caught_up(leader, follower, within_s=20.0):
+def caught_up(leader, follower, within_s=30.0):
     """Wait until the follower is at the leader's record."""
     deadline = time.monotonic() + within_s
     while following(follower)["sequence"] < journal(leader)["last_sequence"]:

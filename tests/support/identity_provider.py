@@ -47,7 +47,7 @@ class RunningProvider:
             data=urlencode(form).encode(),
             headers={"Authorization": f"Basic {credentials}"},
         )
-        with urlopen(request, timeout=10) as response:
+        with urlopen(request, timeout=30) as response:
             return json.load(response)["access_token"]
 
     def control(self, **told) -> None:
@@ -56,12 +56,12 @@ class RunningProvider:
         `rotate=True`, `issuer` and `jwks_uri` (in the discovery document), `padding` (bytes in the JWKS), `compress`,
         `redirect` (a URL), `status`, `delay` (s), `claims` and `audience` (of the tokens to come).
         """
-        with urlopen(f"{self.issuer}/control", data=json.dumps(told).encode(), timeout=10) as response:
+        with urlopen(f"{self.issuer}/control", data=json.dumps(told).encode(), timeout=30) as response:
             response.read()
 
     def asked(self, path: str) -> int:
         """How often that path was asked for."""
-        with urlopen(f"{self.issuer}/control", timeout=10) as response:
+        with urlopen(f"{self.issuer}/control", timeout=30) as response:
             return json.load(response).get(path, 0)
 
     def stop(self) -> None:

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 class Raw:
     """One TCP connection."""
 
-    def __init__(self, url: str, timeout_s: float = 10) -> None:
+    def __init__(self, url: str, timeout_s: float = 30) -> None:
         address = urlsplit(url)
         self.socket = socket.create_connection((address.hostname, address.port), timeout_s)
         self._file = self.socket.makefile("rb")

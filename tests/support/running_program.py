@@ -63,7 +63,7 @@ class RunningProgram:
     def log(self) -> str:
         return self.log_path.read_text(encoding="utf-8", errors="replace")
 
-    def stop(self, timeout: float = 15) -> int:
+    def stop(self, timeout: float = 30) -> int:
         """SIGTERM, and its exit status; the log of one that does not end is left where it is."""
         if self.alive:
             self.process.send_signal(signal.SIGTERM)

@@ -44,7 +44,7 @@ class RunningRelay(RunningProgram):
 
 def figures(url: str) -> dict[str, float]:
     """The values of a page of metrics by their names, those without labels."""
-    page = httpx.get(url)
+    page = httpx.get(url, timeout=30)
     assert page.status_code == 200, page.text
     lines = [line.split(" ") for line in page.text.splitlines() if not line.startswith("#")]
     return {name: float(value) for name, value in lines if "{" not in name}

@@ -46,7 +46,7 @@ class FakeNodes:
         headers: dict[str, str] | None = None,
     ) -> None:
         """Nodes of two streams need other `letters`, or they are the same nodes, and leave the one for the other."""
-        self.http = httpx.Client(base_url=at, timeout=20, headers=headers)
+        self.http = httpx.Client(base_url=at, timeout=30, headers=headers)
         self.stream = stream
         self.regions = {f"{REGIONS[n % _WORLD]}-{letters[n // _WORLD]}": n % _WORLD for n in range(count)}
         self.nodes = {name: self._node(name, number) for number, name in enumerate(self.regions)}

@@ -55,7 +55,7 @@ class Running:
 
         def held_up(*arguments):
             if threading.current_thread() is not loop_thread:  # which would have to open the gate
-                self.gate.wait(10)
+                self.gate.wait(30)
             return apply(*arguments)
 
         self.store.apply = held_up

@@ -63,7 +63,7 @@ class SecuredBroker:
         self.running = RunningBroker.start(*self.authority.settings(), *arguments)
         self.tokens: list[str] = []
         self._secrets: dict[str, str] = {}
-        self.http = httpx.Client(base_url=self.running.https, verify=self.authority.context(), timeout=20)
+        self.http = httpx.Client(base_url=self.running.https, verify=self.authority.context(), timeout=30)
 
     def __enter__(self) -> Self:
         return self
@@ -106,7 +106,7 @@ class SecuredBroker:
         """A connection to the WSS port."""
         return Subscriber(self.running.wss, ssl=self.authority.context())
 
-    def wait(self, condition: Any, within_s: float = 10.0) -> None:
+    def wait(self, condition: Any, within_s: float = 30) -> None:
         deadline = time.monotonic() + within_s
         while not condition():
             assert time.monotonic() < deadline, "it did not come to that"

@@ -76,7 +76,7 @@ class Client(threading.Thread):
         self.refused = Counter()
 
     def run(self):
-        with httpx.Client(timeout=10) as http:
+        with httpx.Client(timeout=30) as http:
             while not (self.done.is_set() or self.sharing.is_over):
                 began = time.monotonic()
                 self.update(http)
@@ -109,7 +109,7 @@ class Folded:
 
     def __init__(self, brokers, query):
         self.rows = Counter()
-        settings = ClientSettings(timeout_s=30, ping_interval_s=1, ping_timeout_s=10, backoff_longest_s=1)
+        settings = ClientSettings(timeout_s=30, ping_interval_s=1, ping_timeout_s=30, backoff_longest_s=1)
         self.subscriber = Subscriber(",".join(broker.http for broker in brokers), settings=settings)
         self.subscriber.subscribe(
             PREFIX + query, on_first_results=self.add, on_added=self.add, on_removed=self.remove

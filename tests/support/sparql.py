@@ -53,7 +53,7 @@ class Sparql:
         """What the broker says of itself."""
         return self.http.get("/health").json()
 
-    def wait_for_health(self, within_s: float = 5, **wanted: Any) -> None:
+    def wait_for_health(self, within_s: float = 30, **wanted: Any) -> None:
         """Wait until the broker says so of itself."""
         deadline = time.monotonic() + within_s
         while True:

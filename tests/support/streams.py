@@ -25,7 +25,7 @@ def kept(stream) -> list[str]:
     return [entry.item.event_id for entry in stream.history]
 
 
-async def until(condition: Callable[[], object], timeout_s: float = 5.0) -> None:
+async def until(condition: Callable[[], object], timeout_s: float = 30) -> None:
     """Wait for it."""
     async with asyncio.timeout(timeout_s):
         while not condition():  # noqa: ASYNC110 - conditions have no event

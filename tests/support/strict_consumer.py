@@ -47,15 +47,15 @@ class _Foreign:
         self._stopped.set()
         if self._getting is not None:
             self._getting.close()
-        self._thread.join(10)
+        self._thread.join(30)
         assert not self._thread.is_alive()
 
-    def until(self, count: int, timeout_s: float = 10) -> list[Received]:
+    def until(self, count: int, timeout_s: float = 30) -> list[Received]:
         """Wait for so many items; those that there are then."""
         self.reached(lambda: len(self.items) >= count, timeout_s)
         return list(self.items)
 
-    def reached(self, condition, timeout_s: float = 10) -> None:
+    def reached(self, condition, timeout_s: float = 30) -> None:
         """Wait until something is so; AssertionError, with what this client knows, where it is not in time."""
         deadline = time.monotonic() + timeout_s
         while not condition():

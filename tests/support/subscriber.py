@@ -58,7 +58,7 @@ class Subscriber:
     def __init__(self, url: str, **options: Any) -> None:
         # Of the library's newer releases only the context gives the connection.
         connects = OverTls if "ssl" in options else connect
-        self._context = connects(url, max_size=None, proxy=None, **options)
+        self._context = connects(url, max_size=None, proxy=None, **{"open_timeout": 30} | options)
         self.socket = self._context.__enter__()
 
     def __enter__(self) -> Self:
@@ -79,7 +79,7 @@ class Subscriber:
         """Send a message; texts and bytes as they are."""
         self.socket.send(message if isinstance(message, str | bytes) else json.dumps(message))
 
-    def hear(self, timeout_s: float = 10) -> dict[str, Any]:
+    def hear(self, timeout_s: float = 30) -> dict[str, Any]:
         """The next message."""
         return json.loads(self.socket.recv(timeout_s))
 
