@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
-from support.own_time import own_time
 from support.requirements import JSAP_DATA, W3C_DATA
 from support.sparql_strategies import queries, updates
 from support.worst_texts import EXPRESSIONS, GROUPS, JOINS, OPERATORS, TERMS, TOGETHER, as_query, as_update
@@ -20,36 +19,26 @@ from triplewire.broker.sparql.guard import Counter, _check, check_query, check_u
 LIMITS = LimitsConfig()
 
 
-@pytest.fixture
-def refused_by(is_alone):
-    """Tells the error; on the machine alone, it takes no longer than a request may wait for another."""
-
-    def refuse(check, text):
-        times = []
-        while not times or (is_alone and min(times) >= 0.1):
-            assert len(times) < 3, times  # the best of three
-            with own_time() as took_s:
-                with pytest.raises(QueryTooComplex) as caught:
-                    check(text, LIMITS)
-                times.append(took_s())
-        assert (caught.value.status, caught.value.code) == (400, "too_complex")
-        return str(caught.value)
-
-    return refuse
+def refused_by(check, text):
+    """Assert that `check` refuses `text` as too complex, and return the error message."""
+    with pytest.raises(QueryTooComplex) as caught:
+        check(text, LIMITS)
+    assert (caught.value.status, caught.value.code) == (400, "too_complex")
+    return str(caught.value)
 
 
 @pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
 @pytest.mark.parametrize(
     "family", [*EXPRESSIONS.values(), *GROUPS.values(), *TERMS.values()], ids=[*EXPRESSIONS, *GROUPS, *TERMS]
 )
-def test_what_nests_5000_deep_is_refused(check, around, family, refused_by):
+def test_what_nests_5000_deep_is_refused(check, around, family):
     """Oxigraph would overflow its stack and end the process."""
     refused_by(check, around(family(5000)))
 
 
 @pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
 @pytest.mark.parametrize("family", OPERATORS.values(), ids=OPERATORS)
-def test_chains_of_20000_are_refused(check, around, family, refused_by):
+def test_chains_of_20000_are_refused(check, around, family):
     """They are as deep a tree, though nothing nests in the text."""
     refused_by(check, around(family(20_000)))
 
@@ -57,7 +46,7 @@ def test_chains_of_20000_are_refused(check, around, family, refused_by):
 @pytest.mark.parametrize(("check", "around"), [(check_query, as_query), (check_update, as_update)])
 @pytest.mark.parametrize("family", JOINS.values(), ids=JOINS)
 @pytest.mark.parametrize("patterns", [160, 320])
-def test_many_joins_are_refused(check, around, family, patterns, refused_by):
+def test_many_joins_are_refused(check, around, family, patterns):
     """They would be planned for seconds or minutes, and nobody could stop it."""
     refused_by(check, around(family(patterns)))
 
@@ -86,7 +75,7 @@ def test_many_scopes_together_are_refused(check, around, family):
     ],
     ids=lambda text: text[:40],
 )
-def test_updates_have_traps_of_their_own(text, refused_by):
+def test_updates_have_traps_of_their_own(text):
     """In data, in templates and in later operations."""
     refused_by(check_update, text)
 
@@ -104,7 +93,7 @@ def test_updates_have_traps_of_their_own(text, refused_by):
     ],
     ids=lambda text: text[:40],
 )
-def test_queries_of_other_forms_are_refused_too(text, refused_by):
+def test_queries_of_other_forms_are_refused_too(text):
     """Whatever is made of the solutions."""
     refused_by(check_query, text)
 
@@ -118,7 +107,7 @@ def test_a_query_is_bounded_in_length():
     check_update(text, LIMITS)
 
 
-def test_an_error_names_its_setting(refused_by):
+def test_an_error_names_its_setting():
     """So that one who may can allow more."""
     told = {
         "nesting": refused_by(check_query, as_query(EXPRESSIONS["parentheses"](5000))),
@@ -170,9 +159,10 @@ def test_what_people_write_passes(body):
     ],
     ids=["data", "operations", "template", "modifications"],
 )  # fmt: skip
-def test_large_updates_pass(text, check_cost):
-    """Their size alone is no danger."""
-    check_cost(lambda size: check_update(text(size), LIMITS), 10_000, within_s=1.0)
+@pytest.mark.slow
+def test_large_updates_pass(text):
+    """Size alone is no reason to refuse an update. Quadratic work would hit the test timeout."""
+    check_update(text(50_000), LIMITS)
 
 
 def sparql_of(document):
@@ -233,7 +223,7 @@ def test_the_short_way_lets_nothing_pass_that_the_long_way_would_not(family):
 
 
 @pytest.mark.parametrize("check", [check_query, check_update])
-def test_declarations_are_no_operators(check, refused_by):
+def test_declarations_are_no_operators(check):
     """However many there are; the IRIs of DESCRIBE are joined, with declarations before them or without."""
     declarations = " ".join(f"PREFIX p{number}: <http://x/{number}>" for number in range(3000))
     check(f"{declarations} DELETE WHERE {{ ?s p1:p ?o }}", LIMITS)
@@ -269,7 +259,7 @@ def test_a_remembered_verdict_is_that_of_the_text(text, most):
         assert verdict(_check, other, limits) == counted, other
 
 
-def test_brackets_where_an_iri_could_be_are_counted_each_time(refused_by):
+def test_brackets_where_an_iri_could_be_are_counted_each_time():
     """Oxigraph reads `1<((2))&&3>0` as two comparisons: what is in it is not the same for all texts of a shape."""
     around = "SELECT * {{ ?s ?p ?o FILTER(1<{0}2{1}&&3>0) }}".format
     for _ in range(2):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import sys
-import time
 from itertools import pairwise
 
 import pyoxigraph
@@ -209,20 +208,16 @@ def test_comments_between_terminals_change_no_update(text):
 @pytest.mark.parametrize(
     "text",
     [
-        '"' + '\\"' * 100_000, "'''" + "\\'" * 100_000, "'" * 99_999, "a-" * 100_000, "a." * 100_000 + ";",
-        "<" + "\\u00000000" * 20_000, "<a" * 100_000, ":a" + "." * 100_000, "\n" * 100_000 + "a", "1" * 100_000,
-        "SELECT" * 30_000, "@a-" * 50_000, "_:a" * 50_000, "#" * 100_000, '""""' * 50_000, "a:%4" * 40_000,
+        '"' + '\\"' * 300_000, "'''" + "\\'" * 300_000, "'" * 499_999, "a-" * 300_000, "a." * 300_000 + ";",
+        "<" + "\\u00000000" * 200_000, "<a" * 300_000, ":a" + "." * 500_000, "\n" * 1_000_000 + "a", "1" * 1_000_000,
+        "SELECT" * 150_000, "@a-" * 200_000, "_:a" * 200_000, "#" * 1_000_000, '""""' * 200_000, "a:%4" * 200_000,
     ],
     ids=lambda text: repr(text[:8]),
 )  # fmt: skip
 @pytest.mark.slow
-def test_a_text_costs_no_more_than_its_length(text, check_cost):
-    """Hundreds of kilobytes that begin something and never end it take a moment."""
-
-    def read(size):
-        assert sum(1 for _ in tokens(text[: size - 1] + text[-1])) <= size
-
-    check_cost(read, len(text), within_s=1.0)
+def test_a_text_costs_no_more_than_its_length(text):
+    """Each text starts a token and never ends it. Quadratic work would hit the test timeout."""
+    assert sum(1 for _ in tokens(text)) <= len(text)
 
 
 @pytest.mark.parametrize(("name", "is_one"), [("x", True), ("1", True), ("é_·", True), ("", False), ("a-b", False), ("a b", False), ("·a", False)])  # fmt: skip
@@ -372,11 +367,9 @@ def test_long_texts_have_no_shape():
     "piece",
     ["'''\\", '"', "'''\\'", '"a\n', "<a", "<a\\u", "^^<", "#", "1", " 1", " 1.", " +", " 1e", "PREFIX "],
 )
-def test_a_shape_costs_no_more_than_its_text(piece):
-    """What begins a constant and never ends it."""
-    started = time.process_time()
+def test_a_shape_is_found_without_runaway_backtracking(piece):
+    """Each text starts a constant and never ends it. Exponential work would hit the test timeout."""
     shape((piece * 4096)[:4096])
-    assert time.process_time() - started < 0.05
 
 
 @given(

@@ -92,9 +92,9 @@ def test_lines_remain():
     ],
     ids=["comments", "semicolons", "prefixes"],
 )
-def test_a_text_costs_no_more_than_its_length(text, check_cost):
-    """Semicolons in comments, and one prefix declared again and again."""
-    check_cost(lambda size: with_one_prologue(text(size)), 50_000, within_s=0.5)
+def test_a_text_costs_no_more_than_its_length(text):
+    """Quadratic work on these texts would hit the test timeout."""
+    assert "INSERT DATA" in with_one_prologue(text(300_000))
 
 
 def test_a_prefix_may_be_declared_again_and_again():
@@ -154,10 +154,6 @@ def test_an_iri_that_is_none_stays():
     assert "PREFIX a: <http://[> PREFIX b: <//[>" in made.text
 
 
-def test_a_long_name_costs_no_more_than_its_length(check_cost):
-    """Though its ends are looked up too."""
-
-    def look_up(size):
-        assert prologue().used_by(tokens(f"{'a' * size}:b")) == ""
-
-    check_cost(look_up, 1_000_000, within_s=0.5)
+def test_a_long_name_costs_no_more_than_its_length():
+    """Looking up every suffix of the name would hit the test timeout."""
+    assert prologue().used_by(tokens(f"{'a' * 3_000_000}:b")) == ""

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 import pyoxigraph
 import pytest
 from hypothesis import HealthCheck, given, settings
@@ -189,10 +187,9 @@ def test_the_answer_is_the_same_but_for_the_order_of_its_columns(data, text):
 
 
 def test_white_space_costs_no_more_than_its_length():
-    """5 kilobytes of it take milliseconds."""
-    started = time.process_time()
-    ordered("SELECT" + " " * 5000 + "?x {}")
-    assert time.process_time() - started < 0.2
+    """Quadratic work on this text would hit the test timeout."""
+    text = "SELECT" + " " * 1_000_000 + "?x {}"
+    assert ordered(text) == text
 
 
 @pytest.mark.parametrize(

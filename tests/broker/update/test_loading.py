@@ -5,6 +5,8 @@ from __future__ import annotations
 import socket
 import threading
 import time
+from itertools import count
+from types import SimpleNamespace
 
 import pytest
 from pyoxigraph import BlankNode, Literal, NamedNode
@@ -129,26 +131,24 @@ def test_nobody_is_there(url):
 
 def test_its_time_is_bounded(monkeypatch):
     """Also where a byte comes now and then: a load holds up the updates behind it."""
-    monkeypatch.setattr(loading, "_TIMEOUT_S", 0.4)
+    monkeypatch.setattr(loading, "time", SimpleNamespace(monotonic=count(step=5).__next__))
     server = socket.create_server(("127.0.0.1", 0))
 
     def drip():
         client, _ = server.accept()
         with client:
             client.recv(65536)
-            client.sendall(b"HTTP/1.1 200 OK\r\nContent-Type: text/turtle\r\nContent-Length: 100\r\n\r\n")
+            client.sendall(b"HTTP/1.1 200 OK\r\nContent-Type: text/turtle\r\nContent-Length: 100000\r\n\r\n")
             try:
-                for _ in range(100):
+                while True:  # the document would take longer than the test timeout
                     client.sendall(b" ")
                     time.sleep(0.05)
             except OSError:
                 pass  # the other side has left
 
-    thread = threading.Thread(target=drip)
+    thread = threading.Thread(target=drip, daemon=True)
     thread.start()
-    started = time.monotonic()
     with pytest.raises(RequestError, match="too long"):
         load_document(f"http://127.0.0.1:{server.getsockname()[1]}/", LIMITS)
-    assert time.monotonic() - started < 2
     thread.join()
     server.close()

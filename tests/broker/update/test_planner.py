@@ -167,14 +167,10 @@ def test_what_oxigraph_refuses_is_refused_in_its_words(text):
         ("INSERT DATA {", "} ", "x"),
     ],
 )
-def test_a_text_costs_no_more_than_its_length(start, piece, end, check_cost):
-    """What looks like plain data for long, and is none."""
-
-    def refuse(size):
-        with pytest.raises(SyntaxError):
-            changed_by(Update(start + piece * size + end))
-
-    check_cost(refuse, 50_000, within_s=0.5)
+def test_a_text_costs_no_more_than_its_length(start, piece, end):
+    """Each text looks like plain data until its end. Quadratic work would hit the test timeout."""
+    with pytest.raises(SyntaxError):
+        changed_by(Update(start + piece * 500_000 + end))
 
 
 @pytest.mark.parametrize(
@@ -188,10 +184,11 @@ def test_a_text_costs_no_more_than_its_length(start, piece, end, check_cost):
 )
 @pytest.mark.parametrize("name", ["p", "p" * 70], ids=["short", "long"])
 @pytest.mark.slow
-def test_thousands_of_operations_and_prefixes(text, name, check_cost):
+def test_thousands_of_operations_and_prefixes(text, name):
     """Each operation is read with the declarations that it uses, not with all of them."""
-    operations = [text.format(name=name, number=number) for number in range(4000)]
-    check_cost(lambda size: changed_by(Update(" ; ".join(operations[:size]))), 4000, within_s=3)
+    operations = [text.format(name=name, number=number) for number in range(10_000)]
+    added = changed_by(Update(" ; ".join(operations))) - after("")
+    assert len(added) == (len(operations) if "INSERT DATA" in text else 0)
 
 
 def test_a_planner_remembers_no_constants():

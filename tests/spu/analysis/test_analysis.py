@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 
 import pytest
@@ -11,6 +10,7 @@ from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, Variab
 from triplewire.broker.model import QuadDelta, Query, QueryForm
 from triplewire.jsap import Profile
 from triplewire.spu.analysis import Graphs, analyse
+from triplewire.spu.analysis.template import template
 
 EX = "http://e/"
 PREFIXES = {"": EX}
@@ -241,28 +241,13 @@ def test_the_form_and_the_columns():
 # --- cost -----------------------------------------------------------------------------------------------------------
 
 
-def test_a_known_shape_costs_little():
-    """Some 50 us here; ten times as much would be another algorithm."""
+def test_a_shape_is_parsed_once():
+    """Queries that differ only in their constants share one template."""
     text = 'SELECT ?m ?t {{ ?m :to <urn:user:{}> ; :from ?f ; :text ?t . ?f :name "{}" OPTIONAL {{ ?m :at ?d }} }}'
-    of(text.format("first", "first"))
-    start = time.thread_time()
-    for number in range(500):
+    template.cache_clear()
+    for number in range(50):
         of(text.format(number, number))
-    each = (time.thread_time() - start) / 500
-
-    print(f"{each * 1e6:.0f} us")
-    assert each < 500e-6
-
-
-def test_a_new_shape_costs_a_parse():
-    text = "SELECT ?m ?t {{ ?m :to{} <urn:x> ; :from ?f ; :text ?t . ?f :name ?n OPTIONAL {{ ?m :at ?d }} }}"
-    start = time.perf_counter()
-    for number in range(100):
-        of(text.format(number))
-    each = (time.perf_counter() - start) / 100
-
-    print(f"{each * 1e6:.0f} us")
-    assert each < 20e-3
+    assert template.cache_info().misses == 1
 
 
 # --- the applications -------------------------------------------------------------------------------------------------

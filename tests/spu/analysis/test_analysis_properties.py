@@ -1,7 +1,7 @@
 """What the analysis promises, over any data, queries and changes; the store is the judge.
 
-Each example is a query, a few datasets and many small exact changes of each.  `counted` tells how many of each kind
-were seen.
+Each example is a query, a few datasets and many small exact changes of each. `COUNTED` records how many of each
+kind were seen.
 """
 
 from __future__ import annotations
@@ -391,7 +391,6 @@ RELAXED = settings(
 )
 
 
-@pytest.mark.timeout(600)
 @RELAXED
 @given(st.one_of(queries, more, more, more), datasets, st.booleans(), st.integers(0, 2**32))
 @example(
@@ -404,8 +403,8 @@ RELAXED = settings(
     False,
     0,
 )
-def test_what_changes_an_answer_is_met_and_keyed(text, dataset, union, seed):
-    """Occurrences, keys, restricted evaluation and lifting, over random data."""
+def check_random_queries(text, dataset, union, seed):
+    """Check occurrences, keys, restricted evaluation and lifting on random data."""
     draw = random.Random(seed)
     query = Query(text, *dataset)
     union = union and draw.random() < 0.3
@@ -425,18 +424,13 @@ def test_what_changes_an_answer_is_met_and_keyed(text, dataset, union, seed):
             COUNTED["unanswerable"] += 1
 
 
-@pytest.fixture(scope="module", autouse=True)
-def counted():
-    """How much was tried; shown with `-s`."""
+@pytest.mark.hypothesis
+@pytest.mark.timeout(600)
+def test_what_changes_an_answer_is_met_and_keyed():
+    """The analysis is sound on random queries, and the examples exercise each of its promises."""
     COUNTED.clear()
-    yield
-    print("\n", dict(COUNTED))
-
-
-def test_so_many_pairs_were_tried():
-    """The random test has seen what it is there for."""
-    if not COUNTED:
-        pytest.skip("the random test has not run")
+    check_random_queries()
+    print(dict(COUNTED))
     assert COUNTED["pairs"] >= examples(20_000)
     assert COUNTED["pairs changed"] >= examples(1_000)
     assert COUNTED["pairs keyed"] >= examples(1_000)
@@ -449,7 +443,8 @@ def test_so_many_pairs_were_tried():
 # --- the W3C's queries --------------------------------------------------------------------------------------------
 
 CASES = [case for case in cases("QueryEvaluationTest", "CSVResultFormatTest") if "/service/" not in case.name]
-W3C_UNKNOWN = Counter()
+# Oxigraph accepts `true` and `false` in lower case only.
+REFUSED_BY_THE_STORE = {"sparql10/expr-builtin/case-insensitive-booleans"}
 
 
 def world_of(case) -> World:
@@ -482,22 +477,24 @@ def test_the_suites_queries_are_understood_soundly(case):
     """On their own data, with random changes of it."""
     world = world_of(case)
     query = Query(case.text)
-    try:
-        world.bag(query)
-    except (SyntaxError, RuntimeError, ValueError) as error:
-        pytest.skip(f"the store refuses it: {error!s:.80}")
+    if case.name in REFUSED_BY_THE_STORE:
+        with pytest.raises(SyntaxError):
+            world.bag(query)
+        return
+    world.bag(query)  # `check` passes over a query that the store cannot evaluate
     draw = random.Random(case.name)
     there = sorted(world.quads, key=str) or POOL
     mixed = [draw.choices(there, k=4) for _ in range(60)]
     pool = sorted({Quad(a.subject, b.predicate, c.object, d.graph_name) for a, b, c, d in mixed}, key=str)
     check(world, query, draw, 12, pool)
-    found = analyse(query, case.sparql, {})
-    if found._template is None:
-        W3C_UNKNOWN[case.name + " " + found.wellness[0]] += 1
 
 
+@pytest.mark.slow
 @pytest.mark.needs_data("w3c")
-def test_few_of_the_suites_queries_are_not_understood():
-    """Those that are not stand here."""
-    print(len(CASES), *W3C_UNKNOWN, sep="\n")
-    assert len(W3C_UNKNOWN) <= 5
+def test_all_of_the_suites_queries_are_understood():
+    """No query that the store accepts makes the analysis fall back to assuming nothing."""
+    accepted = [case for case in CASES if case.name not in REFUSED_BY_THE_STORE]
+    assert accepted
+    assert [
+        case.name for case in accepted if analyse(Query(case.text), case.sparql, {})._template is None
+    ] == []

@@ -153,17 +153,14 @@ def test_many_keys_at_once():
     assert message.delta.removed.total() == 500
 
 
-def test_many_rows_of_one_update_cost_no_more_than_their_number(check_cost):
-    """A file is loaded while somebody follows all of it."""
-
-    def load(count):
-        core = Core(embedded(), Subscriptions(LimitsConfig(), analyse=ANALYSE))
-        core.handle(Subscribe(Query(f"{PROLOGUE} SELECT ?s ?o {{ ?s :p ?o }}"), 1))
-        numbers = ",".join(map(str, range(count)))
-        ((_, message),) = core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :s :p {numbers} }}")).messages
-        assert message.delta.added.total() == count
-
-    check_cost(load, 50_000, 5)
+@pytest.mark.slow
+def test_many_rows_of_one_update_cost_no_more_than_their_number():
+    """One update adds many rows to a subscription. Quadratic work would hit the test timeout."""
+    core = Core(embedded(), Subscriptions(LimitsConfig(), analyse=ANALYSE))
+    core.handle(Subscribe(Query(f"{PROLOGUE} SELECT ?s ?o {{ ?s :p ?o }}"), 1))
+    numbers = ",".join(map(str, range(100_000)))
+    ((_, message),) = core.handle(Update(f"{PROLOGUE} INSERT DATA {{ :s :p {numbers} }}")).messages
+    assert message.delta.added.total() == 100_000
 
 
 def test_rows_that_differ_in_what_is_not_shown_cancel_each_other():

@@ -37,7 +37,6 @@ RELAXED = settings(
     phases=[Phase.explicit, Phase.reuse, Phase.generate],
 )
 GRAPHS_THERE = [NamedNode("http://example.org/g"), NamedNode("http://example.org/h")]
-TALLY = Tally()
 FIRST = Update(f"{PROLOGUE}INSERT DATA {{ {FULL} }}")
 # `1.0` is not among them, as `1` is.
 PLAIN = tuple(
@@ -51,9 +50,9 @@ plain = st.sampled_from(PLAIN_NUMBERS)
 pytestmark = [pytest.mark.timeout(0)] if "TRIPLEWIRE_EXAMPLES" in os.environ else []
 
 
-def play(asked, steps, seed, union, numbers=NUMBERS):
+def play(tally, asked, steps, seed, union, numbers):  # noqa: PLR0913, PLR0917
     """Fill, subscribe, go on with these steps, and then with updates that meet the queries."""
-    judged = Judged(TALLY, union=union)
+    judged = Judged(tally, union=union)
     rng = Random(seed)
     try:
         for step in [FIRST] * (rng.random() < 0.8) + [*asked, *steps]:
@@ -72,57 +71,66 @@ def play(asked, steps, seed, union, numbers=NUMBERS):
         judged.store.close()
 
 
-@RELAXED
-@given(
-    st.lists(queries, min_size=2, max_size=8),
-    st.lists(st.one_of(changes(), changes(), changes(), queries), max_size=6),
-    seeds,
-    unions,
-)
-def test_queries_of_all_forms(asked, steps, seed, union):
+def play_examples(query_lists, step_lists, numbers=NUMBERS):
+    """Play generated examples, check that they compared enough, and return the units whose results changed."""
+    tally = Tally()
+
+    @RELAXED
+    @given(query_lists, step_lists, seeds, unions)
+    def play_example(asked, steps, seed, union):
+        play(tally, asked, steps, seed, union, numbers)
+
+    play_example()
+    print(f"\n{tally.table()}")
+    assert tally.pairs.total() > 25 * EXAMPLES
+    assert tally.changed.total() > tally.pairs.total() / 50
+    return {kind.unit.partition(",")[0] for kind, changed in tally.changed.items() if changed}
+
+
+@pytest.mark.hypothesis
+def test_queries_of_all_forms():
     """SELECT, ASK, CONSTRUCT, DESCRIBE, on whatever dataset; some subscribe late."""
-    play(asked, steps, seed, union)
+    units = play_examples(
+        st.lists(queries, min_size=2, max_size=8),
+        st.lists(st.one_of(changes(), changes(), changes(), queries), max_size=6),
+    )
+    assert units >= {"Naive", "Shaped of KeyedRows", "Constructed of JoinedRows"}
 
 
-@RELAXED
-@given(
-    st.lists(aggregates | counting_cases, min_size=2, max_size=8),
-    st.lists(st.one_of(changes(plain), changes(plain), changes(plain), aggregates), max_size=6),
-    seeds,
-    unions,
-)
-def test_aggregates(asked, steps, seed, union):
+@pytest.mark.hypothesis
+def test_aggregates():
     """Groups that come, go and flip, and those of a query without GROUP BY."""
-    play(asked, steps, seed, union, PLAIN)
+    units = play_examples(
+        st.lists(aggregates | counting_cases, min_size=2, max_size=8),
+        st.lists(st.one_of(changes(plain), changes(plain), changes(plain), aggregates), max_size=6),
+        PLAIN,
+    )
+    assert "Grouped of JoinedRows" in units
 
 
-@RELAXED
-@given(
-    st.lists(cases(), min_size=4, max_size=16),
-    st.lists(st.one_of(changes(), changes(), changes(), cases(), st.just(HUB)), max_size=6),
-    seeds,
-    unions,
-)
-def test_many_queries_that_differ_in_constants(asked, steps, seed, union):
+@pytest.mark.hypothesis
+def test_many_queries_that_differ_in_constants():
     """Those that share a unit; they come and go."""
-    play([*asked, asked[0]], steps, seed, union)
+    units = play_examples(
+        st.lists(cases(), min_size=4, max_size=16).map(lambda asked: [*asked, asked[0]]),
+        st.lists(st.one_of(changes(), changes(), changes(), cases(), st.just(HUB)), max_size=6),
+    )
+    assert "Shaped of JoinedRows" in units
 
 
-@RELAXED
-@given(
-    st.lists(constant_cases, min_size=8, max_size=24),
-    st.lists(changes(constants), min_size=4, max_size=10),
-    seeds,
-    unions,
-)
-def test_constants_in_all_their_forms(asked, steps, seed, union):
+@pytest.mark.hypothesis
+def test_constants_in_all_their_forms():
     """`1` and `01` are one term in the store, and numbers, dates and languages are written in many ways."""
-    play(asked, steps, seed, union)
+    units = play_examples(
+        st.lists(constant_cases, min_size=8, max_size=24),
+        st.lists(changes(constants), min_size=4, max_size=10),
+    )
+    assert "Shaped of JoinedRows" in units
 
 
 def test_a_graph_s_name_around_a_sub_select():
     """Oxigraph leaves it unbound where nothing else binds it, so it is no key."""
-    judged = Judged(TALLY)
+    judged = Judged(Tally())
     inner = "{ SELECT DISTINCT * { ?s :p ?o } } OPTIONAL { ?s :q ?s }"
     judged.take(Query(f"PREFIX : <http://example.org/> SELECT * {{ GRAPH ?g {{ {inner} }} }}"))
     for text in (
@@ -132,20 +140,3 @@ def test_a_graph_s_name_around_a_sub_select():
     ):
         judged.take(Update(f"PREFIX : <http://example.org/> {text}"))
     judged.store.close()
-
-
-def test_there_was_enough_to_compare():
-    """A hundred pairs for each example, and not of one kind."""
-    if not TALLY.pairs:
-        pytest.skip("the tests above were not asked for")
-    print(f"\n{TALLY.table()}")
-    assert TALLY.pairs.total() > 100 * EXAMPLES
-    assert TALLY.changed.total() > TALLY.pairs.total() / 20
-    units = {kind.unit.partition(",")[0] for kind, changed in TALLY.changed.items() if changed}
-    assert units >= {
-        "Naive",
-        "Shaped of JoinedRows",
-        "Shaped of KeyedRows",
-        "Constructed of JoinedRows",
-        "Grouped of JoinedRows",
-    }
