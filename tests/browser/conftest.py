@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 
 import pytest
-from playwright.sync_api import sync_playwright
+from playwright.sync_api import expect, sync_playwright
 from support.pages import opened
+from support.requirements import missing
 
 from triplewire.gates.web.assets import assets
 
@@ -22,13 +22,15 @@ QUIET = [
     "--disable-sync",
 ]
 
+# The default of 5 s is too short for a busy machine.
+expect.set_options(timeout=30_000)
+
 
 @pytest.fixture(scope="module")
 def browser():
     """One headless Chromium; for no longer than a module, as its event loop stands in the way of the tests that have their own."""
-    if CHROMIUM is None and not os.environ.get("CI"):
-        pytest.skip("Chromium is not installed")
-    assert CHROMIUM is not None, "CI must have Chromium"
+    if CHROMIUM is None:
+        missing("the program chromium")
     with sync_playwright() as playwright:
         chromium = playwright.chromium.launch(executable_path=CHROMIUM, args=QUIET)
         yield chromium

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import shutil
 import subprocess
 import threading
 import time
@@ -13,13 +11,15 @@ from pathlib import Path
 
 import pyoxigraph as ox
 import pytest
-from support.running import RunningBroker
+from support.faults import until
+from support.requirements import program
+from support.running import RunningBroker, free_port
 
 from triplewire.clients import ClientSettings, Iri, connect
 
 pytestmark = pytest.mark.slow
 MODULE = Path(__file__).parents[2] / "gates" / "web" / "client" / "triplewire.js"
-QUICK = ClientSettings(timeout_s=20, backoff_first_s=0.02, backoff_longest_s=0.2)
+QUICK = ClientSettings(backoff_first_s=0.02, backoff_longest_s=0.2)
 QUERY = "SELECT ?n ?v { ?n <urn:v> ?v }"
 SET = "DELETE { ?n <urn:v> ?old } INSERT { ?n <urn:v> ?v } WHERE { OPTIONAL { ?n <urn:v> ?old } }"
 # What the store shows, and what the changes add up to
@@ -37,13 +37,9 @@ FOLLOW = """
 
 def node(text):
     """A program of Node's that has the module."""
-    program = shutil.which("node")
-    if program is None and not os.environ.get("CI"):
-        pytest.skip("Node.js is not installed")
-    assert program is not None, "CI must have Node.js"
     whole = f"import {{ Iri, Triplewire, sparql }} from {json.dumps(MODULE.as_uri())};\n{text}"
     return subprocess.Popen(
-        [program, "--experimental-websocket", "--input-type=module", "-e", whole],
+        [program("node"), "--experimental-websocket", "--input-type=module", "-e", whole],
         stdout=subprocess.PIPE,
         text=True,
     )
@@ -75,31 +71,30 @@ def through_restarts(shown, broker, port, start):
 def kept(tmp_path):
     """A broker whose dataset outlives it, its port, and how it is started again."""
     start = ("--data", str(tmp_path / "data"))
-    broker = RunningBroker.start(*start, memory=False)
-    return broker, broker.http.rpartition(":")[2], start
+    port = str(free_port())
+    return RunningBroker.start("--http-port", port, *start, memory=False), port, start
 
 
-@pytest.mark.slow
 def test_node_has_the_rows_of_the_python_client(kept):
     """Over restarts and kills."""
     broker, port, start = kept
-    program = node(
+    process = node(
         f"const URL = {json.dumps(broker.http)}, QUERY = {json.dumps(QUERY)};\n{FOLLOW}"
         "setInterval(() => console.log(JSON.stringify(shown)), 50);"
     )
     said = deque(maxlen=1)
-    reader = threading.Thread(target=lambda: said.extend(program.stdout))
+    reader = threading.Thread(target=lambda: said.extend(process.stdout))
     reader.start()
     try:
+        until(lambda: said)
         through_restarts(lambda: json.loads(said[0]), broker, port, start)
     finally:
-        program.kill()
-        program.wait()
+        process.kill()
+        process.wait()
         reader.join()
-        program.stdout.close()
+        process.stdout.close()
 
 
-@pytest.mark.slow
 def test_a_browser_has_the_rows_of_the_python_client(browser, kept):
     """With the module as the broker serves it, on a page from elsewhere."""
     broker, port, start = kept
@@ -153,7 +148,7 @@ def test_a_busy_broker_is_asked_again_for_all(browser, broker):
 
 def test_values_are_terms_whatever_is_in_them(broker):
     """And come back as they went, by queries and updates; an error is the broker's own."""
-    program = node(
+    process = node(
         f"const broker = new Triplewire({json.dumps(broker.http)});"
         """
         const values = ['" } ; DROP ALL #', "a\\\\\\n\\r\\t\\u0001'", 5, 21.5, 1e300, true, 2n ** 70n, new Date(0)];
@@ -169,7 +164,7 @@ def test_values_are_terms_whatever_is_in_them(broker):
         console.log(JSON.stringify({ same, boolean, wrong, refused, texts }));
         """
     )
-    output, _ = program.communicate(timeout=60)
+    output, _ = process.communicate(timeout=60)
     said = json.loads(output)
     assert {name: said[name] for name in ("same", "boolean", "wrong", "refused")} == {
         "same": True, "boolean": True, "wrong": 400, "refused": "TypeError"

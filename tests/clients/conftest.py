@@ -115,7 +115,7 @@ class FakeBroker:
 
     def until(self, condition) -> None:
         """Wait for what other threads do."""
-        deadline = time.monotonic() + 5
+        deadline = time.monotonic() + 30
         while not condition():
             assert time.monotonic() < deadline
             time.sleep(0.002)

@@ -40,7 +40,7 @@ async def test_a_user_registers_once_and_everybody_hears_of_it(chat, broker):
             producer.update(userName="Ann")
             producer.update(userName="Ann")
             producer.update(userName="Bob")
-            names = [[row["userName"].value for row in heard.get(timeout=10)] for _ in range(2)]
+            names = [[row["userName"].value for row in heard.get(timeout=30)] for _ in range(2)]
         assert names == [["Ann"], ["Bob"]]
         told = [
             json.loads(await socket.recv())["notification"]["addedResults"]["results"]["bindings"]

@@ -13,7 +13,6 @@ SHEET = ".sheet:not([hidden])"  # the query that is shown, with its answer
 def opened(browser, url, tab="", *, expected=(), **settings):
     """A tab of its own at `url`; what is wrong in it but the `expected` fails when it is closed."""
     context = browser.new_context(**settings)
-    context.set_default_timeout(15_000)
     page = context.new_page()
     problems = []
     host = url.rpartition(":")[0].partition("//")[2]

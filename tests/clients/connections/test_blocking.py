@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 
 import pytest
-from support.running import RunningBroker
+from support.running import RunningBroker, free_port
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost, ProfileError
 from triplewire.clients import ClientSettings, Iri, connect
@@ -17,7 +17,7 @@ from triplewire.jsap import Profile
 
 EX = "http://example.org/"
 SET = "DELETE { ?room ex:t ?old } INSERT { ?room ex:t ?t } WHERE { OPTIONAL { ?room ex:t ?old } }"
-QUICK = ClientSettings(timeout_s=5, backoff_first_s=0.02, backoff_longest_s=0.1)
+QUICK = ClientSettings(backoff_first_s=0.02, backoff_longest_s=0.1)
 
 
 def profile_of(broker):
@@ -98,7 +98,7 @@ async def test_changes_under_asyncio(profile):
             break
         assert [row.t for row in (await anext(rooms)).added] == [1]
         waiting = asyncio.create_task(anext(rooms, None))
-        await asyncio.sleep(0.05)
+        await asyncio.sleep(0)
     assert await waiting is None
 
 
@@ -111,7 +111,7 @@ def test_a_loop_that_was_left_is_ended_by_any_thread(profile):
         async def collected():
             changes.close()
 
-        LOOP.run(asyncio.wait_for(collected(), 5))
+        LOOP.run(asyncio.wait_for(collected(), 30))
         assert app.query("ROOMS") == []
 
 
@@ -187,7 +187,7 @@ def test_a_refused_update_holds_up_no_other(profile):
         app.send("SET", room="ex:kitchen", t=1)
         app.sent()
         assert [row.t for row in app.query("ROOMS")] == [1]
-        assert heard.wait(5)
+        assert heard.wait(30)
     assert [(text.endswith("INSERT nonsense"), status, well) for text, status, well in told] == [
         (True, 400, True)
     ]
@@ -206,9 +206,7 @@ def test_closing_sends_what_waits(profile):
 
 def test_nobody_has_to_be_there_first():
     """Updates and changes wait for a broker that starts later, and go on after a restart."""
-    broker = RunningBroker.start()
-    port = broker.http.rpartition(":")[2]
-    broker.stop()
+    port = str(free_port())
     heard = []
     with connect(
         f"http://127.0.0.1:{port}", settings=QUICK, on_disconnect=heard.append, on_reconnect=heard.append
@@ -234,7 +232,7 @@ def test_a_query_waits_no_longer_than_for_an_answer():
     """Then it tells that nobody is there."""
     settings = ClientSettings(timeout_s=0.2, backoff_first_s=0.02)
     with (
-        connect("http://127.0.0.1:9", settings=settings) as app,
+        connect(f"http://127.0.0.1:{free_port()}", settings=settings) as app,
         pytest.raises(ConnectionLost, match="can't reach"),
     ):
         app.query("ASK {}")

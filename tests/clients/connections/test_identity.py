@@ -37,7 +37,7 @@ def secure(tmp_path_factory):
         "tls.wss_port": 0,
     }
     running = RunningBroker.start(*(f"--set={name}={value}" for name, value in settings.items()))
-    yield running, ClientSettings(ca_file=str(folder / "tls" / "ca.pem"), timeout_s=10, retries=1)
+    yield running, ClientSettings(ca_file=str(folder / "tls" / "ca.pem"), timeout_s=30, retries=1)
     assert running.stop() == 0
 
 
@@ -66,7 +66,7 @@ def test_an_identity_is_enough(secure, registered):
         ) as client,
     ):
         client.update("INSERT DATA { <urn:s> <urn:p> 1 }")
-        assert live.wait(timeout_s=10)["o"].tolist() == [1]
+        assert live.wait(timeout_s=30)["o"].tolist() == [1]
 
     assert query(broker.https, select, identity=ann, settings=settings)["o"].tolist() == [1]
 

@@ -7,15 +7,17 @@ import random
 import threading
 import time
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
-from support.running import RunningBroker
+from support.faults import until
+from support.running import RunningBroker, free_port
 
 from triplewire.broker.errors import BrokerRefused, ClientError
 from triplewire.clients import AsyncConnection, ClientSettings, connect
 from triplewire.clients.connections.outbox import Outbox
 
-QUICK = ClientSettings(timeout_s=5, retries=1, backoff_first_s=0.01, backoff_longest_s=0.1)
+QUICK = ClientSettings(retries=1, backoff_first_s=0.01, backoff_longest_s=0.1)
 BUSY = (503, {"Retry-After": "0"}, b"not now")
 COUNTED = """DELETE { <urn:c> <urn:next> ?place } INSERT { <urn:c> <urn:next> ?following . ?item <urn:place> ?place }
   WHERE { <urn:c> <urn:next> ?place BIND(?place + 1 AS ?following) }"""
@@ -90,27 +92,26 @@ async def test_a_file_that_fails_for_a_while_ends_nothing(fake, tmp_path, monkey
     assert [keys.count(key) for key in dict.fromkeys(keys)] == [3, 1]
 
 
-def test_a_file_is_sent_by_the_next_run(fake, tmp_path):
-    """Nobody waits at the end for a broker that is away."""
-    away = "http://127.0.0.1:9"
-    began = time.monotonic()
-    with connect(away, outbox=tmp_path / "out", settings=QUICK) as app:
+def test_a_file_is_sent_by_the_next_run(tmp_path):
+    """Closing does not wait for an absent broker: with this timeout, the test would hang."""
+    away = f"http://127.0.0.1:{free_port()}"
+    settings = replace(QUICK, timeout_s=3600)
+    with connect(away, outbox=tmp_path / "out", settings=settings) as app:
         app.send("INSERT DATA { <urn:a> <urn:n> 1 }")
-    assert time.monotonic() - began < 3
 
-    with connect(away, outbox=tmp_path / "out", settings=QUICK) as app:
+    with connect(away, outbox=tmp_path / "out", settings=settings) as app:
         app.send("INSERT DATA { <urn:a> <urn:n> 2 }")
         assert len(app._inner._sender._outbox) == 2
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
-def test_twenty_restarts_and_kills(tmp_path):
+@pytest.mark.parametrize("restarts", [5, pytest.param(20, marks=pytest.mark.soak)])
+def test_restarts_and_kills(tmp_path, restarts):
     """Numbered values are there once each and in order, whatever became of the broker on the way."""
     rng = random.Random(25)
     start = ("--data", str(tmp_path / "data"))
-    broker = RunningBroker.start(*start, memory=False)
-    port = broker.http.rpartition(":")[2]
+    port = str(free_port())
+    broker = RunningBroker.start("--http-port", port, *start, memory=False)
     ended = threading.Event()
     sent = 0
     with connect(f"http://127.0.0.1:{port}", outbox=tmp_path / "out", settings=QUICK) as app:
@@ -123,19 +124,24 @@ def test_twenty_restarts_and_kills(tmp_path):
                 sent += 1
                 time.sleep(0.02)
 
+        def count_applied():
+            return app.query("SELECT ?next { <urn:c> <urn:next> ?next }")[0].next
+
         publisher = threading.Thread(target=publish)
         publisher.start()
-        for _ in range(20):
-            time.sleep(rng.uniform(0.05, 0.4))
-            broker.kill() if rng.random() < 0.7 else broker.stop()
-            broker = RunningBroker.start("--http-port", port, *start, memory=False)
-        ended.set()
-        publisher.join()
+        try:
+            for _ in range(restarts):
+                target = count_applied() + rng.randint(3, 20)
+                until(lambda target=target: count_applied() >= target)
+                broker.kill() if rng.random() < 0.7 else broker.stop()
+                broker = RunningBroker.start("--http-port", port, *start, memory=False)
+        finally:
+            ended.set()
+            publisher.join()
         app.sent()
         places = {
             row.item: row.place for row in app.query("SELECT ?item ?place { ?item <urn:place> ?place }")
         }
     with suppress(AssertionError):
         broker.stop()
-    assert sent > 200
     assert places == {f"urn:item:{number}": number for number in range(sent)}

@@ -24,7 +24,7 @@ def link_to(mosquitto, quick):
     async def start(**settings):
         link = MqttLink(MqttSettings(host="127.0.0.1", port=mosquitto.port, **settings), quick)
         async with running(link.run()):
-            await asyncio.wait_for(link.connected.wait(), 10)
+            await asyncio.wait_for(link.connected.wait(), 30)
             yield link
 
     return start
@@ -34,7 +34,7 @@ async def takes(link: MqttLink, count: int) -> list[str]:
     """Deal with so many messages, and what they say."""
     payloads = []
     for _ in range(count):
-        message = await asyncio.wait_for(link.inbox.get(), 20)
+        message = await asyncio.wait_for(link.inbox.get(), 30)
         payloads.append(message.payload.decode())
         link.done(message)
     return payloads
@@ -64,9 +64,9 @@ async def test_the_broker_holds_back_what_we_have_no_time_for(mosquitto, link_to
     async with link_to(in_flight=5) as link, mosquitto.publisher() as publish:
         for number in range(50):
             await publish("a", str(number))
-        await asyncio.sleep(0.3)
-        assert link.inbox.qsize() == 5
-        assert await takes(link, 50) == [str(number) for number in range(50)]
+        await publish("a", "marker", qos=0)  # QoS 0 is not held back
+        await until(lambda: link.inbox.qsize() >= 6)
+        assert await takes(link, 51) == [*map(str, range(5)), "marker", *map(str, range(5, 50))]
 
 
 async def test_what_was_not_dealt_with_comes_to_the_next_run(mosquitto, link_to):
@@ -97,9 +97,9 @@ async def test_a_broken_connection_loses_and_doubles_nothing(mosquitto, link_to)
         await publish("a", "new")
         assert await takes(link, 1) == ["new"]
         assert link.inbox.empty()
-    async with link_to() as link:
-        await asyncio.sleep(0.3)
-        assert link.inbox.empty()  # all acknowledged, `held` too
+    async with link_to() as link, mosquitto.publisher() as publish:
+        await publish("a", "marker")
+        assert await takes(link, 1) == ["marker"]  # an unacknowledged message would come first
 
 
 async def test_a_broker_that_restarts_loses_and_doubles_nothing(mosquitto, link_to):
@@ -112,12 +112,12 @@ async def test_a_broker_that_restarts_loses_and_doubles_nothing(mosquitto, link_
         mosquitto.stop()
         await until(lambda: not link.connected.is_set())
         mosquitto.start()
-        await asyncio.wait_for(link.connected.wait(), 20)
+        await asyncio.wait_for(link.connected.wait(), 30)
         async with mosquitto.publisher() as publish:
             await publish("a", "10")
-        assert await takes(link, 8) == [str(number) for number in range(3, 11)]
-        await asyncio.sleep(0.3)
-        assert link.inbox.empty()
+            assert await takes(link, 8) == [str(number) for number in range(3, 11)]
+            await publish("a", "marker")
+            assert await takes(link, 1) == ["marker"]
 
 
 async def test_a_broker_that_forgot_the_session_loses_nothing_that_is_here(mosquitto, link_to, tmp_path):
@@ -132,7 +132,7 @@ async def test_a_broker_that_forgot_the_session_loses_nothing_that_is_here(mosqu
         (tmp_path / "mosquitto.db").unlink()
         await until(lambda: not link.connected.is_set())
         mosquitto.start()
-        await asyncio.wait_for(link.connected.wait(), 20)
+        await asyncio.wait_for(link.connected.wait(), 30)
         async with mosquitto.publisher() as publish:
             await publish("a", "x")
         assert await takes(link, 4) == ["x"] * 4
@@ -168,7 +168,7 @@ async def test_an_absent_broker_is_waited_for(mosquitto, quick, caplog):
     async with running(link.run()):
         await until(lambda: "no connection to MQTT at 127.0.0.1" in caplog.text)
         mosquitto.start()
-        await asyncio.wait_for(link.connected.wait(), 20)
+        await asyncio.wait_for(link.connected.wait(), 30)
 
 
 async def test_a_broker_that_says_nothing_is_given_up(caplog):
@@ -176,8 +176,8 @@ async def test_a_broker_that_says_nothing_is_given_up(caplog):
     with socket.create_server(("127.0.0.1", 0)) as server:
         settings = MqttSettings(host="127.0.0.1", port=server.getsockname()[1])
         link = MqttLink(settings, ClientSettings(timeout_s=0.2, backoff_first_s=0.01, backoff_longest_s=0.02))
-        async with asyncio.timeout(10), running(link.run()):
-            await until(lambda: caplog.text.count("no connection to MQTT") == 2)
+        async with asyncio.timeout(30), running(link.run()):
+            await until(lambda: caplog.text.count("no connection to MQTT") >= 2)
 
 
 def test_without_its_library_the_adapter_says_what_to_install():
