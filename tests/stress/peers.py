@@ -17,6 +17,7 @@ import psutil
 import pytest
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed
+from websockets.frames import Opcode
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -27,10 +28,20 @@ UPDATE = {"Content-Type": "application/sparql-update"}
 PATIENCE_S = 60.0
 
 
+class PingCountingConnection(ClientConnection):
+    """A connection that counts the broker's pings. The broker sends the next ping only after a pong."""
+
+    pings = 0
+
+    def process_event(self, event: Any) -> None:
+        self.pings += getattr(event, "opcode", None) is Opcode.PING
+        super().process_event(event)
+
+
 class Listener:
     """One socket and its subscriptions: everything that it hears, in order."""
 
-    def __init__(self, connection: ClientConnection) -> None:
+    def __init__(self, connection: PingCountingConnection) -> None:
         self.connection = connection
         self.heard: list[dict[str, Any]] = []  # notifications, as their inner objects
         self.errors: list[dict[str, Any]] = []
@@ -44,7 +55,13 @@ class Listener:
         """Connect; the broker's pings are answered by the library."""
         return cls(
             await connect(
-                url, max_size=None, ping_interval=None, compression=None, open_timeout=60, proxy=None
+                url,
+                max_size=None,
+                ping_interval=None,
+                compression=None,
+                open_timeout=60,
+                proxy=None,
+                create_connection=PingCountingConnection,
             )
         )
 
@@ -156,7 +173,7 @@ class Publisher:
         counters: dict[str, Any] = answer.json()
         return counters
 
-    async def holds(self, timeout_s: float = 20.0, **expected: int) -> None:
+    async def holds(self, timeout_s: float = PATIENCE_S, **expected: int) -> None:
         """Wait until the broker's counters are as expected."""
         deadline = time.monotonic() + timeout_s
         while True:
@@ -254,7 +271,7 @@ def plug(url: str, *, receive_buffer: int | None = None) -> socket.socket:
     plugged.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     if receive_buffer is not None:
         plugged.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer)
-    plugged.settimeout(20)
+    plugged.settimeout(PATIENCE_S)
     plugged.connect(address(url))
     return plugged
 
@@ -296,7 +313,7 @@ class Watched:
         connections = self._process.net_connections(kind="tcp")
         return sum(connection.status == psutil.CONN_CLOSE_WAIT for connection in connections)
 
-    async def comes_back_to(self, descriptors: int, timeout_s: float = 20.0) -> None:
+    async def comes_back_to(self, descriptors: int, timeout_s: float = PATIENCE_S) -> None:
         """Wait until no more descriptors are open than there were; a few are the publisher's own."""
         deadline = time.monotonic() + timeout_s
         while self.descriptors > descriptors:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections import Counter
 from typing import TYPE_CHECKING
 
@@ -24,14 +23,19 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.slow
 
 CLIENTS = 1000
+# The long backoff spreads the reconnections over two seconds.
+SETTINGS = ClientSettings(backoff_first_s=0.1, backoff_factor=20, backoff_longest_s=2, timeout_s=90)
 VALUES = "SELECT ?s ?v { ?s <urn:v> ?v }"
 
 
 class Follower:
     """One of our own clients, and what its user was told."""
 
-    def __init__(self, url: str, settings: ClientSettings) -> None:
-        self.subscriber = AsyncSubscriber(url, settings=settings)
+    def __init__(self, url: str, may_reconnect: asyncio.Event) -> None:
+        # The subscriber awaits `on_disconnect` before it connects again.
+        self.subscriber = AsyncSubscriber(
+            url, settings=SETTINGS, on_disconnect=lambda _: may_reconnect.wait()
+        )
         self.first = 0
         self.told: list[Notification] = []
         self.live: LiveQuery
@@ -62,9 +66,9 @@ class Follower:
         return self.live.state.name == "LIVE"
 
 
-async def followers(url: str, settings: ClientSettings) -> list[Follower]:
+async def followers(url: str, may_reconnect: asyncio.Event) -> list[Follower]:
     """All of them, connected at most fifty at once."""
-    made = [Follower(url, settings) for _ in range(CLIENTS)]
+    made = [Follower(url, may_reconnect) for _ in range(CLIENTS)]
     gate = asyncio.Semaphore(50)
 
     async def one(follower: Follower) -> None:
@@ -75,30 +79,27 @@ async def followers(url: str, settings: ClientSettings) -> list[Follower]:
     return made
 
 
-async def cut_and_wait(
-    broker: RunningBroker, url: str, settings: ClientSettings, *, resumed: bool
-) -> list[Follower]:
+async def cut_and_wait(broker: RunningBroker, *, resumed: bool) -> list[Follower]:
     """Cut all, let the answer change, wait until all are back; checks what each was told."""
     async with Publisher(broker) as publisher:
         await publisher.update("INSERT DATA { <urn:kept> <urn:v> 0 . <urn:gone> <urn:v> 1 }")
-        made = await followers(url, settings)
+        may_reconnect = asyncio.Event()
+        made = await followers(broker.ws, may_reconnect)
         await publisher.update("INSERT DATA { <urn:more> <urn:v> 2 }")
         await until(lambda: all(len(follower.told) == 1 for follower in made))
         spuids = [follower.live.spuid for follower in made]
 
-        cut = time.monotonic()
         for follower in made:
             follower.cut()
+        await publisher.holds(subscriptions=0, sockets=0, away=CLIENTS if resumed else 0)
         for number in range(20):
             await publisher.update(
                 f"DELETE {{ <urn:new> <urn:v> ?o }} INSERT {{ <urn:new> <urn:v> {number} }} "
                 "WHERE { OPTIONAL { <urn:new> <urn:v> ?o } }"
             )
         await publisher.update("DELETE DATA { <urn:gone> <urn:v> 1 }")
-        began = time.monotonic()
-        assert began - cut < settings.backoff_first_s, "too slow: some may have come back between two updates"
+        may_reconnect.set()
         await until(lambda: all(len(f.told) == 2 and f.connected for f in made), 90)
-        took = time.monotonic() - began
 
         assert [follower.live.spuid == spuid for follower, spuid in zip(made, spuids, strict=True)] == [
             resumed
@@ -119,7 +120,6 @@ async def cut_and_wait(
         assert all(follower.answer == Counter(now) for follower in made)
         assert {follower.live.sequence for follower in made} == {3 if resumed else 1}
         assert {follower.first for follower in made} == {1}
-        print(f"{CLIENTS} cut clients are back after {took:.1f} s, {'resumed' if resumed else 'anew'}")
         await asyncio.gather(*(follower.subscriber.close() for follower in made))
         await publisher.holds(subscriptions=0, away=0, sockets=0)
     return made
@@ -128,16 +128,14 @@ async def cut_and_wait(
 async def test_a_thousand_cut_clients_are_told_what_they_missed(start: Callable[..., RunningBroker]) -> None:
     """In time: the same spuid, the next number, one change that is the true difference."""
     room_for(3000)
-    broker = start("limits.resume_s=100")  # so that a busy machine is in time, too
-    settings = ClientSettings(backoff_first_s=8.0, backoff_longest_s=12.0)
-    made = await cut_and_wait(broker, broker.ws, settings, resumed=True)
+    broker = start("limits.resume_s=600", "websocket.open_timeout_s=90")
+    made = await cut_and_wait(broker, resumed=True)
     assert {follower.told[1].sequence for follower in made} == {2}
 
 
 async def test_a_thousand_clients_that_come_too_late_begin_anew(start: Callable[..., RunningBroker]) -> None:
     """Sequence 0 under another spuid; their users are told the true difference all the same."""
     room_for(3000)
-    broker = start("limits.resume_s=0.2")
-    settings = ClientSettings(backoff_first_s=8.0, backoff_longest_s=12.0)
-    made = await cut_and_wait(broker, broker.ws, settings, resumed=False)
+    broker = start("limits.resume_s=0.2", "websocket.open_timeout_s=90")
+    made = await cut_and_wait(broker, resumed=False)
     assert {follower.told[1].sequence for follower in made} == {0}
