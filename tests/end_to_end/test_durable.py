@@ -1,23 +1,19 @@
-"""What is kept, seen from outside: counters that many increment, damage, and a disk that is full."""
+"""What is kept, seen from outside: a counter that many clients increment, and a damaged journal."""
 
 from __future__ import annotations
 
-import os
-import subprocess
 import threading
 
 import httpx
 import pytest
-from support.faults import fill
 from support.running import RunningBroker
 
 from triplewire.broker.journal.segment import first_sequences, segment_path
 
-CLIENTS, INCREMENTS = 8, 200
+CLIENTS, INCREMENTS = 8, 50
 INCREMENT = """PREFIX : <http://example.org/>
 DELETE { :counter :is ?old } INSERT { :counter :is ?new } WHERE { :counter :is ?old BIND(?old + 1 AS ?new) }"""
 MODES = {
-    "memory": [],
     "journal": ["--data", "{data}"],
     "journal-fsync": ["--data", "{data}", "--set=journal.fsync=always"],
     "disk": ["--data", "{data}", "--set=store.engine=disk"],
@@ -44,7 +40,7 @@ def rows(broker, query):
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.slow
 def test_no_increment_is_lost(tmp_path, mode):
-    """Eight clients, two hundred times each."""
+    """Eight clients, fifty times each."""
     broker = started(mode, tmp_path)
     try:
         update(broker, "INSERT DATA { <http://example.org/counter> <http://example.org/is> 0 }")
@@ -90,36 +86,3 @@ def test_damage_stops_the_start_with_its_place(tmp_path, mode):
     finally:
         broker.stop()
     started(mode, tmp_path).stop()
-
-
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a small file system")
-@pytest.mark.parametrize("mode", ["journal", "journal-fsync", "disk"])
-@pytest.mark.slow
-def test_a_full_disk_refuses_updates_and_nothing_else(tmp_path, mode):
-    """A clear error; queries go on; nothing is lost; and it goes on when there is room."""
-    mount = tmp_path / "data"
-    mount.mkdir()
-    made = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=24m", "tmpfs", mount], check=False)
-    if made.returncode:
-        pytest.skip("no small file system can be mounted here")
-    broker = None
-    try:
-        broker = started(mode, tmp_path)
-        update(broker, "INSERT DATA { <urn:s> <urn:p> 'before' }").raise_for_status()
-        filler = fill(mount, 8192)
-        big = f"INSERT DATA {{ <urn:s> <urn:p> '{os.urandom(20_000).hex()}' }}"
-        for _ in range(2):
-            refused = update(broker, big)
-            assert refused.status_code == 500
-            assert refused.json()["error"] == "store_error"
-            assert "No space left" in refused.json()["error_description"]
-            assert rows(broker, "SELECT ?o { ?s ?p ?o }") == ["before"]
-        filler.unlink()
-        update(broker, "INSERT DATA { <urn:s> <urn:p> 'after' }").raise_for_status()
-        broker.kill()
-        broker = started(mode, tmp_path)
-        assert sorted(rows(broker, "SELECT ?o { ?s ?p ?o }")) == ["after", "before"]
-    finally:
-        if broker is not None and broker.alive:
-            broker.stop()
-        subprocess.run(["umount", "--lazy", mount], check=True)

@@ -1,14 +1,20 @@
-"""What takes long for one client takes no time of the others: subscriptions, patterns of updates, large changes."""
+"""An expensive subscription or update does not block other clients.
+
+Tests of that order run with limits that are never reached, so the expensive request is still running when the others
+are answered. tests/bench/test_heavy_clients.py measures how long the others wait.
+"""
 
 from __future__ import annotations
 
-import threading
-import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from urllib.parse import quote
 
-import httpx
 import pytest
+from support.faults import until
+from support.raw import Raw
 from support.running import RunningBroker
-from support.sparql import Sparql
+from support.sparql import UPDATE, Sparql
 from support.subscriber import Subscriber, values
 
 pytestmark = pytest.mark.slow
@@ -16,80 +22,89 @@ pytestmark = pytest.mark.slow
 QUADS = 3_000
 PRODUCT = "?a ?b ?c . ?d ?e ?f . ?g ?h ?i"  # more solutions than anybody can wait for
 COUNTED = f"SELECT (COUNT(*) AS ?n) {{ {PRODUCT} }}"
+ENDLESS_UPDATE = f"INSERT {{ <urn:x> <urn:y> ?n }} WHERE {{ {{ {COUNTED} }} }}"
+NO_LIMITS = ("limits.query_s=600", "limits.update_s=600", "scheduler.timeout_s=600")
+ROUNDS = 20
+
+
+@contextmanager
+def filled_broker(directory, engine, *settings):
+    """Run a broker that has QUADS triples."""
+    arguments = [f"--set={setting}" for setting in (f"store.engine={engine}", *settings)]
+    running = RunningBroker.start("--data", str(directory), *arguments, memory=False)
+    try:
+        rows = " ".join(f"<urn:s{number}> <urn:p> {number} ." for number in range(QUADS))
+        with Sparql(running.http) as sparql:
+            sparql.update(f"INSERT DATA {{ {rows} }}")
+        yield running
+    finally:
+        if running.alive:
+            assert running.stop() == 0
 
 
 @pytest.fixture(scope="module", params=["memory", "disk"])
-def broker(request, tmp_path_factory):
-    store = ["--data", str(tmp_path_factory.mktemp("data")), f"--set=store.engine={request.param}"]
-    running = RunningBroker.start(*store, "--set=limits.query_s=3", "--set=limits.update_s=5", memory=False)
-    rows = " ".join(f"<urn:s{number}> <urn:p> {number} ." for number in range(QUADS))
-    with Sparql(running.http) as sparql:
-        sparql.update(f"INSERT DATA {{ {rows} }}")
-    yield running
-    assert running.stop() == 0
+def engine(request):
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def broker(engine, tmp_path_factory):
+    with filled_broker(tmp_path_factory.mktemp("data"), engine, *NO_LIMITS) as running:
+        yield running
 
 
 @pytest.fixture
 def sparql(broker):
     with Sparql(broker.http) as client:
         yield client
+        client.wait_for_health(waiting=0)
 
 
-class Others:
-    """Another client, who writes and asks all the time."""
-
-    def __init__(self, url):
-        self._url = url
-        self._ending = threading.Event()
-        self._thread = threading.Thread(target=self._go_on)
-        self.slowest = {"update": 0.0, "query": 0.0}
-        self.rounds = 0
-
-    def __enter__(self):
-        self._thread.start()
-        return self
-
-    def __exit__(self, *_):
-        self._ending.set()
-        self._thread.join()
-
-    def _go_on(self):
-        with Sparql(self._url) as client:
-            while not self._ending.wait(0.01):
-                self.rounds += 1
-                for kind, work in (
-                    (
-                        "update",
-                        lambda: client.update(f"INSERT DATA {{ <urn:others> <urn:n> {self.rounds} }}"),
-                    ),
-                    ("query", lambda: client.ask("ASK { <urn:others> ?p ?o }")),
-                ):
-                    began = time.monotonic()
-                    work()
-                    self.slowest[kind] = max(self.slowest[kind], time.monotonic() - began)
+def test_endless_subscription_does_not_block_other_clients(broker, sparql):
+    with Subscriber(broker.ws) as client:
+        client.say({"subscribe": {"sparql": COUNTED}})
+        sparql.wait_for_health(waiting=1)
+        for number in range(ROUNDS):
+            sparql.update(f"INSERT DATA {{ <urn:others> <urn:n> {number} }}")
+            assert sparql.ask(f"ASK {{ <urn:others> <urn:n> {number} }}")
+        assert client.all_so_far() == []
 
 
-@pytest.mark.parametrize("query", [COUNTED, f"SELECT * {{ {PRODUCT} }}"])
-def test_an_endless_subscription_holds_up_nobody(broker, query):
-    """Its client hears which limit it has passed, and what to change."""
-    with Others(broker.http) as others, Subscriber(broker.ws) as client:
-        client.say({"subscribe": {"sparql": query, "alias": "long"}})
-        heard = client.hear(20)
-    assert heard["alias"] == "long"
-    assert "(limits." in heard["error_description"]
-    assert others.rounds > 20
-    assert max(others.slowest.values()) < 1
+@pytest.mark.parametrize("query", [COUNTED, f"SELECT * {{ {PRODUCT} }}"], ids=["count", "rows"])
+def test_endless_subscription_fails_and_names_the_limit(tmp_path, engine, query):
+    with filled_broker(tmp_path, engine, "limits.query_s=1") as broker, Subscriber(broker.ws) as client:
+        error = client.exchange({"subscribe": {"sparql": query, "alias": "long"}})
+    assert error["alias"] == "long"
+    assert "(limits." in error["error_description"]
 
 
-@pytest.mark.parametrize("before", ["", "INSERT DATA { <urn:x> <urn:y> 0 } ;"])
-def test_an_update_without_end_fails_and_queries_go_on(broker, sparql, before):
-    """Nothing has changed; only updates have waited."""
-    with Others(broker.http) as others:
-        response = sparql.try_update(f"{before} INSERT {{ <urn:x> <urn:y> ?n }} WHERE {{ {{ {COUNTED} }} }}")
-    assert response.status_code == 504
-    assert "(limits.update_s)" in response.json()["error_description"]
-    assert not sparql.ask("ASK { <urn:x> <urn:y> ?n }")
-    assert others.slowest["query"] < 1
+@pytest.mark.parametrize("before", ["", "INSERT DATA { <urn:x> <urn:y> 0 } ;"], ids=["alone", "second"])
+def test_endless_update_does_not_block_queries(tmp_path, engine, before):
+    update = f"{before} {ENDLESS_UPDATE}"
+    with (
+        filled_broker(tmp_path, engine, *NO_LIMITS) as broker,
+        Sparql(broker.http) as sparql,
+        Raw(broker.http) as writer,
+    ):
+        try:
+            writer.send(f"POST /update HTTP/1.1\r\nHost: x\r\nContent-Type: {UPDATE}\r\n")
+            writer.send(f"Content-Length: {len(update)}\r\n\r\n", update)
+            sparql.wait_for_health(waiting=1)
+            until(lambda: sparql.health()["busy_s"] > 0.2)  # the core is well into the update
+            for _ in range(ROUNDS):
+                assert not sparql.ask("ASK { <urn:x> <urn:y> ?n }")
+            assert sparql.health()["waiting"] == 1
+        finally:
+            broker.kill()
+
+
+@pytest.mark.parametrize("before", ["", "INSERT DATA { <urn:x> <urn:y> 0 } ;"], ids=["alone", "second"])
+def test_endless_update_fails_and_changes_nothing(tmp_path, engine, before):
+    with filled_broker(tmp_path, engine, "limits.update_s=1") as broker, Sparql(broker.http) as sparql:
+        response = sparql.try_update(f"{before} {ENDLESS_UPDATE}")
+        assert response.status_code == 504
+        assert "(limits.update_s)" in response.json()["error_description"]
+        assert not sparql.ask("ASK { <urn:x> <urn:y> ?n }")
 
 
 def test_an_update_can_bring_its_own_endless_product():
@@ -97,61 +112,52 @@ def test_an_update_can_bring_its_own_endless_product():
     running = RunningBroker.start("--set=limits.update_s=1")
     data = f"INSERT DATA {{ <urn:s> <urn:p> {','.join(map(str, range(QUADS)))} }}"
     with Sparql(running.http) as sparql:
-        response = sparql.try_update(f"{data} ; INSERT {{ <urn:x> <urn:y> ?n }} WHERE {{ {{ {COUNTED} }} }}")
+        response = sparql.try_update(f"{data} ; {ENDLESS_UPDATE}")
     assert (response.status_code, running.stop()) == (504, 0)
 
 
-def test_one_long_subscription_does_not_hold_up_the_next_on_its_socket(broker):
+def test_one_long_subscription_does_not_hold_up_the_next_on_its_socket(broker, sparql):
     """Answers bear their alias, so that they need not come in order."""
     with Subscriber(broker.ws) as client:
         client.say({"subscribe": {"sparql": COUNTED, "alias": "long"}})
         client.say({"subscribe": {"sparql": "ASK {}", "alias": "short"}})
-        assert client.hear(2.5)["notification"]["alias"] == "short"
+        assert client.notification()["alias"] == "short"
+        sparql.wait_for_health(waiting=1)
 
 
-def test_who_hangs_up_is_worked_for_no_longer(broker, sparql):
-    """Whether on a WebSocket or an event stream."""
-    client = Subscriber(broker.ws)
-    client.say({"subscribe": {"sparql": COUNTED, "alias": "long"}})
-    with pytest.raises(httpx.ReadTimeout):
-        sparql.http.get(
-            "/subscribe",
-            params={"query": f"{COUNTED} #"},
-            headers={"Accept": "text/event-stream"},
-            timeout=0.5,
-        )
-    client.close()
-    until = time.monotonic() + 2
-    while sparql.http.get("/health").json()["waiting"]:
-        assert time.monotonic() < until
-        time.sleep(0.05)
+def test_disconnect_cancels_an_endless_subscription(broker, sparql):
+    """On a WebSocket and on an event stream."""
+    with Subscriber(broker.ws) as client, Raw(broker.http) as events:
+        client.say({"subscribe": {"sparql": COUNTED}})
+        events.send(f"GET /subscribe?query={quote(f'{COUNTED} #')} HTTP/1.1\r\nHost: x\r\n")
+        events.send("Accept: text/event-stream\r\n\r\n")
+        sparql.wait_for_health(waiting=2)
+    sparql.wait_for_health(waiting=0)
 
 
-def test_all_of_a_large_dataset_goes_while_others_ask(broker, sparql):
-    """In one change, of which a subscriber hears."""
+def test_large_graph_is_dropped_atomically(broker, sparql):
+    """Concurrent queries see all of the graph or none of it, and a subscriber gets one change."""
     rows = " ".join(f"<urn:many{number}> <urn:q> {number} ." for number in range(50_000))
     sparql.update(f"INSERT DATA {{ GRAPH <urn:g> {{ {rows} }} }}")
-    with Subscriber(broker.ws) as client, Others(broker.http) as others:
-        assert (
-            client.subscribe("SELECT (COUNT(*) AS ?n) { GRAPH <urn:g> { ?s <urn:q> ?o } }")["sequence"] == 0
-        )
-        sparql.update("DROP GRAPH <urn:g>")
-        change = client.notification()
-    assert values(change["addedResults"]) == [{"n": "0"}]
-    assert others.slowest["query"] < 1
+    count = "SELECT (COUNT(*) AS ?n) { GRAPH <urn:g> { ?s <urn:q> ?o } }"
+    with Subscriber(broker.ws) as client, Sparql(broker.http) as writer, ThreadPoolExecutor(1) as pool:
+        assert values(client.subscribe(count)["addedResults"]) == [{"n": "50000"}]
+        dropping = pool.submit(writer.update, "DROP GRAPH <urn:g>")
+        while not dropping.done():
+            assert sparql.rows(count) in ([{"n": "50000"}], [{"n": "0"}])
+        dropping.result()
+        assert values(client.notification()["addedResults"]) == [{"n": "0"}]
 
 
-def test_a_broker_ends_though_a_subscription_would_not():
-    """SIGTERM waits for no answer that nobody can have."""
-    running = RunningBroker.start()
-    rows = " ".join(f"<urn:s{number}> <urn:p> {number} ." for number in range(QUADS))
-    with Sparql(running.http) as sparql, Subscriber(running.ws) as client:
-        sparql.update(f"INSERT DATA {{ {rows} }}")
+def test_shutdown_does_not_wait_for_an_endless_subscription(tmp_path):
+    with (
+        filled_broker(tmp_path, "memory", *NO_LIMITS) as broker,
+        Sparql(broker.http) as sparql,
+        Subscriber(broker.ws) as client,
+    ):
         client.say({"subscribe": {"sparql": COUNTED}})
-        time.sleep(0.3)
-        began = time.monotonic()
-        assert running.stop() == 0
-        assert time.monotonic() - began < 5
+        sparql.wait_for_health(waiting=1)
+        assert broker.stop() == 0
 
 
 def test_blank_nodes_of_a_rehearsal_are_new_ones(broker, sparql):

@@ -5,7 +5,9 @@ Meanwhile `/health` says what does not work, and nothing that was acknowledged i
 
 from __future__ import annotations
 
+import os
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -17,6 +19,7 @@ import httpx
 import pytest
 from support import preloaded
 from support.faults import Asking, fill, leftovers, no_descriptors, small_disk, tracebacks, until
+from support.requirements import missing
 from support.running import RunningBroker, RunningOxigraph, free_port
 
 pytestmark = pytest.mark.slow
@@ -50,7 +53,7 @@ def test_out_of_descriptors(tmp_path, stopping, fsync):
             assert asking.health()["status"] == "degraded"
             assert "Too many open files" in asking.health()["problems"]["files"]["reason"]
             with pytest.raises(httpx.TransportError):
-                httpx.get(f"{broker.http}/health")
+                httpx.get(f"{broker.http}/health", timeout=1)
             until(lambda: "! files: no file can be opened" in broker.log)
         assert asking.insert(20)
         until(lambda: asking.health()["status"] == "ok")
@@ -59,11 +62,13 @@ def test_out_of_descriptors(tmp_path, stopping, fsync):
     assert not tracebacks(broker)
 
 
-@pytest.mark.parametrize("engine", ["memory", "disk"])
-def test_a_full_disk(tmp_path, stopping, engine):
+@pytest.mark.parametrize(
+    ("engine", "fsync"), [("memory", "interval"), ("memory", "always"), ("disk", "interval")]
+)
+def test_a_full_disk(tmp_path, stopping, engine, fsync):
     """Updates are refused and queries answered until there is room; a refusal is a line of the log."""
     with small_disk(tmp_path / "disk", 48) as disk:
-        broker = started(disk / "data", engine=engine)
+        broker = started(disk / "data", f"journal.fsync={fsync}", engine=engine)
         stopping.append(broker)
         with Asking(broker) as asking:
             filler = fill(disk, 6_000_000)
@@ -73,7 +78,11 @@ def test_a_full_disk(tmp_path, stopping, engine):
                 number += 1
             assert there
             for _ in range(3):
-                assert not asking.insert(number, 100_000)
+                refused = asking.update(
+                    f"INSERT DATA {{ <urn:n{number}> <urn:p> '{os.urandom(100_000).hex()}' }}"
+                )
+                assert (refused.status_code, refused.json()["error"]) == (500, "store_error")
+                assert "No space left" in refused.json()["error_description"]
                 assert asking.numbers() == there
             assert asking.health()["status"] == "degraded"
             assert "No space left" in asking.health()["problems"]["updates"]["reason"]
@@ -94,21 +103,23 @@ def test_a_follower_is_there_before_its_leader(tmp_path, stopping):
     """As after both lost power: it waits, and follows as soon as there is somebody to follow."""
     port = free_port()
     with ThreadPoolExecutor(1) as pool:
-        coming = pool.submit(RunningBroker.start, "--follow", f"http://127.0.0.1:{port}", memory=False)
-        time.sleep(1)
+        with socket.create_server(("127.0.0.1", port)) as stand_in:  # shows that the first attempt has failed
+            stand_in.settimeout(30)
+            coming = pool.submit(RunningBroker.start, "--follow", f"http://127.0.0.1:{port}", memory=False)
+            stand_in.accept()[0].close()
         assert not coming.done()
         # Behind the automatic port: the last one given has the word.
         leader = RunningBroker.start("--data", str(tmp_path), f"--http-port={port}", memory=False)
         stopping.append(leader)
-        follower = coming.result(10)
+        follower = coming.result(30)
     stopping.insert(0, follower)
     with Asking(leader) as asking, Asking(follower) as following:
         assert asking.insert(1)
         until(lambda: following.numbers() == {1})
-        assert following.health()["status"] == "ok"
+        until(lambda: following.health()["status"] == "ok")
         leader.process.send_signal(signal.SIGSTOP)
         try:
-            until(lambda: "leader" in following.problems(), 15)
+            until(lambda: "leader" in following.problems(), 60)
             assert following.numbers() == {1}
         finally:
             leader.process.send_signal(signal.SIGCONT)
@@ -157,7 +168,7 @@ def test_who_waits_can_be_told_to_stop():
         if "waiting for it" in line:
             break
     process.terminate()
-    assert process.wait(5) == 0
+    assert process.wait(30) == 0
     assert "Traceback" not in process.stderr.read()
     process.stderr.close()
 
@@ -204,7 +215,7 @@ def test_a_clock_that_was_ahead(tmp_path, stopping, ahead):
     clock.write_text("+0")
     library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
     if library is None:
-        pytest.skip("faketime is not installed")
+        missing("libfaketime")
     env = {
         "LD_PRELOAD": str(library),
         "FAKETIME_TIMESTAMP_FILE": str(clock),
@@ -223,7 +234,7 @@ def test_a_clock_that_was_ahead(tmp_path, stopping, ahead):
         for number in range(3, 12):
             assert asking.insert(number)
         until(lambda: asking.health()["status"] == "ok")
-    time.sleep(1.1)
+    time.sleep(1.1)  # `now` is rounded down to a whole second, and must be after the last update
     now = datetime.now(UTC).isoformat(timespec="seconds")
     out = tmp_path / "out.nq"
     command = [

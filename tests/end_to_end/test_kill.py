@@ -14,6 +14,7 @@ import urllib.parse
 
 import httpx
 import pytest
+from support.faults import until
 from support.running import RunningBroker
 
 pytestmark = pytest.mark.slow
@@ -42,7 +43,7 @@ class Writer(threading.Thread):
         self.acknowledged = []
 
     def run(self):
-        connection = http.client.HTTPConnection(self.address, timeout=10)
+        connection = http.client.HTTPConnection(self.address, timeout=30)
         number = self.first + self.writer
         try:
             while True:
@@ -94,6 +95,7 @@ def test_an_acknowledged_update_survives_a_kill(tmp_path, mode):
             writers = [Writer(broker.http, writer, first) for writer in range(WRITERS)]
             for writer in writers:
                 writer.start()
+            until(lambda writers=writers: all(writer.acknowledged for writer in writers))
             time.sleep(rng.uniform(0.0, 0.8))
         finally:
             broker.kill()

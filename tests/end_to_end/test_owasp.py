@@ -6,7 +6,6 @@ import json
 import re
 import socket
 import ssl
-import threading
 from urllib.parse import urlsplit
 
 import pytest
@@ -113,7 +112,7 @@ def test_api3_nobody_is_told_more_than_is_theirs(broker):
 
 def test_api4_what_a_client_uses_is_bounded(tmp_path):
     """Unrestricted resource consumption: requests by rate, and what one request may be."""
-    settings = ("limits.client_requests_s=5", "limits.client_burst=5", "limits.query_chars=1000")
+    settings = ("limits.client_requests_s=0.01", "limits.client_burst=5", "limits.query_chars=1000")
     with SecuredBroker(tmp_path, *settings) as closed:
         headers = closed.headers("reader")
         statuses = [
@@ -163,10 +162,7 @@ def test_api6_registrations_are_few(tmp_path):
 
 def test_api7_the_broker_calls_nobody(broker):
     """Server side request forgery: by SERVICE, LOAD, FROM or a context in a document."""
-    called = threading.Event()
     with socket.create_server(("127.0.0.1", 0)) as server:
-        caller = threading.Thread(target=lambda: (server.accept()[0].close(), called.set()))
-        caller.start()
         url = f"http://127.0.0.1:{server.getsockname()[1]}/x"
         headers = broker.headers("all")
         for text in (
@@ -188,10 +184,9 @@ def test_api7_the_broker_calls_nobody(broker):
             content=json.dumps(document),
             headers=headers | {"Content-Type": "application/ld+json"},
         )
-        was_called = called.wait(0.5)
-        socket.create_connection(server.getsockname()).close()  # so that the thread ends
-        caller.join(5)
-        assert (was_called, called.is_set()) == (False, True)
+        server.setblocking(False)
+        with pytest.raises(BlockingIOError):  # no connection is waiting
+            server.accept()
 
 
 def test_api8_old_tls_is_refused(broker):
@@ -203,7 +198,7 @@ def test_api8_old_tls_is_refused(broker):
         context.minimum_version = context.maximum_version = ssl.TLSVersion.TLSv1_1
     context.set_ciphers("ALL:@SECLEVEL=0")
     with (
-        socket.create_connection((url.hostname, url.port), 5) as plain,
+        socket.create_connection((url.hostname, url.port), 30) as plain,
         pytest.raises((ssl.SSLError, ConnectionError)),
     ):
         context.wrap_socket(plain)

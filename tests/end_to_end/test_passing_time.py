@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import time
 from datetime import UTC, datetime, timedelta
@@ -11,14 +10,16 @@ from urllib.parse import urlsplit
 import httpx
 import pytest
 from support.events import EventStream
+from support.faults import until
 from support.running import RunningBroker
+from support.streams import until as until_async
 from support.subscriber import values
 
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.clients import AsyncSubscriber, ClientSettings, Subscriber
 
 DUE = "SELECT ?s { ?s <urn:due> ?t FILTER(?t <= NOW()) }"
-QUICK = ClientSettings(timeout_s=20, backoff_first_s=0.01, backoff_longest_s=0.1)
+QUICK = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.1)
 
 
 def due_at(broker, moment, *names):
@@ -32,13 +33,6 @@ def in_s(seconds):
 
 def wait_for(moment):
     time.sleep(max(0.0, (moment - datetime.now(UTC)).total_seconds()))
-
-
-def until(condition, within_s=20.0):
-    deadline = time.monotonic() + within_s
-    while not condition():
-        assert time.monotonic() < deadline, "it did not come to that"
-        time.sleep(0.02)
 
 
 @pytest.fixture
@@ -68,12 +62,10 @@ def test_a_follower_tells_by_its_own_clock(started):
             subscriber.subscribe(
                 DUE, on_added=lambda rows, told=told: told.extend(r["s"].value for r in rows)
             )
-        moment = in_s(1)
-        due_at(leader, moment, "a")
-        due_at(follower, moment + timedelta(seconds=0.5), "b")
-        until(lambda: all(len(told) >= 2 for told in heard))
-        time.sleep(0.3)
-        assert heard == (["urn:a", "urn:b"], ["urn:a", "urn:b"])
+        for name, broker in (("a", leader), ("b", follower), ("last", leader)):
+            due_at(broker, in_s(0.3), name)
+            until(lambda name=name: all(f"urn:{name}" in names for names in heard))
+        assert heard == (["urn:a", "urn:b", "urn:last"],) * 2
     finally:
         for subscriber in subscribers:
             subscriber.close()
@@ -90,10 +82,8 @@ def test_an_event_stream_that_was_away_hears_what_became_due(started):
         wait_for(moment + timedelta(seconds=0.3))
         with EventStream(client, DUE, headers={"Last-Event-ID": first.id}) as stream:
             missed = stream.next_event().notification
-            later = in_s(0.3)
-            due_at(broker, later, "c")
+            due_at(broker, in_s(0.3), "c")
             told = stream.next_event().notification
-            assert datetime.now(UTC) > later
     assert sorted(row["s"] for row in values(missed["addedResults"])) == ["urn:a", "urn:b"]
     assert [row["s"] for row in values(told["addedResults"])] == ["urn:c"]
     assert [missed["sequence"], told["sequence"]] == [1, 2]
@@ -103,15 +93,16 @@ def test_a_stream_made_of_a_query_has_an_event_for_each_moment(started):
     """Also for consumers that come later."""
     settings = ("streams.due.kind=subscription", f"streams.due.query={DUE}")
     broker = started(*(part for each in settings for part in ("--set", each)))
-    now = in_s(0.3)
-    due_at(broker, now, "a")
-    due_at(broker, now + timedelta(seconds=0.4), "b")
     asked = {"past-events-limit": "100", "non-blocking": "1"}
 
     def events():
-        answer = httpx.get(f"{broker.streams}/due/long-polling", params=asked, timeout=10)
+        answer = httpx.get(f"{broker.streams}/due/long-polling", params=asked, timeout=30)
         return ItemReader().feed(answer.content) if answer.content else []
 
+    until(events)
+    due_at(broker, in_s(0.3), "a")
+    until(lambda: len(events()) >= 2)
+    due_at(broker, in_s(0.3), "b")
     until(lambda: len(events()) >= 3)
     told = [(item.event_type, json.loads(item.body)["notification"]["addedResults"]) for item in events()]
     names = [(kind, [row["s"] for row in values(added)]) for kind, added in told]
@@ -141,19 +132,11 @@ async def test_python_clients_hear_once_what_became_due_while_the_broker_was_awa
             due_at(broker, in_s(0), "before")
             moment = in_s(1)
             due_at(broker, moment, "meanwhile")
-            await _until(lambda: all(heard.values()))
+            await until_async(lambda: all(heard.values()))
             broker.stop()
             wait_for(moment)
             broker = started(*ports)
             due_at(broker, in_s(0.3), "after")
-            await _until(lambda: all(len(told) >= 3 for told in heard.values()))
-            await asyncio.sleep(0.2)
+            await until_async(lambda: all((True, "urn:after") in told for told in heard.values()))
     expected = [(True, "urn:after"), (True, "urn:before"), (True, "urn:meanwhile")]
     assert {name: sorted(told) for name, told in heard.items()} == {"blocking": expected, "async": expected}
-
-
-async def _until(condition, within_s=20.0):
-    deadline = time.monotonic() + within_s
-    while not condition():
-        assert time.monotonic() < deadline, "it did not come to that"
-        await asyncio.sleep(0.02)

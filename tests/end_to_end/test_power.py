@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import threading
 import time
+from contextlib import suppress
 
 import httpx
 import pyoxigraph
 import pytest
-from support.faults import Asking
+from support.faults import Asking, until
 from support.power import Power
 from support.running import RunningBroker
 
@@ -22,43 +23,50 @@ WRITERS = 3
 
 
 class Writers:
-    """Insert numbers, each its own, until the broker is gone; note when each was acknowledged."""
+    """Threads that insert `numbers` until none is left or the broker is gone, and record when each was acknowledged."""
 
-    def __init__(self, broker):
+    def __init__(self, broker, numbers):
         self.acknowledged = {}
         self._threads = [
-            threading.Thread(target=self._write, args=(broker, first)) for first in range(WRITERS)
+            threading.Thread(target=self._write, args=(broker, numbers[first::WRITERS]))
+            for first in range(WRITERS)
         ]
         for thread in self._threads:
             thread.start()
 
-    def _write(self, broker, number):
-        with Asking(broker) as asking:
-            try:
-                while asking.insert(number, 200):
-                    self.acknowledged[number] = time.monotonic()
-                    number += WRITERS
-            except httpx.TransportError:
-                return
+    def _write(self, broker, numbers):
+        with suppress(httpx.TransportError), Asking(broker) as asking:
+            for number in numbers:
+                assert asking.insert(number, 600)
+                self.acknowledged[number] = time.monotonic()
 
     def join(self):
         for thread in self._threads:
             thread.join()
 
 
-def run(folder, seconds, *settings):
-    """Let a broker be written to for a while, then die; its notes, and what was acknowledged when."""
+def write_and_kill(folder, count, *settings):
+    """Write `count` updates, wait for the broker to sync them by itself, then kill the broker amid further updates.
+
+    Return the record of syncs, and the time at which each number was acknowledged.
+    """
     folder.mkdir()
     power = Power(folder)
     broker = RunningBroker.start(
         "--data", str(folder / "data"), *(f"--set={each}" for each in settings), memory=False, env=power.env
     )
-    writers = Writers(broker)
-    time.sleep(seconds)
-    broker.kill()
-    died = time.monotonic()
-    writers.join()
-    return power, writers.acknowledged, died
+    try:
+        early = Writers(broker, range(count))
+        early.join()
+        assert len(early.acknowledged) == count
+        with Asking(broker) as asking:
+            until(lambda: asking.health()["journal"]["unsynced_bytes"] == 0)
+        late = Writers(broker, range(count, 1_000_000))
+        until(lambda: len(late.acknowledged) >= 100)
+    finally:
+        broker.kill()
+    late.join()
+    return power, early.acknowledged | late.acknowledged
 
 
 def numbers(directory):
@@ -74,10 +82,11 @@ def number_of(text):
 
 def test_no_answer_comes_before_its_sync(tmp_path):
     """Of each update that was ever acknowledged: its record was safe by then, its segment's name, too."""
-    power, acknowledged, _ = run(tmp_path / "one", 2, "journal.fsync=always", "journal.segment_bytes=50000")
+    power, acknowledged = write_and_kill(
+        tmp_path / "one", 200, "journal.fsync=always", "journal.segment_bytes=50000"
+    )
     data = tmp_path / "one" / "data"
     assert len(first_sequences(data)) > 1
-    assert len(acknowledged) > 50
     safe = {}
     for first in first_sequences(data):
         path = segment_path(data, first)
@@ -93,15 +102,15 @@ def test_no_answer_comes_before_its_sync(tmp_path):
     assert not late
 
 
-@pytest.mark.parametrize(("fsync", "within_s"), [("always", 0.0), ("interval", 1.0)])
-def test_what_is_left(tmp_path, fsync, within_s):
+@pytest.mark.parametrize("fsync", ["always", "interval"])
+def test_what_is_left(tmp_path, fsync):
     """Snapshots, segments that go, and a tail that is cut at any byte: all that should be safe is there."""
-    settings = [f"journal.fsync={fsync}", f"journal.fsync_s={within_s or 1.0}"]
+    settings = [f"journal.fsync={fsync}"]
     busy = ["journal.segment_bytes=100000", "journal.snapshot_bytes=200000", "journal.keep_bytes=100000"]
-    power, acknowledged, died = run(tmp_path / "one", 2.5, *settings, *busy)
+    count = 700
+    power, acknowledged = write_and_kill(tmp_path / "one", count, *settings, *busy)
     data = tmp_path / "one" / "data"
-    wanted = {number for number, at in acknowledged.items() if at < died - within_s}
-    assert len(wanted) > 50
+    wanted = set(acknowledged if fsync == "always" else range(count))
     last = segment_path(data, first_sequences(data)[-1])
     synced = max((size for _, path, size, _ in power.syncs() if path == str(last)), default=0)
     unsynced = last.stat().st_size - synced

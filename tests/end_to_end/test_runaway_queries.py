@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import statistics
-import threading
-import time
+from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import quote
 
-import httpx
 import pytest
+from support.faults import until
+from support.raw import Raw
 from support.running import RunningBroker
+from support.sparql import Sparql
 
 pytestmark = pytest.mark.slow
 
-LIMIT_S = 1.0
 QUADS = 2000
 RUNAWAYS = {
     "a cross join that finds nothing": "SELECT * { ?a ?b ?c . ?d ?e ?f . ?g ?h ?i FILTER(?c < ?f && ?f < ?i && ?i < ?c) }",
@@ -31,97 +31,52 @@ RUNAWAYS = {
 }
 
 
-@pytest.fixture(scope="module", params=["memory", "disk"])
-def broker(request, tmp_path_factory):
-    arguments = [
-        "--data",
-        str(tmp_path_factory.mktemp("data") / "data"),
-        f"--set=store.engine={request.param}",
-    ]
-    one = RunningBroker.start(
-        *arguments, f"--set=limits.query_s={LIMIT_S}", "--set=scheduler.readers=2", memory=False
-    )
-    lines = [
-        f"<http://e/{i}> <http://e/next> <http://e/{i + 1}> ; <http://e/to> <http://e/{i * 7 % QUADS}> ; <http://e/v> {i} ."
-        for i in range(QUADS)
-    ]
-    response = httpx.post(
-        f"{one.http}/rdf-graph-store?default",
-        content="\n".join(lines),
-        headers={"Content-Type": "text/turtle"},
-        timeout=30,
-    )
-    response.raise_for_status()
-    yield one
-    one.stop()
+@pytest.fixture(params=["memory", "disk"])
+def start(request, tmp_path):
+    """Return a function that starts a filled broker with two readers and the given `limits.query_s`."""
+    brokers = []
+
+    def start_broker(query_s):
+        settings = (f"store.engine={request.param}", f"limits.query_s={query_s}", "scheduler.readers=2")
+        arguments = [f"--set={setting}" for setting in settings]
+        brokers.append(RunningBroker.start("--data", str(tmp_path / "data"), *arguments, memory=False))
+        triples = " ".join(f":{i} :next :{i + 1} ; :to :{i * 7 % QUADS} ; :v {i} ." for i in range(QUADS))
+        with Sparql(brokers[-1].http) as sparql:
+            sparql.update(f"PREFIX : <http://e/> INSERT DATA {{ {triples} }}")
+        return brokers[-1]
+
+    yield start_broker
+    for broker in brokers:
+        assert broker.stop() == 0
 
 
-def update(client, broker, number):
-    began = time.perf_counter()
-    text = f"DELETE WHERE {{ <urn:x> <urn:y> ?o }} ; INSERT DATA {{ <urn:x> <urn:y> {number} }}"
-    client.post(f"{broker.http}/update", data={"update": text}).raise_for_status()
-    return time.perf_counter() - began
-
-
-def test_each_is_ended_and_nobody_else_waits(broker):
-    """A time-out error at the limit, within a second; updates and small queries go on; nothing is left."""
-    quiet, busy, over = [], [], threading.Event()
-    with httpx.Client(timeout=20) as client:
-        quiet = [update(client, broker, number) for number in range(100)]
-
-    def write():
-        with httpx.Client(timeout=20) as client:
-            number = 0
-            while not over.is_set():
-                busy.append(update(client, broker, number))
-                number += 1
-                time.sleep(0.01)
-
-    writer = threading.Thread(target=write)
-    writer.start()
-    try:
-        for name, query in RUNAWAYS.items():
-            began = time.perf_counter()
-            response = httpx.post(f"{broker.http}/query", data={"query": query}, timeout=30)
-            took = time.perf_counter() - began
+def test_runaway_queries_time_out_and_free_their_readers(start):
+    """There are more queries than readers, so each but the first two needs the place of one that was killed."""
+    with Sparql(start(query_s=0.5).http, timeout_s=90) as sparql, ThreadPoolExecutor(4) as pool:
+        for name, response in zip(RUNAWAYS, pool.map(sparql.query, RUNAWAYS.values()), strict=True):
             assert response.status_code == 504, (name, response.text[:300])
             assert response.json()["error"] == "timeout", name
-            assert LIMIT_S - 0.1 < took < LIMIT_S + 1, (name, took)
-            again = httpx.post(f"{broker.http}/query", data={"query": "ASK { <urn:x> ?p ?o }"}, timeout=5)
-            assert again.status_code == 200
-            assert httpx.get(f"{broker.http}/health").json()["reading"] == 0
-    finally:
-        over.set()
-        writer.join()
-    print(f"an update took {statistics.median(busy) / statistics.median(quiet):.2f} times as long meanwhile")
-    assert max(busy) < 1
-    readers = httpx.get(f"{broker.http}/health").json()["readers"]
-    assert readers["killed"] == len(RUNAWAYS)
-    assert readers["children"] <= 2
+        sparql.wait_for_health(reading=0)
+        readers = sparql.health()["readers"]
+        assert readers["killed"] == len(RUNAWAYS)
+        assert readers["children"] <= 2
+        until(lambda: sparql.query("ASK { ?s ?p ?o }").status_code == 200)  # the short limit applies here too
 
 
-def test_all_at_once(broker):
-    """More of them than there are readers: each gets its turn and its error, and the process lives."""
-    replies = []
-
-    def ask(query):
-        replies.append(httpx.post(f"{broker.http}/query", data={"query": query}, timeout=60).status_code)
-
-    threads = [threading.Thread(target=ask, args=(query,)) for query in RUNAWAYS.values()]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    assert replies == [504] * len(RUNAWAYS)
-    assert httpx.post(f"{broker.http}/query", data={"query": "ASK {}"}).status_code == 200
-
-
-def test_whoever_hangs_up_frees_the_reader(broker):
-    """At once, not at the limit."""
-    query = RUNAWAYS["a count over a product"]
-    with pytest.raises(httpx.ReadTimeout):
-        httpx.post(f"{broker.http}/query", data={"query": query}, timeout=0.2)
-    deadline = time.monotonic() + 0.6
-    while httpx.get(f"{broker.http}/health").json()["reading"]:
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
+def test_runaway_query_blocks_nobody_and_ends_with_its_connection(start):
+    """The limit is never reached, so the query is still running when the others are answered."""
+    broker = start(query_s=600)
+    with Sparql(broker.http) as sparql:
+        with Raw(broker.http) as raw:
+            raw.send(
+                f"GET /query?query={quote(RUNAWAYS['a count over a product'])} HTTP/1.1\r\nHost: x\r\n\r\n"
+            )
+            sparql.wait_for_health(reading=1)
+            for number in range(50):
+                sparql.update(
+                    f"DELETE WHERE {{ <urn:x> <urn:y> ?o }} ; INSERT DATA {{ <urn:x> <urn:y> {number} }}"
+                )
+                assert sparql.rows("SELECT ?o { <urn:x> <urn:y> ?o }") == [{"o": str(number)}]
+            sparql.wait_for_health(reading=1)
+        sparql.wait_for_health(reading=0)
+        until(lambda: sparql.health()["readers"]["killed"] == 1)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import signal
-import time
 
 import pytest
 from support.events import EventStream
@@ -251,25 +250,32 @@ def test_an_update_beyond_its_rights_is_refused(filled):
     assert found.json()["boolean"] is False
 
 
+def open_events(broker, query, headers):
+    """Open an event stream, and return it with its first event. Retry if the short-lived token expires before that."""
+    for _ in range(15):
+        events = EventStream(broker.http, query, headers=broker.headers() | headers)
+        if events.response.status_code == 200 and (first := events.next_event()).name != "error":
+            return events, first
+        events.close()
+    pytest.fail("the event stream was refused each time")
+
+
 def test_an_event_stream_ends_with_its_token(tmp_path):
     """An `error` event; with another token its client is told what it missed."""
-    with SecuredBroker(tmp_path, "security.token_s=1") as broker:
-        query, began = "SELECT ?o { ?s <p> ?o }", time.time()
-        with EventStream(broker.http, query, headers=broker.headers()) as events:
-            first = events.next_event()
-            broker.update("INSERT DATA { <a> <p> 1 }")
-            second = events.next_event()
+    with SecuredBroker(tmp_path, "security.token_s=2", "limits.resume_s=600") as broker:
+        query = "SELECT ?o { ?s <p> ?o }"
+        events, first = open_events(broker, query, {})
+        with events:
             last = events.next_event()
             assert list(events) == []
-        assert (last.name, 0.5 < time.time() - began < 3) == ("error", True)
-        assert second.notification["sequence"] == 1
+        assert last.name == "error"
         assert '"invalid_grant"' in last.data
-        broker.update("INSERT DATA { <a> <p> 2 }")
-        again = broker.headers() | {"Last-Event-ID": second.id}
-        with EventStream(broker.http, query, headers=again) as events:
-            told = events.next_event().notification
-        assert (told["spuid"], told["sequence"]) == (first.notification["spuid"], 2)
-        (row,) = told["addedResults"]["results"]["bindings"]
+        broker.wait(lambda: broker.update("INSERT DATA { <a> <p> 2 }").is_success)
+        events, missed = open_events(broker, query, {"Last-Event-ID": first.id})
+        events.close()
+        notification = missed.notification
+        assert (notification["spuid"], notification["sequence"]) == (first.notification["spuid"], 1)
+        (row,) = notification["addedResults"]["results"]["bindings"]
         assert row["o"]["value"] == "2"
 
 
@@ -280,11 +286,12 @@ def test_a_revoked_client_hears_nothing_more(tmp_path):
         spuid = client.subscribe("SELECT ?o { ?s <p> ?o }", authorization=token)["spuid"]
         answer = broker.http.delete("/oauth/clients/all", headers=broker.headers("admin"))
         assert answer.status_code == 204, answer.text
-        heard = client.hear(5)
+        heard = client.hear()
         assert (heard["error"], heard["status_code"], heard["spuid"]) == ("invalid_grant", 401, spuid)
         broker.update("INSERT DATA { <a> <p> 1 }", broker.headers("admin"))
-        with pytest.raises(TimeoutError):
-            client.hear(0.2)
+        # A notification of the update would arrive before the answer to this subscribe.
+        marker = client.subscribe("ASK {}", authorization=broker.token("admin"), alias="marker")
+        assert marker["alias"] == "marker"
         answer = broker.http.get(
             "/query", params={"query": "ASK {}"}, headers={"Authorization": f"Bearer {token}"}
         )
@@ -303,7 +310,7 @@ def test_permissions_are_read_again(tmp_path):
         more = PERMISSIONS.replace('read = ["http://localhost/g"]', 'read = ["*"]')
         broker.permissions.write_text(more)
         broker.running.process.send_signal(signal.SIGHUP)
-        heard = client.hear(5)
+        heard = client.hear()
         assert (heard["status_code"], heard["alias"], heard["spuid"]) == (403, "x", spuid)
         broker.update("INSERT DATA { <a> <p> 1 . GRAPH <hidden> { <a> <p> 3 } }")
         assert len(broker.http.get("/query", **query).json()["results"]["bindings"]) == 1

@@ -7,7 +7,7 @@ import json
 import httpx
 import pytest
 import websockets
-from support.running import RunningBroker
+from support.running import RunningBroker, free_port
 from support.stub_endpoint import Stub
 
 pytestmark = pytest.mark.slow
@@ -151,12 +151,10 @@ def test_what_is_on_disk_outlives_the_process(tmp_path):
         broker.stop()
 
 
-def test_an_endpoint_that_is_away_is_told(oxigraph):
+def test_an_endpoint_that_is_away_is_told():
     """502 with a sentence, and the broker goes on."""
-    away = (
-        "--set=store.query_endpoint=http://127.0.0.1:9/query",
-        "--set=store.update_endpoint=http://127.0.0.1:9/u",
-    )
+    url = f"http://127.0.0.1:{free_port()}"
+    away = (f"--set=store.query_endpoint={url}/query", f"--set=store.update_endpoint={url}/update")
     broker = RunningBroker.start(*away)
     try:
         response = httpx.get(f"{broker.http}/query", params={"query": "ASK {}"})

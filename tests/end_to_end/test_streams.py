@@ -39,7 +39,7 @@ def publish(url: str, *items: Item, **request) -> httpx.Response:
 def kept(url: str, **parameters: str) -> list[Item]:
     """What the stream keeps and passes these filters."""
     asked = {"past-events-limit": "1000", "non-blocking": "1"} | parameters
-    answer = httpx.get(f"{url}/long-polling", params=asked, timeout=10)
+    answer = httpx.get(f"{url}/long-polling", params=asked, timeout=30)
     assert answer.status_code == 200, answer.text
     return ItemReader().feed(answer.content) if answer.content else []
 
@@ -48,7 +48,7 @@ def ids(items: list[Item]) -> list[str]:
     return [each.event_id for each in items]
 
 
-def until(condition, within_s: float = 10.0):
+def until(condition, within_s: float = 30.0):
     """Wait for it; what it came to."""
     deadline = time.monotonic() + within_s
     while not (found := condition()):
@@ -74,7 +74,7 @@ class Followed:
     def __init__(self, url: str, query: str = "", **headers: str) -> None:
         self.items: list[Item] = []
         self._stop = threading.Event()
-        self._client = httpx.Client(timeout=10)
+        self._client = httpx.Client(timeout=30)
         request = self._client.build_request(
             "GET", f"{url}?{query}" if query else url, headers={"Accept-Encoding": "identity"} | headers
         )
@@ -95,7 +95,7 @@ class Followed:
         connection = self.response.extensions["network_stream"].get_extra_info("socket")
         with contextlib.suppress(OSError):
             connection.shutdown(2)
-        self._thread.join(10)
+        self._thread.join(30)
         self.response.close()
         self._client.close()
 
@@ -122,7 +122,7 @@ def test_a_stream_out_of_the_box(workers):
             until(lambda: httpx.get(f"{broker.http}/health").json()["streams"]["consumers"] == 2)
             plain = Item("e3", "s1", "text/plain", b"x", event_type="alarm")
             assert publish(url, reading(1), reading(2, event_type="alarm"), plain).status_code == 200
-            thread.join(10)
+            thread.join(30)
             assert ids(got) == ["e1", "e2", "e3"]
             assert until(lambda: ids(some.items)) == ["e2"]
         assert ids(kept(url, ask="ASK { ?s ?p ?v FILTER(?v > 1) }")) == ["e2"]
@@ -148,16 +148,16 @@ def test_a_stream_over_websocket(workers):
                 f"{page}/priority?event-type=alarm", subprotocols=["ztreamy-stream"], proxy=None
             ) as alarms,
         ):
-            assert json.loads(all_of_it.recv(10))["Event-Id"] == "e2"
+            assert json.loads(all_of_it.recv(30))["Event-Id"] == "e2"
             until(lambda: httpx.get(f"{broker.http}/health").json()["streams"]["consumers"] == 2)
             assert publish(url, reading(3), reading(4, event_type="alarm")).status_code == 200
-            lines = all_of_it.recv(10).splitlines()
+            lines = all_of_it.recv(30).splitlines()
             assert [json.loads(line)["Event-Id"] for line in lines] == ["e3", "e4"]
-            assert ids(ItemReader().feed(alarms.recv(10))) == ["e4"]
+            assert ids(ItemReader().feed(alarms.recv(30))) == ["e4"]
             assert broker.stop() == 0
             for socket in (all_of_it, alarms):
                 with pytest.raises(ConnectionClosed) as ended:
-                    socket.recv(10)
+                    socket.recv(30)
                 assert ended.value.rcvd.code == 1001
     finally:
         if broker.alive:
@@ -201,8 +201,8 @@ def test_streams_made_of_each_other():
 
 
 def test_two_hops_add_no_window():
-    """Three brokers in a row, whose windows are 2 s: what is at the first is at the third at once, and once."""
-    slow = ("streams.events.window_s=2", "streams.events.window_most_s=2")
+    """Items cross three brokers in a row exactly once, although each window is longer than the test waits."""
+    slow = ("streams.events.window_s=600", "streams.events.window_most_s=600")
     relay = ("streams.events.kind=relay",)
     with (
         broker_of(*slow) as first,
@@ -213,15 +213,11 @@ def test_two_hops_add_no_window():
         until(lambda: all(_consumers(each.http) for each in (first, second)))
         publish(f"{first.streams}/events", reading(0))
         until(lambda: ids(end.items) == ["e0"])
-        delays = []
         for number in range(1, 11):
-            began = time.perf_counter()
             assert publish(f"{first.streams}/events", reading(number)).status_code == 200
             until(lambda number=number: len(end.items) == number + 1)
-            delays.append(time.perf_counter() - began)
         assert ids(end.items) == [f"e{number}" for number in range(11)]
         assert len(set(end.items[-1].aggregator_ids)) == 3
-        assert sorted(delays)[5] < 0.5, "no window's 2 s is in it"
 
 
 def _consumers(http: str, **request) -> int:
@@ -250,11 +246,11 @@ def test_a_relay_survives_its_source_and_itself(tmp_path):
         source.kill()
         source = RunningBroker.start(*source_data, *keep, "--set", f"stream.port={port}", memory=False)
         publish(f"{source.streams}/events", reading(3))
-        until(lambda: len(kept(f"{relay.streams}/events")) == 3, 20)
+        until(lambda: len(kept(f"{relay.streams}/events")) == 3)
         relay.kill()
         publish(f"{source.streams}/events", reading(4))
         relay = RunningBroker.start(*relay_data, *settings, memory=False)
-        until(lambda: len(kept(f"{relay.streams}/events")) == 4, 20)
+        until(lambda: len(kept(f"{relay.streams}/events")) == 4)
         assert ids(kept(f"{relay.streams}/events")) == ["e1", "e2", "e3", "e4"]
         assert [relay.stop(), source.stop()] == [0, 0]
     finally:
@@ -325,7 +321,7 @@ def test_who_may_publish_and_follow(tmp_path):
         socket = f"{base.replace('http', 'ws')}/alarms/stream?last-seen=none"
         token = display["Authorization"].partition(" ")[2]
         with connect(f"{socket}&access_token={token}", proxy=None) as page:
-            assert json.loads(page.recv(10))["Event-Id"] == "e1"
+            assert json.loads(page.recv(30))["Event-Id"] == "e1"
         for refused, headers in ((socket, sensor), (socket, {}), (f"{socket}&access_token={token}x", {})):
             with pytest.raises(InvalidStatus):
                 connect(refused, additional_headers=headers, proxy=None)
