@@ -118,7 +118,7 @@ class World:
 
     def processes(self):
         """The numbers of the processes that live."""
-        return {process.pid for process in self.pool._living}
+        return {process.pid for process in self.pool._living.copy()}
 
 
 DATA = [
@@ -140,6 +140,17 @@ def children():
     return found
 
 
+def watch_for_work(pid):
+    """Return a function that says whether the idle process `pid` has begun to compute since this call."""
+
+    def clock_ticks():
+        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+        return int(fields[11]) + int(fields[12])
+
+    idle_ticks = clock_ticks()
+    return lambda: clock_ticks() >= idle_ticks + 5
+
+
 class Answering:
     """A query that runs on a thread until it is let go on; the thread stays until it is joined, and its process too."""
 
@@ -149,11 +160,11 @@ class Answering:
         self._world = world
         self._thread = threading.Thread(target=self._run)
         self._thread.start()
-        assert self._started.wait(10)
+        assert self._started.wait(60)
 
     def start(self, _form, _format):
         self._started.set()
-        assert self._go_on.wait(10)
+        assert self._go_on.wait(60)
 
     def write(self, data):
         return len(data)
@@ -164,16 +175,16 @@ class Answering:
         except Exception as error:  # noqa: BLE001 - the test looks at it
             self.error = error
         self._done.set()
-        self._leave.wait(10)
+        self._leave.wait(60)
 
     def finish(self):
         self._go_on.set()
-        assert self._done.wait(10)
+        assert self._done.wait(60)
 
     def join(self):
         self.finish()
         self._leave.set()
-        self._thread.join(10)
+        self._thread.join(60)
         assert not self._thread.is_alive()
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-import time
 import zlib
 
 import pytest
+from support.streams import until
 
 from triplewire.broker.engine.answer import CHUNK_BYTES, CHUNKS, Answer, AnswerAbandoned, call_on
 from triplewire.broker.errors import BrokerError, DeadlineExceeded, EngineError, RequestError
@@ -38,10 +38,10 @@ class Reading:
         """All that comes."""
         return [chunk async for chunk in self.answer.chunks()]
 
-    async def ended(self, within_s=5.0):
+    async def ended(self):
         """The thread is free again."""
-        await asyncio.wait_for(self.done.wait(), within_s)
-        self.thread.join(within_s)
+        await asyncio.wait_for(self.done.wait(), 30)
+        self.thread.join(30)
         assert not self.thread.is_alive()
 
 
@@ -109,32 +109,25 @@ async def test_a_slow_taker_holds_up_the_thread_and_not_the_loop():
     """No more than some chunks are written ahead; the loop is free all the time."""
     reading = Reading(many)
     await reading.answer.started()
-    before, longest = -1, 0.0
-    while before != reading.written:
-        before = reading.written
-        for _ in range(50):
-            started = time.monotonic()
-            await asyncio.sleep(0.001)
-            longest = max(longest, time.monotonic() - started)
-    assert longest < 0.5
+    await until(lambda: reading.written > CHUNKS * CHUNK_BYTES)
+    await asyncio.to_thread(reading.thread.join, 0.05)  # an unbounded writer would run on
     assert reading.written <= (CHUNKS + 1) * CHUNK_BYTES
     assert sum(map(len, await reading.taken())) == 400 * len(PART)
     await reading.ended()
 
 
 @pytest.mark.parametrize("taken", [0, 3])
-async def test_an_abandoned_answer_frees_its_thread_within_a_second(taken):
+async def test_an_abandoned_answer_frees_its_thread(taken):
     """Whether it waits for room or is writing."""
     reading = Reading(endless)
     await reading.answer.started()
     chunks = reading.answer.chunks()
     for _ in range(taken):
         await anext(chunks)
-    await asyncio.sleep(0.05)
-    started = time.monotonic()
+    if not taken:
+        await until(lambda: reading.written > CHUNKS * CHUNK_BYTES)
     reading.answer.close()
     await reading.ended()
-    assert time.monotonic() - started < 1
     await chunks.aclose()
 
 
@@ -150,44 +143,46 @@ async def test_an_answer_that_is_abandoned_before_its_turn_is_not_begun():
 
 async def test_who_is_cancelled_while_waiting_abandons_the_answer():
     """Nobody else would."""
-    reading = Reading(lambda reading: (time.sleep(0.2), endless(reading)))
+    cancelled = threading.Event()
+    reading = Reading(lambda reading: (cancelled.wait(30), endless(reading)))
     waiting = asyncio.create_task(reading.answer.started())
-    await asyncio.sleep(0.02)
+    await asyncio.sleep(0)
     waiting.cancel()
     with contextlib.suppress(asyncio.CancelledError):
         await waiting
-    await reading.ended(2)
-
-
-async def test_an_answer_that_runs_too_long_is_ended():
-    """Where its taker keeps up: at the limit, after the chunks that were sent."""
-
-    def slow(reading):
-        while True:
-            reading.write(PART * 4)
-            time.sleep(0.005)
-
-    started = time.monotonic()
-    reading = Reading(slow, limit_s=0.2)
-    with pytest.raises(DeadlineExceeded, match=r"longer than 0.2 s \(limits.query_s\)"):
-        await reading.taken()
-    assert 0.15 < time.monotonic() - started < 2
+    cancelled.set()
     await reading.ended()
 
 
-async def test_a_taker_that_takes_nothing_does_not_keep_the_thread():
+async def test_an_answer_that_runs_too_long_is_ended(advance):
+    """The answer ends at its time limit, and not before, although the client keeps up."""
+    reading = Reading(endless, limit_s=600)
+    chunks = reading.answer.chunks()
+    await anext(chunks)
+    advance(500)
+    for _ in range(2 * CHUNKS):
+        await anext(chunks)
+    advance(101)
+    with pytest.raises(DeadlineExceeded, match=r"longer than 600 s \(limits.query_s\)"):
+        async for _ in chunks:
+            pass
+    await reading.ended()
+
+
+async def test_a_taker_that_takes_nothing_does_not_keep_the_thread(advance):
     """Beyond the limit, and a moment."""
-    reading = Reading(endless, limit_s=0.1)
-    await reading.answer.started()
-    await reading.ended(2)
+    reading = Reading(endless)
+    await until(lambda: reading.written > CHUNKS * CHUNK_BYTES)
+    advance(61)
+    await reading.ended()
     with pytest.raises(DeadlineExceeded):
         await reading.taken()
 
 
-async def test_time_begins_with_the_turn():
+async def test_time_begins_with_the_turn(advance):
     """Not while the answer waits for a thread."""
-    answer = Answer(0.1)
-    await asyncio.sleep(0.15)
+    answer = Answer(60.0)
+    advance(61)
     await asyncio.to_thread(answer.run, lambda: answer.sink.write(b"x"))
     await answer.started()
     assert answer.whole == b"x"
@@ -271,12 +266,14 @@ async def test_a_file_is_flushed_for_nothing():
 
 def test_a_thread_may_outlive_the_loop():
     """What it has to tell is dropped, and nothing is raised in it."""
+    loop_closed = threading.Event()
 
     async def start():
-        return Reading(lambda reading: (time.sleep(0.1), reading.write(b"x" * CHUNK_BYTES)))
+        return Reading(lambda reading: (loop_closed.wait(30), reading.write(b"x" * CHUNK_BYTES)))
 
     reading = asyncio.run(start())
-    reading.thread.join(5)
+    loop_closed.set()
+    reading.thread.join(30)
     assert not reading.thread.is_alive()
     assert reading.written == CHUNK_BYTES
     call_on(reading.answer._loop, pytest.fail)

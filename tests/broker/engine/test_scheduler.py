@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 import time
+from unittest.mock import Mock
 
 import pytest
 from support.cores import insert, values
 from support.scheduling import Inbox, turn
 from support.stores import EX
+from support.streams import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine import scheduler
@@ -65,14 +68,14 @@ async def test_a_flush_that_fails_is_its_subscriber_s_alone(running):
 async def test_without_python_s_lock_the_loop_never_waits_for_the_core(running, monkeypatch):
     """Which begins at once, and keeps the order."""
     monkeypatch.setattr(scheduler, "run_side_by_side", lambda: True)
-    monkeypatch.setattr(scheduler, "_EACH_S", 5)
-    monkeypatch.setattr(scheduler, "_TURN_S", 5)
+    monkeypatch.setattr(scheduler, "_EACH_S", 600)
+    monkeypatch.setattr(scheduler, "_TURN_S", 600)
     one = running()
     one.gate.clear()
     requests = [insert(number) for number in range(10)]
-    began, waiting = time.monotonic(), [one.scheduler.queue(request) for request in requests]
+    waiting = [one.scheduler.queue(request) for request in requests]
     await turn()
-    assert time.monotonic() - began < 2.5
+    assert not any(future.done() for future in waiting)
     one.gate.set()
     assert await asyncio.gather(*waiting) == [Updated()] * 10
     assert one.order == requests
@@ -81,33 +84,38 @@ async def test_without_python_s_lock_the_loop_never_waits_for_the_core(running, 
 async def test_the_loop_waits_once_for_a_request_that_takes_long(running, monkeypatch):
     """A request that does not end, as on a disk that stalls, holds up the loop for a moment; those behind it not at all."""
     monkeypatch.setattr(scheduler, "run_side_by_side", lambda: False)
-    monkeypatch.setattr(scheduler, "_EACH_S", 0.5)
-    monkeypatch.setattr(scheduler, "_TURN_S", 0.5)
+    watched = Mock(wraps=threading)  # the event loop makes one lock for each wait
+    monkeypatch.setattr(scheduler, "threading", watched)
+    monkeypatch.setattr(scheduler, "_TURN_S", 600)
     one = running()
     one.gate.clear()
-    began, waiting = time.monotonic(), []
-    for number in range(10):
+    waiting = [one.submit(insert(0))]
+    await until(lambda: one.scheduler.busy_s() > scheduler._EACH_S)
+    for number in range(1, 10):
         waiting.append(one.submit(insert(number)))
         await turn()
-    assert 0.5 <= time.monotonic() - began < 2.5
+    assert watched.Lock.call_count == 1
+    assert not any(task.done() for task in waiting)
     one.gate.set()
     assert await asyncio.gather(*waiting) == [Updated()] * 10
 
 
-@pytest.mark.parametrize(("turn_s", "is_all"), [(60, True), (0.1, False)])
+@pytest.mark.parametrize(("turn_s", "is_all"), [(600, True), (0.1, False)])
 async def test_the_loop_waits_for_short_requests_as_long_as_a_turn_may_take(
     running, monkeypatch, turn_s, is_all
 ):
     """Together they take longer than one may."""
     monkeypatch.setattr(scheduler, "run_side_by_side", lambda: False)
-    monkeypatch.setattr(scheduler, "_EACH_S", 0.4)
     monkeypatch.setattr(scheduler, "_TURN_S", turn_s)
     one = running()
-    one.store.dataset.listen(lambda _: time.sleep(0.02))
+    monkeypatch.setattr(one.scheduler, "busy_s", lambda: 0.0)  # every request counts as short
+    one.store.dataset.listen(lambda _: time.sleep(scheduler._EACH_S))
+    if not is_all:
+        one.gate.clear()
     waiting = [one.scheduler.queue(insert(number)) for number in range(60)]
     await asyncio.sleep(0)
-    assert waiting[0].done()
-    assert waiting[-1].done() is is_all
+    assert {future.done() for future in waiting} == {is_all}
+    one.gate.set()
     assert await asyncio.gather(*waiting) == [Updated()] * 60
 
 
@@ -118,7 +126,7 @@ async def test_the_queue_is_bounded(running):
     waiting = [one.submit(insert(number)) for number in range(3)]
     await turn()
     assert one.scheduler.waiting == 3
-    assert one.scheduler.busy_s() > 0
+    await until(lambda: one.scheduler.busy_s() > 0)
     with pytest.raises(TooManyRequests, match=r"3 \(scheduler.queue_size\)"):
         await one.scheduler.submit(insert(9))
     one.gate.set()
@@ -128,30 +136,31 @@ async def test_the_queue_is_bounded(running):
     assert (one.scheduler.waiting, one.scheduler.busy_s(), one.scheduler.statistics.refused) == (0, 0.0, 1)
 
 
-async def test_what_waits_too_long_is_not_carried_out(running):
+async def test_what_waits_too_long_is_not_carried_out(running, advance):
     """Its sender is told; what is carried out already goes on."""
-    one = running(timeout_s=0.1)
+    one = running(timeout_s=100)
     one.gate.clear()
     first, second = one.submit(insert(1)), one.submit(insert(2))
-    await asyncio.sleep(0.15)
+    await until(lambda: insert(1) in one.order and one.scheduler.waiting == 2)
+    advance(101)
     one.gate.set()
     assert await first == Updated()
-    with pytest.raises(DeadlineExceeded, match=r"0.1 s \(scheduler.timeout_s\)"):
+    with pytest.raises(DeadlineExceeded, match=r"100 s \(scheduler.timeout_s\)"):
         await second
     assert len(await one.whole("SELECT ?o { ?s :p ?o }")) == 1
     assert one.scheduler.statistics.failed == 1
 
 
-async def test_leaving_knows_no_deadline(running):
+async def test_leaving_knows_no_deadline(running, advance):
     """And no bound of the queue: a subscription must not outlive its connection."""
-    one = running(timeout_s=0.1, queue_size=1)
+    one = running(timeout_s=100, queue_size=1)
     inbox, subscriber = await one.subscribed()
     one.gate.clear()
     first = one.submit(insert(1))
-    await turn()
+    await until(lambda: insert(1) in one.order)
     one.scheduler.leave(subscriber)
     one.scheduler.leave(subscriber)
-    await asyncio.sleep(0.15)
+    advance(101)
     one.gate.set()
     await first
     while one.scheduler.waiting:

@@ -32,7 +32,7 @@ async def kept(running, tmp_path, monkeypatch):
     yield start
     for one in made:
         one.gate.set()
-        await one.scheduler.close(5)
+        await one.scheduler.close(30)
         one.store.close()
 
 
@@ -42,7 +42,7 @@ def alone(one, update):
 
 async def test_it_has_its_reply_at_once(kept):
     """Written by the core thread, told and counted as any other; so is an error."""
-    one, threads = kept(10), []
+    one, threads = kept(60), []
     inbox, _ = await one.subscribed()
     one.store.dataset.listen(lambda _: threads.append(threading.current_thread().name))
     updated = alone(one, insert(1))
@@ -85,7 +85,7 @@ async def test_the_end_waits_for_it(kept):
     one = kept(0.01)
     one.gate.clear()
     waiting = alone(one, insert(1))
-    closing = asyncio.create_task(one.scheduler.close(5))
+    closing = asyncio.create_task(one.scheduler.close(30))
     await turn()
     with pytest.raises(ShuttingDown):
         alone(one, insert(2))
@@ -96,6 +96,6 @@ async def test_the_end_waits_for_it(kept):
 
 
 async def test_it_is_not_answered_before_a_sync_that_is_asked_for(kept):
-    one = kept(10, "journal.fsync=always")
+    one = kept(60, "journal.fsync=always")
     await alone(one, insert(1))
     assert one.store.dataset.kept.journal.statistics().unsynced_bytes == 0

@@ -8,8 +8,9 @@ import threading
 import pytest
 from support.cores import ALL, insert, values
 from support.stores import PROLOGUE
+from support.streams import until
 
-from triplewire.broker.config import Config, LimitsConfig, load
+from triplewire.broker.config import LimitsConfig, load
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import Subscriptions
 from triplewire.broker.errors import NotAtOnce, RequestError
@@ -22,7 +23,8 @@ REPLACE = "DELETE {{ :s :p ?o }} INSERT {{ :s :p {} }} WHERE {{ :s :p ?o }}"
 @pytest.fixture
 async def one(running):
     """A scheduler over a store as a broker has it; `threads` are those that updates were carried out on."""
-    found = running(store=open_store(Config()))
+    # With this budget, an evaluation counts as short on a busy machine too.
+    found = running(store=open_store(load(environment={}, overrides=["scheduler.evaluation_s=100"])))
     found.threads = []
     apply = found.store.apply
 
@@ -142,9 +144,9 @@ async def test_the_order_stays(one):
     large = asyncio.create_task(
         one.scheduler.submit(update("INSERT { :s :p 1 } WHERE { SELECT * { ?s ?p ?o } }"))
     )
-    await asyncio.sleep(0.02)
+    await until(lambda: one.scheduler.busy_s() > 0)
     small = [asyncio.create_task(one.scheduler.submit(insert(number))) for number in range(3)]
-    await asyncio.sleep(0.02)
+    await until(lambda: one.scheduler.waiting == 4)
     assert not any(task.done() for task in small)
     one.gate.set()
     await asyncio.gather(large, *small)
@@ -158,7 +160,7 @@ async def test_nobody_waits_for_the_store_on_the_event_loop(one):
     """While it is copied, say."""
     with one.store.quiet:
         waiting = asyncio.create_task(one.scheduler.submit(insert(1)))
-        await asyncio.sleep(0.05)
+        await until(lambda: one.scheduler.busy_s() > 0)
         assert not waiting.done()
     await waiting
     assert one.threads[-1] is not threading.current_thread()

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
 import pytest
 from support.scheduling import MANY, choose, turn
+from support.streams import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge, TooManyRequests
@@ -19,7 +19,7 @@ def numbers(order):
 
 async def test_bulk_goes_last(running):
     """The rest keeps its order, and so does bulk."""
-    one = running()
+    one = running(bulk_wait_s=600)
     one.gate.clear()
     first = one.submit(numbered(0))
     await turn()
@@ -34,24 +34,23 @@ async def test_bulk_goes_last(running):
 
 async def test_bulk_alone_does_not_wait(running):
     """There is nobody to let go first."""
-    one = running()
-    began = time.monotonic()
+    one = running(bulk_wait_s=600)
     for number in range(20):
         await one.scheduler.submit(numbered(number), bulk=True)
-    assert time.monotonic() - began < 2
     assert numbers(one.order) == list(range(20))
 
 
-async def test_bulk_gets_its_turn(running):
+async def test_bulk_gets_its_turn(running, advance):
     """However much else waits, after scheduler.bulk_wait_s."""
-    one = running(bulk_wait_s=0.1)
+    one = running(bulk_wait_s=100, timeout_s=600)
     one.gate.clear()
     first = one.submit(numbered(0))
     await turn()
     bulk = asyncio.create_task(one.scheduler.submit(numbered(100), bulk=True))
     await turn()
     rest = [one.submit(numbered(1 + i)) for i in range(5)]
-    await asyncio.sleep(0.2)
+    await until(lambda: one.scheduler.waiting == 7)
+    advance(101)
     one.gate.set()
     await asyncio.gather(first, bulk, *rest)
     assert numbers(one.order) == [0, 100, 1, 2, 3, 4, 5]
@@ -70,12 +69,13 @@ async def test_bulk_is_bounded_as_the_rest(running):
     await asyncio.gather(*tasks)
 
 
-async def test_a_query_waits_no_longer_than_it_may(running):
+async def test_a_query_waits_no_longer_than_it_may(running, advance):
     """Its turn came too late: it is not carried out."""
-    one = running(readers=1, timeout_s=0.1)
+    one = running(LimitsConfig(query_s=600), readers=1, timeout_s=100)
     slow = await one.scheduler.query(MANY, choose)
     late = asyncio.create_task(one.scheduler.query(MANY, choose))
-    await asyncio.sleep(0.3)
+    await until(lambda: one.scheduler.reading == 2)
+    advance(101)
     async for _ in slow.chunks():
         pass
     with pytest.raises(DeadlineExceeded, match=r"scheduler\.timeout_s"):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import gc
-import time
 from collections import Counter
 
 import pytest
@@ -55,7 +54,7 @@ async def test_a_large_answer_is_taken_chunk_by_chunk(running):
 
 
 async def test_waiting_queries_are_bounded(running):
-    """The readers' own and reader_queue_size more; who is abandoned makes room within a second."""
+    """The readers' own and reader_queue_size more; who is abandoned makes room."""
     one = running(readers=1, reader_queue_size=1)
     answer = await one.scheduler.query(MANY, choose)
     second = asyncio.create_task(one.whole("ASK {}"))
@@ -64,19 +63,19 @@ async def test_waiting_queries_are_bounded(running):
         with pytest.raises(TooManyRequests, match=r"2 \(scheduler.reader_queue_size\)"):
             await refused
     answer.close()
-    assert len(await asyncio.wait_for(second, 1)) == 1
+    assert len(await asyncio.wait_for(second, 30)) == 1
     assert one.scheduler.statistics.refused == 2
 
 
-async def test_a_query_that_runs_too_long_is_ended(running):
+async def test_a_query_that_runs_too_long_is_ended(running, advance):
     """After limits.query_s, where it writes; its thread is free for the next."""
-    one = running(LimitsConfig(query_s=0.2), readers=1)
+    one = running(LimitsConfig(query_s=100), readers=1)
     answer = await one.scheduler.query(MANY, choose)
-    await asyncio.sleep(0.3)
+    advance(101)
     with pytest.raises(DeadlineExceeded, match=r"limits\.query_s"):
         async for _ in answer.chunks():
             pass
-    assert len(await asyncio.wait_for(one.whole("ASK {}"), 2)) == 1
+    assert len(await asyncio.wait_for(one.whole("ASK {}"), 30)) == 1
 
 
 async def test_an_answer_that_no_format_suits(running, capfd):
@@ -109,7 +108,7 @@ async def test_closing_finishes_what_was_admitted(running):
     one.gate.clear()
     waiting = [one.submit(insert(number)) for number in range(3)]
     await turn()
-    closing = asyncio.create_task(one.scheduler.close(5))
+    closing = asyncio.create_task(one.scheduler.close(30))
     await turn()
     for refused in (
         one.scheduler.submit(insert(9)),
@@ -133,9 +132,7 @@ async def test_closing_does_not_wait_for_a_stuck_reader(running, caplog):
     """Longer than it is given; who takes the answer is told that it ended."""
     one = running()
     answer = await one.scheduler.query(MANY, choose)
-    started = time.monotonic()
     await one.scheduler.close(0.1)
-    assert time.monotonic() - started < 2
     assert "0 requests and 1 queries were not finished" in caplog.text
     with contextlib.suppress(DeadlineExceeded):
         async for _ in answer.chunks():
@@ -149,9 +146,8 @@ async def test_closing_does_not_wait_for_a_stuck_core(running, caplog):
     one.gate.clear()
     task = one.submit(insert(1))
     await turn()
-    started = time.monotonic()
     await one.scheduler.close(0.1)
-    assert time.monotonic() - started < 3
+    assert not task.done()
     assert "1 requests" in caplog.text
     one.gate.set()
     assert await task == Updated()

@@ -10,6 +10,7 @@ import pytest
 from support.cores import ALL, NEVER, insert, values
 from support.scheduling import turn
 from support.stores import PROLOGUE
+from support.streams import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError, TooManyRequests
@@ -213,31 +214,36 @@ async def test_a_goodbye_ends_everything_at_once(running):
     assert one.scheduler.away.owner(first.spuid) is None
 
 
-async def test_after_a_while_nothing_is_kept(running):
+async def test_after_a_while_nothing_is_kept(running, advance):
     """limits.resume_s; no thread waits for it."""
-    limits = LimitsConfig(resume_s=0.1)
-    one = running(limits=limits)
+    limits = LimitsConfig(resume_s=100)
+    one = running(limits=limits, timeout_s=600)
     client = Client(one, limits)
     first = await client.subscribe()
     await client.cut()
     assert (await one.scheduler.submit(insert(1))).notified == 1
-    await asyncio.sleep(0.15)
+    advance(101)
+    await until(lambda: len(one.scheduler.away) == 0)
     assert (await one.scheduler.submit(insert(2))).notified == 0
     assert (await Client(one).subscribe(resume=Resume(first.spuid, 0))).sequence == 0
 
 
-async def test_whoever_waits_for_its_turn_is_not_too_late(running):
+async def test_whoever_waits_for_its_turn_is_not_too_late(running, advance):
     """The time counts until it came back, not until the core has time for it."""
-    limits = LimitsConfig(resume_s=0.1)
-    one = running(limits=limits)
+    limits = LimitsConfig(resume_s=100)
+    one = running(limits=limits, timeout_s=600)
     old = Client(one, limits)
     first = await old.subscribe()
     await old.cut()
     one.gate.clear()
+    await until(lambda: not one.scheduler.waiting)
     held = one.submit(insert(1))
     new = Client(one, limits)
     back = asyncio.create_task(new.subscribe(resume=Resume(first.spuid, 0)))
-    await asyncio.sleep(0.35)
+    await until(lambda: one.scheduler.waiting == 2)
+    for _ in range(3):
+        advance(101)
+        await turn()
     one.gate.set()
     await held
 

@@ -5,6 +5,16 @@ from __future__ import annotations
 import pytest
 from support.readers import DATA, World, children
 
+from triplewire.broker.readers import forking, pool
+
+
+@pytest.fixture(autouse=True)
+def _wait_for_killed_processes(monkeypatch):
+    """Wait until a killed process is gone, which can take long on a busy machine."""
+    monkeypatch.setattr(forking, "_KILL_WAIT_S", 30.0)
+    monkeypatch.setattr(pool, "_REAP_S", 30.0)
+    monkeypatch.setattr(pool, "_CLOSE_S", 30.0)
+
 
 @pytest.fixture(params=["memory", "disk"])
 def kind(request):

@@ -29,6 +29,12 @@ CONSTRUCTS = [
 ]
 
 
+@pytest.fixture(params=["memory", pytest.param("disk", marks=pytest.mark.slow)])
+def kind(request):
+    """Run with each engine. A reader of a store on disk starts an interpreter, which is slow."""
+    return request.param
+
+
 def here(world, text, format_, **options):
     """What Oxigraph says in this process."""
     asked = question(text, **options)
@@ -200,7 +206,7 @@ def test_no_two_processes_give_the_same_uuid(make):
     assert len(set(found)) == 8
 
 
-@pytest.mark.parametrize("late_s", [0, 1])
+@pytest.mark.parametrize("late_s", [0, pytest.param(1, marks=pytest.mark.slow)])
 def test_processor_time_is_bounded_where_the_question_says_so(make, late_s):
     """A busy machine takes none of it, and may be late in telling why the process has ended."""
     world = make()
@@ -211,4 +217,4 @@ def test_processor_time_is_bounded_where_the_question_says_so(make, late_s):
     endless = f"SELECT (COUNT(*) AS ?n) {{ {' '.join(f'VALUES ?{name} {{ 0 1 2 3 4 5 6 7 8 9 }}' for name in 'abcdefghij')} }}"
     with pytest.raises(OverBudget):
         world.answer(endless, cpu_s=0.1)
-    assert world.answer("ASK {}", cpu_s=0.1)
+    assert world.answer("ASK {}", cpu_s=30)

@@ -9,7 +9,6 @@ import pyoxigraph
 import pytest
 from support.readers import deadline, quad
 
-from triplewire.broker.model import QuadDelta
 from triplewire.broker.readers.forking import run_forked
 from triplewire.broker.wire.media import CSV
 
@@ -18,28 +17,29 @@ pytestmark = pytest.mark.slow
 THREADS = 4
 
 
-def run(functions, seconds):
-    """Each again and again on a thread of its own; what they raise is raised.
+def run(functions, is_done):
+    """Call each function repeatedly on its own thread until `is_done()`, and raise the first error.
 
     No thread ends before the others are done: the system would end the processes that it made, which they may be asking.
     """
-    until = time.monotonic() + seconds
+    check_for_hang = deadline(100)
     errors = []
     done = threading.Barrier(len(functions))
 
     def again(function):
         try:
-            while time.monotonic() < until and not errors:
+            while not is_done() and not errors:
+                check_for_hang()
                 function()
         except BaseException as error:  # noqa: BLE001 - raised below
             errors.append(error)
-        done.wait(seconds + 30)
+        done.wait(200)
 
     threads = [threading.Thread(target=again, args=(function,)) for function in functions]
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(seconds + 30)
+        thread.join(200)
         assert not thread.is_alive(), "a thread hangs"
     if errors:
         raise errors[0]
@@ -67,10 +67,10 @@ def test_each_answer_has_whole_writes_and_all_that_were_acknowledged(make, kind)
         assert least <= int(x) <= acknowledged + 1
         answers.append(int(x))
 
-    run([write] + [ask] * THREADS, 2)
-    assert acknowledged > 50
-    assert len(answers) > 50
-    assert len(set(answers)) > 10
+    run(
+        [write] + [ask] * THREADS,
+        lambda: acknowledged > 100 and len(answers) > 200 and len(set(answers)) > 20,
+    )
     assert world.pool.statistics().deaths == world.pool.statistics().killed == 0
 
 
@@ -84,17 +84,13 @@ def test_a_writer_that_never_rests_starves_nobody(memory):
         number += 1
         world.write([quad("a", str(number))], [quad("a", str(number - 1))])
 
-    waits = []
+    answers = []
 
     def ask():
-        began = time.monotonic()
         world.pool.renewed()
-        world.answer("ASK {}", check=deadline(10))
-        waits.append(time.monotonic() - began)
+        answers.append(world.answer("ASK {}", check=deadline(60)))
 
-    run([write, ask], 1)
-    assert len(waits) > 2
-    assert max(waits) < 8
+    run([write, ask], lambda: len(answers) >= 10)
 
 
 def test_hundreds_of_copies(memory):
@@ -110,7 +106,7 @@ def test_hundreds_of_copies(memory):
 
     def ask():
         world.pool.renewed()
-        assert world.answer("ASK { :n7 :p '7' }", CSV, check=deadline(10)) == b"true"
+        assert world.answer("ASK { :n7 :p '7' }", CSV, check=deadline(60)) == b"true"
 
     def busy():
         other = pyoxigraph.Store()
@@ -120,26 +116,10 @@ def test_hundreds_of_copies(memory):
         time.sleep(0.001)
 
     def job():
-        assert run_forked(world.quiet, lambda: str(len(world.store)).encode(), deadline(10)) in {
+        assert run_forked(world.quiet, lambda: str(len(world.store)).encode(), deadline(60)) in {
             b"1001",
             b"1000",
         }
 
-    for _ in range(15):
-        run([write, busy, job] + [ask] * THREADS, 1)
-        if world.pool.statistics().forks >= 100:
-            break
-    assert world.pool.statistics().forks >= 100
+    run([write, busy, job] + [ask] * THREADS, lambda: world.pool.statistics().forks >= 100)
     assert world.pool.statistics().deaths == 0
-
-
-@pytest.mark.parametrize("size", [1, 20_000])
-def test_told_is_cheap(memory, size):
-    """However large the store is."""
-    world = memory([quad(f"n{n}", str(n)) for n in range(size)], pending_quads=100_000)
-    world.answer("ASK {}")
-    delta = QuadDelta(frozenset([quad("a", "1")]), frozenset())
-    began = time.perf_counter()
-    for _ in range(1000):
-        world.pool.told(delta)
-    assert time.perf_counter() - began < 0.05

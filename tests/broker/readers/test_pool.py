@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 from pyoxigraph import BlankNode, NamedNode
 from support.deltas import histories
 from support.examples import examples
-from support.readers import EX, GRAPH, WORST, Answering, World, deadline, odd_iri, quad, ring
+from support.faults import until
+from support.readers import EX, GRAPH, WORST, Answering, World, deadline, odd_iri, quad, ring, watch_for_work
 
 from triplewire.broker.errors import DeadlineExceeded, ShuttingDown, StoreError
 from triplewire.broker.model import QuadDelta
@@ -136,7 +137,7 @@ def test_there_are_no_more_than_so_many(make):
     third = threading.Thread(target=world.answer, args=("ASK {}",))
     third.start()
     first.finish()
-    third.join(10)
+    third.join(60)
     assert not third.is_alive()
     second.join()
     first.join()
@@ -145,12 +146,12 @@ def test_there_are_no_more_than_so_many(make):
 
 def test_idle_ones_are_let_go(make):
     """After their time, when somebody looks."""
-    world = make(idle_s=5.0)
+    world = make(idle_s=500.0)
     world.answer("ASK {}")
     now = time.monotonic()
-    world.pool.tend(now + 4)
+    world.pool.tend(now + 400)
     assert world.pool.statistics().children == 1
-    world.pool.tend(now + 6)
+    world.pool.tend(now + 501)
     assert world.pool.statistics().children == 0
     assert world.answer("ASK {}", CSV) == b"true"
 
@@ -159,25 +160,26 @@ def test_closing(make):
     """Ends busy and idle ones; whoever waits is told why, and so is whoever comes later."""
     world = make(ring(), count=3)
     busy = Answering(world)
+    blocked = world.processes()
     errors = []
 
     def ask():
         try:
-            world.answer(WORST["count"], check=deadline(20))
+            world.answer(WORST["count"], check=deadline(100))
         except Exception as error:  # noqa: BLE001 - looked at below
             errors.append(error)
 
     heavy = threading.Thread(target=ask)
     heavy.start()
+    until(lambda: world.processes() - blocked)
+    (pid,) = world.processes() - blocked
+    until(watch_for_work(pid))
     world.answer("ASK {}")
-    while world.pool.statistics().children < 2:
-        time.sleep(0.01)
-    time.sleep(0.1)
     closer = threading.Thread(target=world.pool.close)
     closer.start()
-    heavy.join(5)
+    heavy.join(60)
     busy.join()
-    closer.join(5)
+    closer.join(60)
     assert [type(error) for error in errors] == [ShuttingDown]
     assert world.pool.statistics().children == 0
     with pytest.raises(ShuttingDown):

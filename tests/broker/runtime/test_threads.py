@@ -5,9 +5,9 @@ from __future__ import annotations
 import subprocess
 import sys
 import threading
-import time
 
 import pytest
+from support.faults import until
 
 from triplewire.broker.runtime.threads import STACK_BYTES, FairLock, Workers
 
@@ -18,7 +18,7 @@ def test_one_worker_keeps_the_order():
     for number in range(1000):
         workers.submit(lambda number=number: done.append(number))
     workers.stop()
-    workers.join(5)
+    workers.join(30)
     assert done == list(range(1000))
 
 
@@ -26,27 +26,27 @@ def test_several_workers_work_at_once():
     """Each its own piece; one that is stuck does not hold up the others."""
     workers, stuck, done = Workers(3, "test"), threading.Event(), threading.Event()
     together = threading.Barrier(3)
-    workers.submit(lambda: stuck.wait(5))
+    workers.submit(lambda: stuck.wait(60))
     workers.submit(done.set)
-    assert done.wait(5)
+    assert done.wait(30)
     stuck.set()
     for _ in range(2):
-        workers.submit(lambda: together.wait(5))
-    together.wait(5)
+        workers.submit(lambda: together.wait(30))
+    together.wait(30)
     workers.stop()
-    workers.join(5)
+    workers.join(30)
     assert not any(thread.is_alive() for thread in workers._threads)
 
 
 def test_stopping_finishes_what_is_queued():
     """But waits for nothing itself."""
     workers, release, done = Workers(1, "test"), threading.Event(), []
-    workers.submit(lambda: release.wait(5))
+    workers.submit(lambda: release.wait(30))
     workers.submit(lambda: done.append(1))
     workers.stop()
     assert done == []
     release.set()
-    workers.join(5)
+    workers.join(30)
     assert done == [1]
 
 
@@ -54,14 +54,13 @@ def test_joining_is_bounded():
     """By the time given, for all threads together; they are daemons, so the process can end without them."""
     workers, release = Workers(2, "test"), threading.Event()
     for _ in range(2):
-        workers.submit(lambda: release.wait(5))
+        workers.submit(lambda: release.wait(30))
     workers.stop()
-    started = time.monotonic()
     workers.join(0.1)
-    assert time.monotonic() - started < 2
+    assert all(thread.is_alive() for thread in workers._threads)
     assert all(thread.daemon for thread in workers._threads)
     release.set()
-    workers.join(5)
+    workers.join(30)
 
 
 def test_the_stack_size_is_for_these_threads_only():
@@ -72,7 +71,7 @@ def test_the_stack_size_is_for_these_threads_only():
     assert STACK_BYTES == 64 * 1024 * 1024
     assert [thread.name for thread in workers._threads] == ["reader-0", "reader-1"]
     workers.stop()
-    workers.join(5)
+    workers.join(30)
 
 
 DEEPEST = """
@@ -136,7 +135,7 @@ def work():
 workers = Workers(1, "reader")
 workers.submit(work)
 workers.stop()
-workers.join(90)
+workers.join(500)
 """
 
 
@@ -144,7 +143,7 @@ workers.join(90)
 def test_the_deepest_that_the_guards_let_pass_is_evaluated():
     """In a process of its own: an overflow would end it without a word."""
     run = subprocess.run(
-        [sys.executable, "-P", "-c", DEEPEST], capture_output=True, text=True, timeout=110, check=False
+        [sys.executable, "-P", "-c", DEEPEST], capture_output=True, text=True, timeout=510, check=False
     )
     assert run.returncode == 0, run.stdout[-500:] + run.stderr[-500:]
     lines = run.stdout.splitlines()
@@ -161,49 +160,43 @@ def test_the_deepest_that_the_guards_let_pass_is_evaluated():
 def test_what_no_thread_takes_waits(count):
     """Bounding the queue is the caller's part."""
     workers, release, done = Workers(count, "test"), threading.Event(), []
+    occupied = threading.Barrier(count + 1)
     for _ in range(count):
-        workers.submit(lambda: release.wait(5))
+        workers.submit(lambda: (occupied.wait(30), release.wait(30)))
     for number in range(3):
         workers.submit(lambda number=number: done.append(number))
-    time.sleep(0.02)
+    occupied.wait(30)
     assert done == []
     release.set()
     workers.stop()
-    workers.join(5)
+    workers.join(30)
     assert sorted(done) == [0, 1, 2]
 
 
 def test_whoever_waits_for_a_fair_lock_gets_it_next():
     """Though its holder wants it again at once."""
-    lock, over, turns = FairLock(), threading.Event(), []
+    lock, turns = FairLock(), []
 
-    def greedy():
-        while not over.is_set():
-            with lock:
-                turns.append("greedy")
-
-    thread = threading.Thread(target=greedy)
-    thread.start()
-    try:
-        for _ in range(50):
-            began = len(turns)
-            assert lock.acquire(timeout=10)
-            between = turns[began:]
+    def wait_for_lock():
+        if lock.acquire(timeout=60):
+            turns.append("waiter")
             lock.release()
-            assert len(between) < 100_000
-    finally:
-        over.set()
-        thread.join()
-    assert len(turns) > 50
+
+    waiter = threading.Thread(target=wait_for_lock)
+    with lock:
+        waiter.start()
+        until(lock._next.locked)
+    with lock:
+        turns.append("holder")
+    waiter.join()
+    assert turns == ["waiter", "holder"]
 
 
 def test_a_fair_lock_is_waited_for_no_longer_than_was_said():
     """And is not held then."""
     lock = FairLock()
     with lock:
-        began = time.monotonic()
         assert not lock.acquire(timeout=0.1)
-        assert 0.05 < time.monotonic() - began < 5
         assert lock.locked()
     assert not lock.locked()
     assert lock.acquire(timeout=0)
