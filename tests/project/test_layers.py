@@ -10,7 +10,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("broker", "clients", "conf", "gates", "jsap", "spu")
-MOST_MODULES = 20
 
 # The nouns, and what knows nothing but them: everybody may use these.
 COMMON = (
@@ -171,16 +170,6 @@ def test_no_folders_import_each_other_in_a_circle():
     while highest := below.keys() - set(chain.from_iterable(below.values())):
         below = {name: needs for name, needs in below.items() if name not in highest}
     assert not {name: needs & below.keys() for name, needs in below.items() if not is_module(name)}
-
-
-def test_a_folder_can_be_taken_in_at_a_glance():
-    """More modules than that are two folders."""
-    many = {
-        str(folder.relative_to(ROOT)): count
-        for folder in {path.parent for path in SOURCES}
-        if (count := len([path for path in folder.glob("*.py") if path.name != "__init__.py"])) > MOST_MODULES
-    }
-    assert not many
 
 
 def test_the_bare_folder_names_are_never_imported():

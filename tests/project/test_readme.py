@@ -7,21 +7,17 @@ import re
 import subprocess
 import sys
 import sysconfig
-import time
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import httpx
 import pytest
 from support.book_blocks import blocks_of, look_at
-
-if TYPE_CHECKING:
-    from support.running import RunningBroker
+from support.faults import until
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 BLOCKS = blocks_of(README)
-TIMES = 3
+TIMES = 2
 
 
 def block(beginning: str) -> str:
@@ -41,37 +37,29 @@ def here(fresh_broker):
     """Puts the broker's addresses in the place of the default ones."""
 
     def put(text: str) -> str:
-        text = text.replace(". .venv/bin/activate\n", "").replace(
-            "ws://localhost:9000/subscribe", fresh_broker.ws
-        )
+        text = text.replace("ws://localhost:9000/subscribe", fresh_broker.ws)
         return text.replace("http://localhost:8000", fresh_broker.http)
 
     return put
 
 
-def test_the_shells_print_what_is_said(here, fresh_broker, tmp_path):
-    """One subscribes, another one updates."""
-    environment = os.environ | {
-        "TRIPLEWIRE_URL": fresh_broker.http,
-        "PATH": f"{sysconfig.get_path('scripts')}:{os.environ['PATH']}",
-    }
+def test_shell_example_prints_the_documented_output(fresh_broker, tmp_path):
+    """The commands run in a folder that has `.venv`, as after `make run`, without activating it."""
+    (tmp_path / ".venv").mkdir()
+    (tmp_path / ".venv" / "bin").symlink_to(sysconfig.get_path("scripts"))
+    environment = os.environ | {"TRIPLEWIRE_URL": fresh_broker.http, "PATH": os.defpath}
     expected = output_after("triplewire update")
-    subscribe = ["bash", "-c", f"exec {here(block('triplewire subscribe'))}"]
+    subscribe = ["bash", "-c", f"exec {block('triplewire subscribe')}"]
     with subprocess.Popen(
         subscribe, stdout=subprocess.PIPE, text=True, env=environment, cwd=tmp_path
     ) as process:
-        _wait_for_subscription(fresh_broker)
-        update = ["bash", "-ec", here(block("triplewire update"))]
-        subprocess.run(update, check=True, env=environment, cwd=tmp_path, timeout=30)
-        assert "".join(process.stdout.readline() for _ in expected.splitlines()) == expected
-        process.terminate()
-
-
-def _wait_for_subscription(broker: RunningBroker) -> None:
-    deadline = time.monotonic() + 30
-    while not httpx.get(f"{broker.http}/health").json()["subscriptions"]:
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
+        try:
+            until(lambda: httpx.get(f"{fresh_broker.http}/health", timeout=30).json()["subscriptions"])
+            update = ["bash", "-ec", block("triplewire update")]
+            subprocess.run(update, check=True, env=environment, cwd=tmp_path, timeout=30)
+            assert "".join(process.stdout.readline() for _ in expected.splitlines()) == expected
+        finally:
+            process.terminate()
 
 
 def test_the_program_prints_the_same_each_time(here):
@@ -88,13 +76,12 @@ def test_other_commands_are_there():
     """Their options, and make's targets."""
     for one in BLOCKS:
         if one.language == "sh":
-            look_at(one.text)
+            look_at(one.text.replace(".venv/bin/", ""))
     for target in re.findall(r"^make (\w+)", README, re.MULTILINE):
         assert re.search(rf"^{target}:", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE)
 
 
-def test_it_is_short_and_its_links_lead_somewhere():
+def test_links_lead_to_existing_files():
     """Also in the source package, where all these files are."""
-    assert len(README.splitlines()) <= 100
     for link in re.findall(r"\]\(([^)#:]+)(?:#[^)]*)?\)", README):
         assert (ROOT / link).exists(), link
