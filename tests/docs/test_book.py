@@ -71,7 +71,6 @@ def test_no_directive_is_left_as_text(book):
         assert "::: triplewire" not in shown, name
 
 
-@pytest.mark.slow
 def test_it_can_be_read_from_a_folder_in_light_and_dark(book):
     """As the system has it; the search finds, and nothing but files is asked for."""
     asked, backgrounds = [], {}
@@ -85,7 +84,7 @@ def test_it_can_be_read_from_a_folder_in_light_and_dark(book):
             page.locator("input.md-search__input").click()
             page.keyboard.type("restore to a time")
             found = page.locator(".md-search-result__link", has_text="restore to a time")
-            found.first.wait_for(state="attached", timeout=20_000)
+            found.first.wait_for(state="attached", timeout=30_000)
             page.close()
     assert backgrounds["light"] != backgrounds["dark"]
     assert not [url for url in asked if not url.startswith(("file:", "data:", "blob:", "about:"))]

@@ -85,7 +85,6 @@ def sources() -> set[str]:
 
 
 @packaging
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_the_sdist_has_all_that_builds_it_and_no_more(sdist):
     """Every source, and all that the README speaks of; nothing hidden, nothing compiled."""
@@ -111,7 +110,6 @@ def test_the_sdist_has_all_that_builds_it_and_no_more(sdist):
 
 
 @packaging
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_the_wheel_has_every_file_once(wheel):
     """A file that is not in the lists of pyproject.toml works from a checkout and is absent for pip users."""
@@ -126,7 +124,6 @@ def test_the_wheel_has_every_file_once(wheel):
 
 
 @packaging
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_the_metadata_are_what_an_index_takes(wheel):
     """Valid by the core metadata specification, with what people look for."""
@@ -154,14 +151,13 @@ heard = queue.Queue()
 with SparqlClient(http) as client, Subscriber(ws) as subscriber:
     subscriber.subscribe("SELECT ?o { <urn:s> <urn:p> ?o }", on_added=heard.put)
     client.update("INSERT DATA { <urn:s> <urn:p> 42 }")
-    ((row,),) = [heard.get(timeout=10)]
+    ((row,),) = [heard.get(timeout=30)]
     ((found),) = client.select("SELECT ?o { <urn:s> <urn:p> ?o }")
     print(row["o"].value, found["o"].value)
 """
 
 
 @packaging
-@pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_the_wheel_alone_runs_a_broker_and_its_clients(wheel, tmp_path):
     """In an empty environment, in an empty folder: a broker, an update, a notification, an answer, the page."""
@@ -185,7 +181,7 @@ def test_the_wheel_alone_runs_a_broker_and_its_clients(wheel, tmp_path):
             said = "".join(iter(broker.stdout.readline, "ready\n"))
             http, ws = (re.search(pattern, said).group() for pattern in (r"http://[^/\s]+", r"ws://\S+"))
             steps = run([python, "-c", FIRST_STEPS, http, ws])
-            page = httpx.get(f"{http}/", timeout=10)
+            page = httpx.get(f"{http}/", timeout=30)
         finally:
             broker.terminate()
 
@@ -312,6 +308,7 @@ def test_the_image_knows_whether_it_is_well(broker):
     assert python == "python"
     default = f"http://127.0.0.1:{SETTINGS['http']['port']}"
     assert default in arguments[-1]
+    arguments[-1] = re.sub(r"timeout=\d+", "timeout=30", arguments[-1])  # the test machine may be busy
 
     for place, status in ((broker.http, 0), ("http://127.0.0.1:1", 1)):
         arguments[-1] = arguments[-1].replace(default, place)

@@ -10,11 +10,12 @@ import subprocess
 import sys
 import threading
 import time
-import warnings
 
 import pytest
 from support import preloaded
 from support.archives import archived, broker_at, fill, told
+from support.histories import QUICK
+from support.spark import shared_session
 
 pytestmark = pytest.mark.slow
 
@@ -36,7 +37,7 @@ def running():
 def archiving(data, out, *arguments):
     """`triplewire history archive` in a group of its own, with the Java that it starts."""
     command = [sys.executable, "-P", "-m", "triplewire.clients", "history", "archive"]
-    command += ["--data", str(data), "--out", str(out), "--master", "local[2]"]
+    command += ["--data", str(data), "--out", str(out), "--master", "local[2]", *QUICK]
     command += arguments
     return preloaded.Popen(
         command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, start_new_session=True, text=True
@@ -56,12 +57,10 @@ def caught_up(data, out):
     return offset["sequence"] == max(row[0] for row in told(data))
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(900)
-def test_killed_in_the_middle(tmp_path, running):
+def test_killed_in_the_middle(tmp_path, tmp_path_factory, running):
     """At any moment of its writing, while the broker goes on; then it catches up, and ends when asked."""
     from triplewire.clients.historic.archive.archive import Archive
-    from triplewire.clients.historic.spark.session import spark_session
 
     data, out = tmp_path / "data", tmp_path / "out"
     chance = random.Random(7)
@@ -103,11 +102,4 @@ def test_killed_in_the_middle(tmp_path, running):
     process.terminate()
     errors = process.communicate(timeout=300)[1]
     assert process.returncode == 0, errors
-    spark = spark_session("local[2]", "reading", {"spark.sql.shuffle.partitions": "2"})
-    try:
-        assert archived(Archive(spark, str(out)).changes()) == told(data)
-    finally:
-        with warnings.catch_warnings():
-            # py4j leaves the sockets of its connections to the collector.
-            warnings.simplefilter("ignore", ResourceWarning)
-            spark.stop()
+    assert archived(Archive(shared_session(tmp_path_factory), str(out)).changes()) == told(data)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import csv
 import os
 import signal
 import time
@@ -13,12 +14,15 @@ import pyspark
 import pytest
 from support.hand_made_parts import observations, write_parts
 from support.histories import MAPPING, QUICK, dump, executors, run, started
+from support.plain_mapping import plain_mapping
 from support.running import RunningBroker
 
 from triplewire.clients.historic.generator import rows
+from triplewire.clients.historic.mappings import read_mapping
 
 ROWS = int(os.environ.get("TRIPLEWIRE_ROWS", "5000"))
 LONGEST_S = 300
+CHUNK_LINES = 500
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -35,16 +39,13 @@ def running(data, port=0):
 
 @pytest.fixture(scope="module")
 def inputs(tmp_path_factory):
-    """Rows and a mapping, and what a load that nobody disturbs comes to."""
+    """Write rows and a mapping; return their folder and the triples that plain Python makes of them."""
     folder = tmp_path_factory.mktemp("inputs")
     (folder / "rows.csv").write_text("".join(rows(ROWS)))
     (folder / "mapping.ttl").write_text(MAPPING)
-    with running(folder / "data") as broker:
-        done = run(folder, *load(folder, broker), timeout=LONGEST_S)
-        assert done.returncode == 0, done.stderr
-        whole = dump(broker.http)
-    assert len(whole) == 2 * ROWS
-    return folder, whole
+    lines, rejected = plain_mapping(list(csv.DictReader(rows(ROWS))), read_mapping(folder / "mapping.ttl"))
+    assert (len(lines), rejected) == (2 * ROWS, [])
+    return folder, sorted(line.encode() for line in lines)
 
 
 def load(folder, broker, *more):
@@ -103,18 +104,19 @@ def test_a_driver_is_killed_while_it_loads(victims, tmp_path):
     """Several times, the broker with it or not: it goes on behind what the broker had answered."""
     lines = observations(30_000)
     files = write_parts(tmp_path / "parts", lines, 4, gzipped=True)
-    port, there = 0, 0
+    port = 0
     for _ in range(3):
         with running(tmp_path / "data", port) as broker:
             port = httpx.URL(broker.http).port
+            # The driver saves its progress after the first chunk, before it sends the second.
+            target = count(broker) + CHUNK_LINES
             with started(tmp_path, *parts(files, broker)) as process:
-                wait_for(lambda there=there: count(broker) > there or process.poll() is not None)
+                wait_for(lambda target=target: count(broker) > target or process.poll() is not None)
                 assert process.poll() is None
                 if victims == "both":
                     broker.kill()
                 process.kill()
                 process.wait()
-            there = count(broker) if victims == "driver" else there
     with running(tmp_path / "data", port) as broker:
         done = run(tmp_path, *parts(files, broker), timeout=LONGEST_S)
         assert done.returncode == 0, done.stderr
@@ -140,7 +142,7 @@ def test_a_broker_is_killed_while_it_is_loaded(tmp_path):
 
 def parts(files, broker):
     # Chunks so small that it is still at work when it is seen to be
-    return ("parts", files.directory, "--url", broker.http, "--chunk-most", "500")
+    return ("parts", files.directory, "--url", broker.http, "--chunk-most", CHUNK_LINES)
 
 
 def count(broker):

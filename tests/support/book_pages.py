@@ -35,14 +35,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import httpx
-import pytest
 from websockets.sync.client import ClientConnection, connect
 
 from triplewire.broker.config import load
 
-from .applications import Mosquitto
+from .applications import MOSQUITTO, Mosquitto
 from .book_blocks import Block, assert_like, commands_of, look_at
+from .requirements import missing
 from .running import RunningBroker, free_port
+from .spark import SMALL_JOBS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -64,8 +65,7 @@ _PORTS_OF_OTHERS = (1883, 5000)  # MQTT's, and that of a receiver of webhooks
 _UPDATE = re.compile(r"\b(INSERT|DELETE|LOAD|CLEAR|DROP|CREATE|MOVE|COPY|ADD)\b")
 _OUR_URL = "'TRIPLEWIRE_URL=\"http://127'"  # the running broker's: it may be another by the next block
 _WAIT_S = 30.0
-# Spark's two hundred tasks are for more than some rows.
-_SPARK = "spark.sql.shuffle.partitions 2\nspark.ui.enabled false\nspark.driver.memory 1g\n"
+_SPARK = "".join(f"{key} {value}\n" for key, value in SMALL_JOBS.items())
 
 
 @dataclass
@@ -107,6 +107,8 @@ class PageRun:
             for command in commands_of(block.text):
                 self._serve(command[2:])
         elif block.text.startswith("mosquitto -p"):
+            if MOSQUITTO is None:
+                missing("the program mosquitto")
             self._open.callback(Mosquitto(self.directory, port=self.ports[1883]).stop)
         elif block.text.startswith(("triplewire tracker", "triplewire relay")):
             for command in commands_of(block.text):
@@ -116,13 +118,15 @@ class PageRun:
 
     def _python(self, block: Block) -> None:
         program = self.directory / (block.title or f"block-{len(self._outputs)}.py")
-        program.write_text(self._here(block.text), encoding="utf-8")
+        # The examples wait ten seconds for a notification, which a busy machine can exceed.
+        source = self._here(block.text).replace(".get(timeout=10)", f".get(timeout={_WAIT_S})")
+        program.write_text(source, encoding="utf-8")
         if "file" not in block.classes:
             self._start([sys.executable, "-P", "-u", str(program)], follows="follows" in block.classes)
 
     def _sparql(self, block: Block) -> None:
         kind = "update" if _UPDATE.search(block.text) else "query"
-        answer = httpx.post(f"{self._main().http}/{kind}", data={kind: block.text})
+        answer = httpx.post(f"{self._main().http}/{kind}", data={kind: block.text}, timeout=_WAIT_S)
         assert answer.status_code == 200, (block.text, answer.text)
 
     def _json(self, block: Block) -> None:
@@ -251,7 +255,7 @@ class PageRun:
 
     def _followed(self) -> int:
         at = [*(broker.http for broker in self.brokers.values()), *self.relays]
-        health = [httpx.get(f"{url}/health").json() for url in at]
+        health = [httpx.get(f"{url}/health", timeout=_WAIT_S).json() for url in at]
         return sum(one.get("subscriptions", 0) + one["streams"]["consumers"] for one in health)
 
     def _environment(self) -> dict[str, str]:
@@ -288,13 +292,11 @@ class PageRun:
 
 @contextmanager
 def headless_chromium() -> Iterator[Any]:
-    """Skips the test where there is none, but not in CI."""
+    """Launch Chromium; see `requirements.missing` for what happens without it."""
     from playwright.sync_api import sync_playwright
 
-    program = shutil.which("chromium") or shutil.which("chromium-browser")
-    if program is None and not os.environ.get("CI"):
-        pytest.skip("Chromium is not installed")
+    path = shutil.which("chromium") or shutil.which("chromium-browser") or missing("the program chromium")
     with sync_playwright() as playwright:
-        chromium = playwright.chromium.launch(executable_path=program, args=["--no-sandbox", "--disable-gpu"])
+        chromium = playwright.chromium.launch(executable_path=path, args=["--no-sandbox", "--disable-gpu"])
         yield chromium
         chromium.close()

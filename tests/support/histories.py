@@ -12,14 +12,11 @@ import httpx
 
 from . import preloaded
 from .book_blocks import blocks_of
+from .spark import SMALL_JOBS
 
 ROOT = Path(__file__).resolve().parents[2]
 COMMAND = [sys.executable, "-P", "-m", "triplewire.clients", "history"]
-QUICK = [
-    word
-    for setting in ("spark.sql.shuffle.partitions=2", "spark.default.parallelism=2", "spark.driver.memory=1g")
-    for word in ("--spark-conf", setting)
-]
+QUICK = [word for key, value in SMALL_JOBS.items() for word in ("--spark-conf", f"{key}={value}")]
 MAPPING = """
 @prefix rml: <http://w3id.org/rml/> .
 @prefix sosa: <http://www.w3.org/ns/sosa/> .

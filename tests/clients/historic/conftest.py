@@ -2,34 +2,32 @@
 
 from __future__ import annotations
 
-import warnings
-
 import pytest
-
-SETTINGS = {
-    "spark.sql.shuffle.partitions": "2",
-    "spark.default.parallelism": "2",
-    "spark.driver.memory": "1g",
-    "spark.sql.adaptive.coalescePartitions.enabled": "false",
-}
+from support.spark import shared_session
 
 
 @pytest.fixture(scope="session")
-def spark(tmp_path_factory, pytestconfig):
+def spark(tmp_path_factory):
     """A session with two threads and few partitions."""
-    from triplewire.clients.historic.spark.session import spark_session
+    return shared_session(tmp_path_factory)
 
-    folder = tmp_path_factory.mktemp("spark")
-    settings = {**SETTINGS, "spark.local.dir": str(folder), "spark.sql.warehouse.dir": str(folder / "tables")}
-    if pytestconfig.option.markexpr == "not slow":
-        # For a few jobs, Java's second compiler costs more than it saves.
-        settings["spark.driver.extraJavaOptions"] = "-XX:TieredStopAtLevel=1"
-    session = spark_session("local[2]", "tests", settings)
-    yield session
-    with warnings.catch_warnings():
-        # py4j leaves the sockets of its connections to the collector.
-        warnings.simplefilter("ignore", ResourceWarning)
-        session.stop()
+
+@pytest.fixture(scope="module")
+def large_input_settings(spark):
+    """Turn on, for one module, the code generation and the optimizations that only large inputs get."""
+    keys = (
+        "spark.sql.adaptive.enabled",
+        "spark.sql.codegen.factoryMode",
+        "spark.sql.codegen.wholeStage",
+        "spark.sql.constraintPropagation.enabled",
+        "spark.sql.subexpressionElimination.enabled",
+    )
+    previous = {key: spark.conf.get(key) for key in keys}
+    for key in keys:
+        spark.conf.unset(key)
+    yield
+    for key, value in previous.items():
+        spark.conf.set(key, value)
 
 
 @pytest.hookimpl(tryfirst=True)  # before tests are deselected by their marks

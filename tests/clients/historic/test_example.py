@@ -50,7 +50,7 @@ def test_one_command_loads_the_example_and_a_subscription_hears_of_it(tmp_path):
             (tmp_path / "conf").symlink_to(ROOT / "conf")
             done = run(tmp_path, *command, "--url", broker.http, "--master", "local[2]", *QUICK, timeout=500)
             assert done.returncode == 0, done.stderr
-            assert complete.wait(10)
+            assert complete.wait(30)
             assert len(heard) == expected
             assert int(client.select(COUNT)[0]["n"].value) == DAYS
             assert len(client.select(HOT)) == expected

@@ -6,10 +6,14 @@ from pathlib import Path
 import pyspark
 import pytest
 from support.histories import MAPPING, documented, environment
+from support.spark import SMALL_JOBS
 
 from triplewire.clients.historic import submit
 from triplewire.clients.historic.generator import rows
+from triplewire.clients.historic.mapping_run import RunSettings, run
+from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import PartFiles
+from triplewire.clients.historic.parts.report import Limit
 
 ROWS = 500
 
@@ -29,20 +33,21 @@ def test_it_is_the_command_line(capsys):
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_spark_submit_makes_parts_on_executors_of_their_own(tmp_path):
-    """The documented command for a cluster, but for the master and the places."""
-    (tmp_path / "rows.csv").write_text("".join(rows(ROWS)))
+def test_spark_submit_makes_parts_on_executors_of_their_own(spark, tmp_path):
+    """The documented command, run on a cluster of processes, makes the same parts as threads do."""
+    (tmp_path / "rows.csv").write_text("".join(rows(ROWS, 7, 0.05)))
     (tmp_path / "mapping.ttl").write_text(MAPPING)
     home = Path(pyspark.__file__).parent
     submitted, _ = documented("spark-submit").split("triplewire history parts")
-    settings = "--conf spark.sql.shuffle.partitions=2 --conf spark.driver.host=127.0.0.1"
+    on_loopback = SMALL_JOBS | {"spark.driver.host": "127.0.0.1"}
+    settings = " ".join(f"--conf {key}={value}" for key, value in on_loopback.items())
     for there, here in (
         ("spark-submit", f"{home}/bin/spark-submit"),
         ("--master yarn", f"--master 'local-cluster[2,1,1024]' {settings}"),
         ("$(python ", f"$({sys.executable} -P "),
         ("weather.toml", "mapping.ttl"),
         ("hdfs:///parts", f"file://{tmp_path}/parts"),
-        ("'hdfs:///2015/*.csv'", f"'{tmp_path}/row*.csv' --report report.json"),
+        ("'hdfs:///2015/*.csv'", f"'{tmp_path}/row*.csv' --report report.json --max-rejected {ROWS}"),
     ):
         assert there in submitted
         submitted = submitted.replace(there, here)
@@ -61,6 +66,24 @@ def test_spark_submit_makes_parts_on_executors_of_their_own(tmp_path):
         cwd=tmp_path,
     )
     assert done.returncode == 0, done.stderr
-    files = PartFiles(str(tmp_path / "parts"))
-    assert files.lines == 2 * ROWS
-    assert json.loads((tmp_path / "report.json").read_text())["rows"] == ROWS
+    mapping = read_mapping(tmp_path / "mapping.ttl")
+    expected = run(spark, mapping, {}, str(tmp_path / "threads"), RunSettings(max_rejected=Limit(count=ROWS)))
+    report = json.loads((tmp_path / "report.json").read_text())
+    assert expected.quads > ROWS
+    assert expected.rejected > 0
+    assert (report["rows"], report["quads"], report["rejected"]) == (
+        expected.rows,
+        expected.quads,
+        expected.rejected,
+    )
+    assert read_parts(tmp_path / "parts") == read_parts(tmp_path / "threads")
+
+
+def read_parts(folder):
+    """Return the lines of all parts in a folder, in order."""
+    files = PartFiles(str(folder))
+    lines = []
+    for part in files.parts:
+        with files.open(part) as file:
+            lines += file
+    return lines

@@ -5,11 +5,11 @@ from __future__ import annotations
 import csv
 import io
 import json
-import warnings
 
 import pytest
 from support.archives import broker_at
 from support.following import journal, rows, update
+from support.spark import shared_session
 
 from triplewire.clients.cli import REFUSED, USAGE, run
 
@@ -22,25 +22,8 @@ SENSOR = "http://example.org/s"
 
 @pytest.fixture(scope="module", autouse=True)
 def session(tmp_path_factory):
-    """The commands of this file share one Spark, unless there is one already."""
-    from pyspark.sql import SparkSession
-
-    from triplewire.clients.historic.spark.session import spark_session
-
-    if SparkSession.getActiveSession() is not None:
-        yield
-        return
-    settings = {
-        "spark.sql.shuffle.partitions": "2",
-        "spark.sql.warehouse.dir": str(tmp_path_factory.mktemp("tables")),
-        "spark.driver.memory": "1g",
-    }
-    made = spark_session("local[2]", "tests", settings)
-    yield
-    with warnings.catch_warnings():
-        # py4j leaves the sockets of its connections to the collector.
-        warnings.simplefilter("ignore", ResourceWarning)
-        made.stop()
+    """Start Spark before the commands do, so that they share it and leave it running."""
+    shared_session(tmp_path_factory)
 
 
 def history(*arguments):
@@ -69,7 +52,6 @@ def measure(broker):
     observe(broker, 3, "2020-05-04T11:30:00Z", 30.5)
 
 
-@pytest.mark.timeout(400)
 def test_an_archive_is_asked(tmp_path, capsys):
     """Observations as they were measured, and by the hour; and what replaced what."""
     data, archive = tmp_path / "data", tmp_path / "archive"
@@ -115,7 +97,6 @@ def test_an_archive_is_asked(tmp_path, capsys):
         assert capsys.readouterr().out.splitlines()[1].split()[-2:] == ["2", "6"]
 
 
-@pytest.mark.timeout(400)
 def test_rollups_come_back(tmp_path):
     """As observations with their provenance; a second time changes nothing, but for an observation that came late."""
     data, archive = tmp_path / "data", tmp_path / "archive"

@@ -12,16 +12,18 @@ import pyoxigraph
 import pytest
 from pyoxigraph import QueryResultsFormat
 from support.archives import archived, broker_at, fill, told
+from support.faults import until
 from support.following import journal, update
 
 from triplewire.broker.journal.segment import first_sequences
 from triplewire.clients.historic.archive.archive import Archive
-from triplewire.clients.historic.archive.archiving import ArchiveSettings, Archiving
+from triplewire.clients.historic.archive.archiving import ArchiveSettings, Archiving, log
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.options import JournalOptions
 from triplewire.clients.historic.journal.place import JournalGap
 
 ONCE = ArchiveSettings()
+WAIT_S = 120.0
 SMALL = (
     "--set=journal.segment_bytes=4096",
     "--set=journal.keep_bytes=4096",
@@ -85,7 +87,7 @@ def test_what_a_trimmed_journal_lost_comes_from_the_snapshot(spark, tmp_path):
     data = tmp_path / "data"
     with broker_at(data, *SMALL) as broker:
         fill(broker, 150)
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + WAIT_S
         while journal(broker)["first_sequence"] == 1:
             assert time.monotonic() < deadline
             fill(broker, 10, first=150)
@@ -109,13 +111,13 @@ def test_records_that_went_before_they_were_read_are_told_of(spark, tmp_path):
         fill(broker, 3)
     keep(spark, JournalOptions(data=str(data)), tmp_path / "out")
     with broker_at(data, *SMALL) as broker:
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + WAIT_S
         while journal(broker)["first_sequence"] <= 5:
             assert time.monotonic() < deadline
             fill(broker, 30)
-        first = journal(broker)["first_sequence"]
         with pytest.raises(JournalGap, match="begin a new archive"):
             keep(spark, JournalOptions(url=broker.http), tmp_path / "out")
+    first = first_sequences(data)[0]
     with pytest.raises(JournalGap, match=f"record 4 .* begins with record {first}: begin a new archive"):
         keep(spark, JournalOptions(data=str(data)), tmp_path / "out")
 
@@ -148,10 +150,7 @@ def test_while_the_broker_is_at_work(spark, tmp_path):
         thread.start()
         try:
             fill(broker, 30)
-            deadline = time.monotonic() + 60
-            while archive.manifest() is None or archive.changes().isEmpty():
-                assert time.monotonic() < deadline
-                time.sleep(0.5)
+            until(lambda: archive.manifest() is not None and not archive.changes().isEmpty(), WAIT_S)
             fill(broker, 10, first=30)
         finally:
             stopped.set()
@@ -167,7 +166,7 @@ def test_nothing_is_there(spark, tmp_path):
         Archive(spark, str(tmp_path / "out")).changes()
 
 
-def test_a_broker_that_went_away_is_waited_for(spark, tmp_path):
+def test_a_broker_that_went_away_is_waited_for(spark, tmp_path, caplog):
     """It is killed and comes back at its address; the archive goes on, with all that it had."""
     data, out = tmp_path / "data", tmp_path / "out"
     with broker_at(data) as broker:
@@ -178,26 +177,19 @@ def test_a_broker_that_went_away_is_waited_for(spark, tmp_path):
         thread = threading.Thread(target=running.run, args=(stopped,))
         thread.start()
         try:
-            until(lambda: archive.manifest() is not None and not archive.changes().isEmpty())
+            until(lambda: archive.manifest() is not None and not archive.changes().isEmpty(), WAIT_S)
             port = broker.http.rpartition(":")[2]
             broker.kill()
-            time.sleep(1)
+            until(lambda: any(record.name == log.name for record in caplog.records), WAIT_S)
             with broker_at(data, f"--set=http.port={port}") as again:
                 fill(again, 2, first=2)
-                until(lambda: len(archived(archive.changes())) == len(told(data)))
+                until(lambda: len(archived(archive.changes())) == len(told(data)), WAIT_S)
                 stopped.set()
                 thread.join()
         finally:
             stopped.set()
             thread.join()
     assert archived(archive.changes()) == told(data)
-
-
-def until(condition, within_s=90.0):
-    deadline = time.monotonic() + within_s
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.5)
 
 
 def test_an_archive_can_be_moved(spark, tmp_path):

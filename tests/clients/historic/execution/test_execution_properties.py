@@ -29,7 +29,7 @@ from triplewire.clients.historic.plan import (
 from triplewire.clients.historic.sources.sources import table_of
 from triplewire.clients.historic.sources.table import Table
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600), pytest.mark.usefixtures("large_input_settings")]
 XSD = "http://www.w3.org/2001/XMLSchema#"
 # Many rows in few examples, as each is a job of Spark's; a failure names its rows, so none is looked for that is smaller.
 FEW = settings(

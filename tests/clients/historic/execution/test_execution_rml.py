@@ -1,4 +1,8 @@
-"""RML's test cases carried out by Spark: what plain Python makes of them, Spark must make too."""
+"""RML's test cases carried out by Spark: what plain Python makes of them, Spark must make too.
+
+Spark needs about a second to plan each case. The older RML's cases mostly repeat those of RML-Core in another vocabulary,
+which Spark never sees, so only a few of them run outside `make soak`. `rml/test_mapping_cases.py` runs all cases without Spark.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +20,8 @@ from triplewire.clients.historic.execution.execution import apply_rules, joined,
 from triplewire.clients.historic.sources.sources import table_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+# RML-Core has no CSV sources. These cases have a missing column, a join, and values that need escaping.
+OLDER_CASES = {"RMLTC0002c-CSV", "RMLTC0009a-CSV", "RMLTC0010b-CSV"}
 AT_ONCE = 8  # cases in one job of Spark's: a job costs more than all that a case has to do
 
 
@@ -35,11 +41,11 @@ def frames_of(spark, case, directory):
 
 
 @pytest.fixture(scope="module")
-def made(spark, tmp_path_factory):
-    """By each case's name its directory and its records, or its error."""
+def made(spark, tmp_path_factory, request):
+    """Run the selected cases; return each one's directory and its records or error, by name."""
     found = {}
     frames = {}
-    for case in cases():
+    for case in (item.callspec.params["case"] for item in request.session.items if item.path == request.path):
         directory = tmp_path_factory.mktemp("case")
         try:
             frames[str(case)] = frames_of(spark, case, directory)
@@ -54,7 +60,13 @@ def made(spark, tmp_path_factory):
     return found
 
 
-@pytest.mark.parametrize("case", cases(), ids=str)
+def as_parameter(case):
+    """Wrap a case as a test parameter, marked `soak` if it repeats a case of RML-Core."""
+    is_repeat = case.set == "before" and case.name not in OLDER_CASES
+    return pytest.param(case, id=str(case), marks=[pytest.mark.soak] if is_repeat else [])
+
+
+@pytest.mark.parametrize("case", [as_parameter(case) for case in cases()])
 def test_spark_makes_what_the_case_expects(made, case):
     """Quads compared as RDF, errors as errors; what can't pass must fail."""
     directory, outcome = made[str(case)]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gzip
 import json
-import time
 
 import httpx
 import pytest
@@ -23,15 +22,12 @@ SNAPSHOTS = ("--set=journal.segment_bytes=4096", "--set=journal.snapshot_bytes=8
 
 
 def at(url, tokens=None):
-    return JournalBroker(url, source_of(tokens), ClientSettings(timeout_s=5))
+    return JournalBroker(url, source_of(tokens), ClientSettings(timeout_s=30))
 
 
 def quiet(broker):
     """Wait until no snapshot is due."""
-    deadline = time.monotonic() + 20
-    while journal(broker)["bytes_since_snapshot"] > 8192:
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
+    until(lambda: journal(broker)["bytes_since_snapshot"] <= 8192)
 
 
 def test_records_snapshot_and_gap(tmp_path):

@@ -24,6 +24,19 @@ ALL = 1 << 62
 SMALL = JournalConfig(segment_bytes=1_000, keep_bytes=1, snapshots_kept=1)
 
 
+class FakeTime:
+    """A stand-in for the module `time`, whose clock advances only in `sleep`."""
+
+    def __init__(self, now):
+        self._now = float(int(now))  # whole seconds, because records round their time to milliseconds
+
+    def time(self):
+        return self._now
+
+    def sleep(self, seconds):
+        self._now += seconds
+
+
 def delta(number):
     return QuadDelta(frozenset({Quad(P, P, NamedNode(f"http://example.org/{number}"))}), frozenset())
 
@@ -58,18 +71,20 @@ def test_a_batch_is_bounded(tmp_path):
     assert len(places) > 5
 
 
-def test_a_record_counts_when_it_is_a_second_old(tmp_path):
+def test_a_record_counts_when_it_is_a_second_old(tmp_path, monkeypatch):
     """Until then the broker may take it back, and does here; what it wrote instead is seen."""
+    clock = FakeTime(time.time())
+    monkeypatch.setattr("triplewire.clients.historic.journal.directory.time", clock)
     append(tmp_path, PAST, 2)
     journal = Journal.open(tmp_path, JournalConfig())
     try:
-        origin = JournalDirectory(tmp_path, settle_s=0.2)
+        origin = JournalDirectory(tmp_path)
         begin = origin.beginning().place
-        journal.append(delta("refused"), "", time.time())
+        journal.append(delta("refused"), "", clock.time())
         assert origin.end(begin, ALL).sequence == 2
         journal.undo_last()
         assert origin.end(begin, ALL).sequence == 2
-        journal.append(delta("instead"), "", time.time())
+        journal.append(delta("instead"), "", clock.time())
         journal.settle()
         origin.settle()
         assert origin.end(begin, ALL).sequence == 3

@@ -1,4 +1,4 @@
-"""RML's own test cases for CSV and JSON, with the evaluator in plain Python; `test_rml_cases_on_spark.py` has the engine."""
+"""RML's own test cases for CSV and JSON, with the evaluator in plain Python; `test_execution_rml.py` has the engine."""
 
 from __future__ import annotations
 

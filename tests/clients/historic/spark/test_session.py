@@ -9,8 +9,6 @@ import pytest
 
 from triplewire.clients.historic.spark.session import session_settings
 
-pytestmark = pytest.mark.slow
-
 
 def test_the_session_thinks_in_utc_and_ansi(spark):
     """Whatever the machine's own zone is."""
@@ -47,15 +45,16 @@ def test_java_options_are_added_to_ours():
     assert options[-1] == "-Xss4m"
 
 
+@pytest.mark.slow
 def test_spark_says_nothing_while_it_starts(tmp_path):
     """But for one line of Java's own, which no option silences."""
     program = tmp_path / "program.py"
     program.write_text(
         "from triplewire.clients.historic.spark.session import spark_session\n"
-        "print(spark_session('local[1]', 'quiet').range(3).count())\n"
+        "print(spark_session('local[1]', 'quiet', is_short=True).range(3).count())\n"
     )
     done = subprocess.run(
-        [sys.executable, "-P", str(program)], capture_output=True, text=True, timeout=100, check=True
+        [sys.executable, "-P", str(program)], capture_output=True, text=True, timeout=300, check=True
     )
     assert done.stdout == "3\n"
     assert [line for line in done.stderr.splitlines() if "incubator" not in line] == []

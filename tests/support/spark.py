@@ -1,0 +1,45 @@
+"""The Spark session that all tests of a process share, and the settings for tests that start their own."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    import pytest
+    from pyspark.sql import SparkSession
+
+# For jobs of a few rows, Java's optimizing compiler costs more than it saves.
+_FAST_START = "-XX:TieredStopAtLevel=1"
+SMALL_JOBS = {
+    "spark.sql.shuffle.partitions": "2",
+    "spark.default.parallelism": "2",
+    "spark.driver.memory": "1g",
+    "spark.driver.extraJavaOptions": _FAST_START,
+    "spark.executor.extraJavaOptions": _FAST_START,
+}
+
+_session: SparkSession | None = None
+
+
+def shared_session(tmp_path_factory: pytest.TempPathFactory) -> SparkSession:
+    """Return the session of this process, and start it on the first call.
+
+    A process has only one Spark context, so no test may stop the session. Java exits with the process.
+    The session interprets expressions, as the command line does for small inputs.
+    """
+    global _session  # noqa: PLW0603 - one for the process
+    if _session is None:
+        from triplewire.clients.historic.spark.session import spark_session
+
+        folder = tmp_path_factory.mktemp("spark")
+        settings = {
+            **SMALL_JOBS,
+            # This session lives long enough for the optimizing compiler to pay off.
+            "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=4",
+            "spark.local.dir": str(folder),
+            "spark.sql.warehouse.dir": str(folder / "tables"),
+            "spark.sql.adaptive.coalescePartitions.enabled": "false",
+            "spark.sql.maxPlanStringLength": "1000000",  # some tests read plans
+        }
+        _session = spark_session("local[2]", "tests", settings, is_short=True)
+    return _session
