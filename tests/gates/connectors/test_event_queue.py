@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 from collections import Counter
@@ -124,7 +123,7 @@ def test_a_file_is_for_one_process(tmp_path):
 def test_a_file_that_is_none_is_named(tmp_path):
     """And stays as it is."""
     path = tmp_path / "a.db"
-    path.write_bytes(os.urandom(4096))
+    path.write_bytes(b"no database" * 400)
     before = path.read_bytes()
     with pytest.raises(StoreError, match=r"a\.db can't be used: file is not a database"):
         EventQueue(path, PLAIN)

@@ -9,7 +9,6 @@ import httpx
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from support.applications import seen_profile, until_async
-from support.kafka import RunningKafka
 from support.running import RunningBroker
 from support.webhooks import folded
 
@@ -21,13 +20,6 @@ from triplewire.gates.connectors.kafka import KafkaSink, KafkaSource
 from triplewire.gates.connectors.output import Event, Undelivered
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
-
-
-@pytest.fixture(scope="module")
-def kafka(tmp_path_factory):
-    running = RunningKafka.start(tmp_path_factory.mktemp("kafka"))
-    yield running
-    running.stop()
 
 
 def events(*numbers):
@@ -57,8 +49,8 @@ async def arrive(sink, sent):
     raise AssertionError("they can't be sent")
 
 
-async def committed(kafka, topic, count):
-    """The first messages that are not of a transaction that was given up."""
+async def committed(kafka, topic, is_complete):
+    """Read committed records until `is_complete(records)`, and add any surplus that follows them."""
     consumer = AIOKafkaConsumer(
         topic,
         bootstrap_servers=kafka.address,
@@ -68,7 +60,7 @@ async def committed(kafka, topic, count):
     await consumer.start()
     try:
         found = []
-        while len(found) < count:
+        while not is_complete(found):
             async with asyncio.timeout(60):
                 found.append(await consumer.getone())
         rest = await consumer.getmany(timeout_ms=500)
@@ -87,7 +79,7 @@ async def test_events_are_there_once_whatever_becomes_of_the_sender(kafka):
     await again.send(events(3, 4, 5))
     await again.send(events(6))
     await again.close()
-    found = await committed(kafka, "once", 7)
+    found = await committed(kafka, "once", lambda records: len(records) == 7)
     assert [int(each.value) for each in found] == [*range(7)]
     assert (found[4].key, dict(found[4].headers)) == (
         b"k1",
@@ -144,11 +136,13 @@ async def test_a_kafka_that_is_away(kafka):
     kafka.go_on()
     await arrive(sink, events(1))
     await sink.close()
-    assert [int(each.value) for each in await committed(kafka, "away", 2)] == [0, 1]
+    records = await committed(kafka, "away", lambda records: len(records) == 2)
+    assert [int(record.value) for record in records] == [0, 1]
     await source.close()
 
 
-async def test_a_killed_broker_neither_loses_nor_doubles(kafka, tmp_path):
+@pytest.mark.parametrize("kills", [2, pytest.param(8, marks=pytest.mark.soak)])
+async def test_a_killed_broker_neither_loses_nor_doubles(kafka, tmp_path, kills):
     """What it makes of messages, and what it tells of that in others."""
     place = f"kafka://{kafka.address}"
     settings = (
@@ -163,14 +157,14 @@ async def test_a_killed_broker_neither_loses_nor_doubles(kafka, tmp_path):
     )
     producer = AIOKafkaProducer(bootstrap_servers=kafka.address)
     await producer.start()
-    rng = random.Random(5)
+    rng, total = random.Random(5), str(250 * kills)
 
     def begun():
         return RunningBroker.start("--data", str(tmp_path / "data"), *settings, memory=False)
 
     broker = await asyncio.to_thread(begun)
     try:
-        for _ in range(4):
+        for _ in range(kills):
             for _ in range(250):
                 await producer.send("rooms", b'{"room": "urn:a", "by": 1}')
             await producer.flush()
@@ -179,16 +173,21 @@ async def test_a_killed_broker_neither_loses_nor_doubles(kafka, tmp_path):
             broker = await asyncio.to_thread(begun)
 
         async def told():
-            async with httpx.AsyncClient(base_url=broker.http) as http:
+            async with httpx.AsyncClient(base_url=broker.http, timeout=30) as http:
                 health = (await http.get("/health")).json()
                 found = await http.post("/query", data={"query": "SELECT ?n { <urn:a> <urn:seen> ?n }"})
             rows = found.json()["results"]["bindings"]
             return [row["n"]["value"] for row in rows], health["outputs"]["waiting"]
 
-        await until_async(told, (["1000"], 0), 90)
+        await until_async(told, ([total], 0), 120)
     finally:
         await producer.stop()
         broker.stop()
-    came = [decode_broker(each.value) for each in await committed(kafka, "all", 1)]
-    assert [each.sequence for each in came] == [*range(len(came))]
-    assert [row[0].value for row in folded(came)] == ["1000"]
+
+    def has_final_count(records):
+        rows = folded(decode_broker(record.value) for record in records)
+        return [row[0].value for row in rows] == [total]
+
+    records = await committed(kafka, "all", has_final_count)
+    assert [decode_broker(record.value).sequence for record in records] == [*range(len(records))]
+    assert has_final_count(records)

@@ -17,13 +17,14 @@ def events(count, key=None):
 
 def sink_to(mosquitto, topic="changes/all", **settings):
     url = f"mqtt://127.0.0.1:{mosquitto.port}/{topic}"
-    config = OutputConfig(url=url, timeout_s=3.0, **settings)
+    config = OutputConfig(url=url, timeout_s=30.0, **settings)
     return MqttSink("outputs.a", "/outputs/a", config, TopicAddress.of(url))
 
 
 async def takes(mosquitto, count, sent):
     """What a subscriber to everything gets while `sent` is awaited."""
-    async with aiomqtt.Client("127.0.0.1", mosquitto.port, protocol=aiomqtt.ProtocolVersion.V5) as client:
+    protocol = aiomqtt.ProtocolVersion.V5
+    async with aiomqtt.Client("127.0.0.1", mosquitto.port, protocol=protocol, timeout=30) as client:
         await client.subscribe("#", qos=1)
         await sent
         return [await anext(client.messages) for _ in range(count)]

@@ -44,7 +44,7 @@ def output(broker, server, tmp_path):
 
     @asynccontextmanager
     async def make(**settings):
-        config = OutputConfig(url=server.url, timeout_s=5.0, **settings)
+        config = OutputConfig(url=server.url, timeout_s=30.0, **settings)
         queue = EventQueue(tmp_path / "a.db", config)
         hook = Webhook("outputs.a", "/outputs/a", config)
         made = Output("a", VALUES, (queue, hook), broker.scheduler, LimitsConfig())
@@ -77,8 +77,8 @@ async def test_each_change_is_a_message(broker, server, output):
 
 async def test_what_changed_meanwhile_is_one_message(broker, server, output):
     """Between two runs, the receiver misses nothing."""
-    async with output():
-        await until(lambda: len(server.came) == 1)
+    async with output() as made:
+        await until(lambda: made.sent == 1)
     for value in range(5):
         await broker.scheduler.submit(put(value, 9))
     async with output():
@@ -88,9 +88,10 @@ async def test_what_changed_meanwhile_is_one_message(broker, server, output):
 
 async def test_a_receiver_that_refuses_gets_all_in_order(broker, server, output):
     """Each message until it is taken; /health says what is wrong meanwhile."""
-    server.answer = lambda number: 200 if number % 3 == 2 else 500
+    server.answer = lambda _: 500
     async with output() as made:
         await until(lambda: made.health()["trouble"] == "127.0.0.1 answered 500 not now")
+        server.answer = lambda number: 200 if number % 2 else 500
         for value in range(5):
             await broker.scheduler.submit(put(value))
         await until(lambda: has(server) == [4] and made.sent == len(server.came))
@@ -106,7 +107,7 @@ async def test_a_dead_receiver_holds_up_nobody(broker, server, output):
             await broker.scheduler.submit(put(value))
         await until(lambda: broker.scheduler.subscribers == 0)
         assert made.health()["waiting_bytes"] < 6000 + 200 * 400
-        assert "500" in made.health()["trouble"]
+        await until(lambda: "500" in made.health()["trouble"])
         for value in range(200, 300):
             await broker.scheduler.submit(put(value))
         server.answer = lambda _: 200

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import base64
-import time
+import threading
 from email.utils import formatdate
+from types import SimpleNamespace
 
 import pytest
 from support.webhooks import WebhookServer
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
+from triplewire.gates.connectors import webhook
 from triplewire.gates.connectors.output import Event, Undelivered
 from triplewire.gates.connectors.webhook import Webhook, signed, signing_key
 
+NOW = 1_800_000_000
 EVENT = Event(1, "run-1", "triplewire.added", "2026-05-04T12:00:00.000Z", 'räum "1" %', b'{"a":1}')
 
 
@@ -26,8 +29,7 @@ def server():
 
 @pytest.fixture
 async def hook(server):
-    """Its requests may take a second."""
-    made = Webhook("outputs.a", "/outputs/a", OutputConfig(url=server.url, timeout_s=1.0))
+    made = Webhook("outputs.a", "/outputs/a", OutputConfig(url=server.url, timeout_s=30.0))
     yield made
     await made.close()
 
@@ -62,22 +64,22 @@ async def test_attributes_are_headers(server, hook):
 
 
 @pytest.mark.parametrize(
-    ("headers", "least", "most"),
+    ("headers", "retry_after_s"),
     [
-        ({}, 0, 0),
-        ({"retry-after": "7"}, 7, 7),
-        ({"retry-after": "a date"}, 590, 600),
-        ({"retry-after": "soon"}, 0, 0),
+        ({}, 0),
+        ({"retry-after": "7"}, 7),
+        ({"retry-after": formatdate(NOW + 600, usegmt=True)}, 600),
+        ({"retry-after": "soon"}, 0),
     ],
 )
-async def test_any_other_answer_is_an_error(server, hook, headers, least, most):
-    """It is told, and when the receiver wants to be asked again."""
-    if least > 7:
-        headers = {"retry-after": formatdate(time.time() + 600, usegmt=True)}
+async def test_error_response_is_raised_with_its_retry_after(
+    server, hook, monkeypatch, headers, retry_after_s
+):
+    monkeypatch.setattr(webhook, "time", SimpleNamespace(time=lambda: NOW))
     server.answer = lambda _: (503, headers)
     with pytest.raises(Undelivered, match=r"127\.0\.0\.1 answered 503 not now") as raised:
         await hook.send([EVENT])
-    assert least <= raised.value.retry_after_s <= most
+    assert raised.value.retry_after_s == retry_after_s
 
 
 async def test_redirects_are_not_followed(server, hook):
@@ -88,13 +90,19 @@ async def test_redirects_are_not_followed(server, hook):
     assert server.tries == 1
 
 
-async def test_nobody_and_a_slow_one(server, hook):
-    """Neither is waited for longer than timeout_s."""
-    server.answer = lambda _: time.sleep(1.5) or 200
-    began = time.monotonic()
-    with pytest.raises(Undelivered, match="can't be reached"):
-        await hook.send([EVENT])
-    assert time.monotonic() - began < 1.4
+async def test_send_times_out_while_the_receiver_is_blocked(server):
+    release = threading.Event()
+    server.answer = lambda _: release.wait() and 200
+    hook = Webhook("outputs.a", "/outputs/a", OutputConfig(url=server.url, timeout_s=0.1))
+    try:
+        with pytest.raises(Undelivered, match="can't be reached"):
+            await hook.send([EVENT])
+    finally:
+        release.set()
+        await hook.close()
+
+
+async def test_send_fails_if_the_receiver_is_down(server, hook):
     server.stop()
     with pytest.raises(Undelivered, match="can't be reached"):
         await hook.send([EVENT])

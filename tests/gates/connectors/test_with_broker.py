@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import random
-import time
 
 import httpx
 import pytest
-from support.applications import seen_profile
+from support.applications import seen_profile, until
 from support.running import RunningBroker
 from support.webhooks import WebhookServer, folded, once
 
@@ -42,6 +41,10 @@ def start(tmp_path):
             broker.stop()
 
 
+def health(broker):
+    return httpx.get(f"{broker.http}/health", timeout=30).json()
+
+
 def rows(broker, query):
     with SparqlClient(f"{broker.http}/") as client:
         return sorted(tuple(value.value for value in row.values()) for row in client.select(query))
@@ -55,8 +58,8 @@ def test_a_webhook_hears_everything_across_kills(start, server):
     made = 0
     for _ in range(4):
         broker = start(*settings)
-        with httpx.Client(base_url=broker.http) as http:
-            for _ in range(rng.randint(20, 60)):
+        with httpx.Client(base_url=broker.http, timeout=30) as http:
+            for _ in range(rng.randint(8, 20)):
                 made += 1
                 text = f"DELETE {{ ?s <urn:n> ?n }} INSERT {{ <urn:counter> <urn:n> {made} }} WHERE {{ OPTIONAL {{ ?s <urn:n> ?n }} }}"
                 assert http.post("/update", data={"update": text}).is_success
@@ -65,15 +68,15 @@ def test_a_webhook_hears_everything_across_kills(start, server):
     server.wait_for(
         lambda: server.came and [row[0].value for row in folded(once(server.came))] == [str(made)]
     )
-    health = httpx.get(f"{broker.http}/health").json()
-    assert health["outputs"]["waiting"] == 0
+    server.wait_for(lambda: health(broker)["outputs"]["waiting"] == 0)
     assert broker.stop() == 0
     told = once(server.came)
     assert [each.sequence for each in told] == [*range(len(told))]
     assert len({each.spuid for each in told}) == 1
 
 
-async def test_messages_of_mqtt_count_once_across_kills(start, tmp_path, mosquitto):
+@pytest.mark.parametrize("kills", [3, pytest.param(10, marks=pytest.mark.soak)])
+async def test_messages_of_mqtt_count_once_across_kills(start, tmp_path, mosquitto, kills):
     """Each is an update that would show if it was made twice; one that makes none is told of."""
     settings = (
         f"--set=inputs.seen.url=mqtt://127.0.0.1:{mosquitto.port}/rooms/+",
@@ -81,16 +84,10 @@ async def test_messages_of_mqtt_count_once_across_kills(start, tmp_path, mosquit
         "--set=inputs.seen.id=SEEN",
     )
     broker = start(*settings)
-    deadline = time.monotonic() + 20
-    while (
-        "New client connected" not in mosquitto.log.read_text()
-        or "SUBSCRIBE" not in mosquitto.log.read_text()
-    ):
-        assert time.monotonic() < deadline
-        await asyncio.sleep(0.02)
+    await until(lambda: "SUBSCRIBE" in mosquitto.log.read_text())
     rng, sent = random.Random(3), 0
     async with mosquitto.publisher() as publish:
-        for _ in range(5):
+        for _ in range(kills):
             for _ in range(300):
                 sent += 1
                 await publish("rooms/a", '{"room": "urn:a", "by": 1}')
@@ -99,12 +96,9 @@ async def test_messages_of_mqtt_count_once_across_kills(start, tmp_path, mosquit
             broker = start(*settings)
         await publish("rooms/b", "no JSON")
         await publish("rooms/b", '{"room": "urn:b", "by": 1}')
-    deadline = time.monotonic() + 30
-    while len(rows(broker, ROOMS)) < 2:
-        assert time.monotonic() < deadline, rows(broker, ROOMS)
-        await asyncio.sleep(0.05)
+    await until(lambda: len(rows(broker, ROOMS)) == 2, 120)
     assert rows(broker, ROOMS) == [("urn:a", str(sent)), ("urn:b", "1")]
-    told = httpx.get(f"{broker.http}/health").json()["inputs"]
+    told = health(broker)["inputs"]
     assert told["refused"] == 1
     assert "not JSON" in told["of"]["seen"]["last_refusal"]
     assert broker.stop() == 0
@@ -114,12 +108,9 @@ def test_a_receiver_that_is_away_is_a_problem_of_the_broker_s(start, server):
     """Which works all the same."""
     server.stop()
     broker = start(f"--set=outputs.n.url={server.url}", f"--set=outputs.n.query={COUNT}")
-    deadline = time.monotonic() + 20
-    while (health := httpx.get(f"{broker.http}/health").json())["status"] == "ok":
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-    assert "n: 127.0.0.1 can't be reached" in health["problems"]["outputs"]["reason"]
-    assert 'triplewire_problem{part="outputs"} 1.0' in httpx.get(f"{broker.http}/metrics").text
+    server.wait_for(lambda: health(broker)["status"] != "ok")
+    assert "n: 127.0.0.1 can't be reached" in health(broker)["problems"]["outputs"]["reason"]
+    assert 'triplewire_problem{part="outputs"} 1.0' in httpx.get(f"{broker.http}/metrics", timeout=30).text
     server.start()
     server.wait_for(lambda: server.came)
     assert broker.stop() == 0

@@ -4,10 +4,6 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-import pytest
-
-pytest.importorskip("aiokafka")
-
 from triplewire.gates.journal.shared_writes import Election
 
 TOPIC = SimpleNamespace(name="topic", server="nowhere")

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import os
 import random
 import threading
-import time
+from itertools import count
 from pathlib import Path
 
 import httpx
 import pytest
-from support.following import caught_up, dataset, following, rows, update
+from support.faults import until
+from support.following import caught_up, dataset, following, journal, rows, update
 from support.running import RunningBroker
 
 from triplewire.clients.subscriber import Subscriber
 
 pytestmark = pytest.mark.slow
-
-# 10,000 take some minutes.
-RANDOM_UPDATES = int(os.environ.get("TRIPLEWIRE_RANDOM_UPDATES", "400"))
 
 
 def test_it_begins_with_what_there_is(pair):
@@ -43,11 +40,15 @@ def test_what_is_written_to_it_is_there_when_it_answers(pair):
     assert update(follower, "DELETE DATA { :nobody :is :there }").status_code == 200
     graph = f"{follower.http}/rdf-graph-store?graph=http://example.org/g"
     turtle = {"Content-Type": "text/turtle"}
-    assert httpx.put(graph, content="<urn:s> <urn:p> <urn:o> .", headers=turtle).status_code == 201
-    assert httpx.put(graph, content="<urn:s> <urn:p> <urn:n> .", headers=turtle).status_code == 204
-    assert "urn:n" in httpx.get(graph).text
-    assert httpx.delete(graph).status_code == 204
-    assert httpx.get(graph).status_code == 404
+    assert (
+        httpx.put(graph, content="<urn:s> <urn:p> <urn:o> .", headers=turtle, timeout=30).status_code == 201
+    )
+    assert (
+        httpx.put(graph, content="<urn:s> <urn:p> <urn:n> .", headers=turtle, timeout=30).status_code == 204
+    )
+    assert "urn:n" in httpx.get(graph, timeout=30).text
+    assert httpx.delete(graph, timeout=30).status_code == 204
+    assert httpx.get(graph, timeout=30).status_code == 404
     assert dataset(follower) == dataset(pair.leader)
 
 
@@ -55,25 +56,30 @@ def test_what_the_leader_refuses_is_refused(pair):
     """With its words and its status."""
     follower = pair.follow()
     wrong = {"content": "INSERT DATA { oops", "headers": {"Content-Type": "application/sparql-update"}}
-    here, there = (httpx.post(f"{broker.http}/update", **wrong) for broker in (follower, pair.leader))
+    here, there = (
+        httpx.post(f"{broker.http}/update", **wrong, timeout=30) for broker in (follower, pair.leader)
+    )
     assert (here.status_code, here.json()) == (there.status_code, there.json())
-    gone = httpx.delete(f"{follower.http}/rdf-graph-store?graph=urn:nowhere")
+    gone = httpx.delete(f"{follower.http}/rdf-graph-store?graph=urn:nowhere", timeout=30)
     assert gone.status_code == 404
 
 
 def test_updates_may_be_refused(pair):
     """By setting; it says where they go."""
     follower = pair.follow("--set=follow.updates=refuse")
-    response = httpx.post(f"{follower.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"})
+    response = httpx.post(
+        f"{follower.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}, timeout=30
+    )
     assert response.status_code == 400
     assert pair.leader.http in response.json()["error_description"]
 
 
-def test_its_subscribers_hear_what_the_leaders_hear(pair):
+@pytest.mark.parametrize("updates", [200, pytest.param(10_000, marks=pytest.mark.soak)])
+def test_its_subscribers_hear_what_the_leaders_hear(pair, updates):
     """Change for change, over random updates."""
     rng = random.Random(5)
     # A reader process that gets the processor late would move the query beside the core, where changes come composed
-    patient = "--set=scheduler.evaluation_s=5"
+    patient = "--set=scheduler.evaluation_s=30"
     pair.leader.stop()
     pair.leader = pair.lead(patient)
     follower = pair.follow(patient)
@@ -85,19 +91,22 @@ def test_its_subscribers_hear_what_the_leaders_hear(pair):
         subscriber = Subscriber(broker.ws)
         subscriber.subscribe(query, on_notification=deltas.append)
         subscribers.append(subscriber)
-    for number in range(RANDOM_UPDATES):
+    for number in range(updates):
         update(pair.leader, _random_update(rng, number))
     update(pair.leader, "DROP ALL ; INSERT DATA { :end :p :end }")
     caught_up(pair.leader, follower)
-    deadline = time.monotonic() + 20
-    while len(heard["follower"]) != len(heard["leader"]) and time.monotonic() < deadline:
-        time.sleep(0.05)
+    until(
+        lambda: all(notifications and _is_end_marker(notifications[-1]) for notifications in heard.values())
+    )
     for subscriber in subscribers:
         subscriber.close()
     shown = {name: [_shown(told.delta) for told in notifications] for name, notifications in heard.items()}
     assert shown["follower"] == shown["leader"]
-    assert len(shown["leader"]) > RANDOM_UPDATES / 8
-    print(f"{RANDOM_UPDATES} updates, {len(shown['leader'])} notifications each")
+    assert len(shown["leader"]) > updates / 8
+
+
+def _is_end_marker(notification):
+    return any(row[0].value == "http://example.org/end" for row in notification.delta.added)
 
 
 def _random_update(rng, number):
@@ -124,13 +133,15 @@ def _shown(delta):
 
 def test_the_leader_dies_and_comes_back(pair):
     """The follower answers meanwhile, and goes on from where it was."""
-    follower = pair.follow("--set=follow.silence_s=2")
+    follower = pair.follow()
     update(pair.leader, "INSERT DATA { :a :p 1 }")
     caught_up(pair.leader, follower)
     port = int(pair.leader.http.rsplit(":", 1)[1])
     pair.leader.kill()
     assert rows(follower, "SELECT ?o { :a :p ?o }") == ["1"]
-    refused = httpx.post(f"{follower.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"})
+    refused = httpx.post(
+        f"{follower.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}, timeout=30
+    )
     assert refused.status_code == 502
     assert "can't be reached" in refused.json()["error_description"]
     leader = pair.lead(port=port)
@@ -158,13 +169,10 @@ def test_a_leader_that_lost_its_end_is_believed(pair):
         path.write_bytes(content)
     leader = pair.lead(port=port)
     update(leader, "INSERT DATA { :a :p 3 }")
-    deadline = time.monotonic() + 20
-    while following(follower)["snapshots"] < 2 and time.monotonic() < deadline:
-        time.sleep(0.05)
+    until(lambda: following(follower)["snapshots"] >= 2)
     caught_up(leader, follower)
     assert rows(follower, "SELECT ?o { :a :p ?o }") == ["1", "3"]
-    while not heard and time.monotonic() < deadline:
-        time.sleep(0.05)
+    until(lambda: any(notification.delta.removed for notification in heard))
     subscriber.close()
     assert sum(told.delta.removed.total() for told in heard) == 1
 
@@ -178,22 +186,25 @@ def test_what_is_not_kept_any_more_is_leapt_over(pair):
         "--set=journal.snapshot_bytes=4000",
     ]
     leader = pair.lead(*small)
-    follower = pair.follow("--set=follow.silence_s=1", url=leader.http)
+    follower = pair.follow(url=leader.http)
     update(leader, "INSERT DATA { :a :p 0 }")
     caught_up(leader, follower)
     port = int(leader.http.rsplit(":", 1)[1])
     leader.stop()
     elsewhere = pair.lead(*small)
-    for number in range(200):
-        update(elsewhere, f"DELETE WHERE {{ :a :p ?o }} ; INSERT DATA {{ :a :p {number} ; :q {number} }}")
-        if number % 50 == 0:
-            time.sleep(0.5)
-    time.sleep(1)
+    follower_sequence, numbers = following(follower)["sequence"], count()
+
+    def write_and_check_truncation():
+        number = next(numbers)
+        update(
+            elsewhere, f"DELETE WHERE {{ :a :p ?o }} ; INSERT DATA {{ :a :p {number} ; :q '{number:0500}' }}"
+        )
+        return journal(elsewhere)["first_sequence"] > follower_sequence + 1
+
+    until(write_and_check_truncation)
     elsewhere.stop()
     leader = pair.lead(*small, port=port)
-    deadline = time.monotonic() + 20
-    while following(follower)["snapshots"] < 2 and time.monotonic() < deadline:
-        time.sleep(0.05)
+    until(lambda: following(follower)["snapshots"] >= 2)
     caught_up(leader, follower)
     assert dataset(follower) == dataset(leader)
 
@@ -211,15 +222,18 @@ def test_a_follower_that_is_killed_begins_anew(pair):
             )
             number += 1
 
+    def follow_some_updates():
+        follower = pair.follow()
+        first = following(follower)["sequence"]
+        until(lambda: following(follower)["sequence"] > first + 5)
+        return follower
+
     writer = threading.Thread(target=write)
     writer.start()
     try:
         for _ in range(3):
-            follower = pair.follow()
-            time.sleep(0.3)
-            follower.kill()
-        follower = pair.follow()
-        time.sleep(0.3)
+            follow_some_updates().kill()
+        follower = follow_some_updates()
     finally:
         stop.set()
         writer.join()
@@ -248,15 +262,16 @@ def test_followers_are_bounded(pair):
     caught_up(leader, follower)
 
 
-@pytest.mark.parametrize(
-    ("parameters", "status"),
-    [({}, 400), ({"after": "x"}, 400), ({"after": "0"}, 410), ({"after": "0", "epoch": "unknown"}, 410)],
-)
-def test_bad_requests_for_the_journal(pair, parameters, status):
-    """Are told what is wrong."""
-    response = httpx.get(f"{pair.leader.http}/journal", params=parameters)
-    assert response.status_code == status
-    assert response.json()["error_description"]
+def test_bad_requests_for_the_journal_are_rejected(pair):
+    for parameters, status in (
+        ({}, 400),
+        ({"after": "x"}, 400),
+        ({"after": "0"}, 410),
+        ({"after": "0", "epoch": "unknown"}, 410),
+    ):
+        response = httpx.get(f"{pair.leader.http}/journal", params=parameters, timeout=30)
+        assert response.status_code == status, parameters
+        assert response.json()["error_description"]
 
 
 def test_a_follower_keeps_nothing(tmp_path):

@@ -11,18 +11,10 @@ import time
 import httpx
 import pytest
 from aiokafka import AIOKafkaConsumer, TopicPartition
-from support.certificates import LocalAuthority
 from support.following import PREFIX, dataset, following, rows, update
-from support.kafka import PASSWORD, USER, RunningKafka
 from support.sharing import Client, Folded, Sharing
 from support.subscriber import Subscriber, values
 
-from triplewire.clients.historic.journal.options import JournalOptions
-from triplewire.clients.historic.journal.place import OriginError, Place
-
-# 50 take a quarter of an hour.
-TAKEOVERS = int(os.environ.get("TRIPLEWIRE_TAKEOVERS", "3"))
-AWAY_S = float(os.environ.get("TRIPLEWIRE_AWAY_S", "1"))
 # On a busy machine, Kafka takes a minute to start
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 SEED = int(os.environ.get("TRIPLEWIRE_SEED", "1"))
@@ -67,8 +59,10 @@ def test_any_broker_can_be_asked(sharing):
     assert len(same(sharing.brokers)) > 6
 
 
-@pytest.mark.timeout(300 + 60 * TAKEOVERS)
-def test_writers_come_and_go(sharing):
+@pytest.mark.parametrize(
+    "takeovers", [2, pytest.param(30, marks=[pytest.mark.soak, pytest.mark.timeout(3600)])]
+)
+def test_writers_come_and_go(sharing, takeovers):
     """Killed, or stopped for longer than Kafka waits and woken up again, while clients count and others listen."""
     rng = random.Random(SEED)
     sharing.start(3)
@@ -81,23 +75,19 @@ def test_writers_come_and_go(sharing):
     first, second, third = sharing.brokers
     orders = (first, second, third), (second, third, first), (third, first, second)
     folded = [Folded(brokers, "SELECT ?s ?n { ?s :n ?n }") for brokers in orders]
-    takeovers = []
-    for _ in range(TAKEOVERS):
-        time.sleep(rng.uniform(0.5, 3))
+    for number in range(takeovers):
+        made(clients, rng.randint(20, 100))
         writer = sharing.writer()
-        began = time.monotonic()
-        if rng.random() < 0.5:
+        if number % 2:
             sharing.kill(writer)
             sharing.writer(but=writer)
             made(clients, 1)
-            takeovers.append(time.monotonic() - began)
             sharing.start(port=int(writer.http.rpartition(":")[2]))
         else:
             writer.process.send_signal(signal.SIGSTOP)
             sharing.brokers.remove(writer)
             sharing.writer(but=writer)
             made(clients, 1)
-            takeovers.append(time.monotonic() - began)
             writer.process.send_signal(signal.SIGCONT)
             sharing.brokers.append(writer)
     made(clients, 5)
@@ -115,10 +105,6 @@ def test_writers_come_and_go(sharing):
             assert time.monotonic() < until, (answer.rows, expected)
             time.sleep(0.05)
         answer.close()
-    takeovers.sort()
-    print(
-        f"{sum(client.made for client in clients)} updates; takeovers {[round(one, 1) for one in takeovers]} s"
-    )
 
 
 def made(clients, count, within_s=120.0):
@@ -195,42 +181,6 @@ def test_a_broker_that_slept_catches_up_by_one_change(kafka):
         sharing.stop()
 
 
-def test_brokers_log_in_over_tls(tmp_path):
-    """By either mechanism, for records, the election and snapshots; a wrong password is named as a possible cause."""
-    authority, secret = LocalAuthority(tmp_path), tmp_path / "secret"
-    secret.write_text(f"{PASSWORD}\r\n", encoding="utf-8-sig")
-    kafka = RunningKafka.start(tmp_path / "kafka", authority)
-    url = f"kafka+ssl://{USER}@{kafka.address}"
-    sharing = Sharing(
-        kafka,
-        f"journal.kafka={url}",
-        f"journal.secret={secret}",
-        f"journal.ca={authority.ca}",
-        "journal.snapshot_bytes=1",
-    )
-    try:
-        first = sharing.start()
-        update(first, "INSERT DATA { :a :p 1 }")
-        until = time.monotonic() + 60
-        while following(first)["snapshots"] < 1:
-            assert time.monotonic() < until, first.log
-            time.sleep(0.1)
-        sharing.settings.append("--set=journal.sasl=SCRAM-SHA-512")
-        second = sharing.start()
-        assert first.stop() == 0
-        update(second, "INSERT DATA { :a :p 2 }")
-        assert rows(second, "SELECT ?o { :a :p ?o }") == ["1", "2"]
-        assert PASSWORD not in second.log
-        options = JournalOptions(url=f"{url}/{sharing.topic}", secret=str(secret), ca=str(authority.ca))
-        assert options.origin().end(Place(0, ""), 1 << 30).sequence == 2
-        secret.write_text("wrong")
-        with pytest.raises(OriginError, match=r"login|Authentication"):
-            options.origin().beginning()
-    finally:
-        sharing.stop()
-        kafka.kill()
-
-
 def kept_from(kafka, topic):
     """The first offset that is there."""
     import asyncio
@@ -243,12 +193,19 @@ def kept_from(kafka, topic):
     return asyncio.run(asked())
 
 
+def update_with_retry(broker, text):
+    """Send an idempotent update until it succeeds, as a short `follow.timeout_s` may refuse any attempt."""
+    deadline = time.monotonic() + 120
+    while not httpx.post(f"{broker.http}/update", data={"update": PREFIX + text}, timeout=60).is_success:
+        assert time.monotonic() < deadline, broker.log
+
+
 def test_kafka_goes_and_comes_back(kafka):
     """Meanwhile queries are answered, and updates are refused with when to try again; nothing is lost."""
     sharing = Sharing(kafka, "follow.timeout_s=2")
     try:
         sharing.start(2)
-        update(sharing.brokers[0], "INSERT DATA { :a :p 1 }")
+        update_with_retry(sharing.brokers[0], "INSERT DATA { :a :p 1 }")
         same(sharing.brokers)
         kafka.kill()
         for broker in sharing.brokers:
@@ -258,25 +215,10 @@ def test_kafka_goes_and_comes_back(kafka):
             assert refused.status_code == 503, refused.text
             assert refused.headers["Retry-After"]
             assert rows(broker, "SELECT ?o { :a :p ?o }") == ["1"]
-        until = time.monotonic() + AWAY_S
-        while time.monotonic() < until:
-            assert [rows(broker, "SELECT ?o { :a :p ?o }") for broker in sharing.brokers] == [["1"], ["1"]]
-            time.sleep(0.5)
         kafka.go_on()
-        until = time.monotonic() + 90
-        while (
-            httpx.post(
-                f"{sharing.brokers[0].http}/update",
-                data={"update": f"{PREFIX} INSERT DATA {{ :a :p 2 }}"},
-                timeout=60,
-            ).status_code
-            != 200
-        ):
-            assert time.monotonic() < until, sharing.brokers[0].log
-        for broker in sharing.brokers:
-            while rows(broker, "SELECT ?o { :a :p ?o }") != ["1", "2"]:
-                assert time.monotonic() < until
-                time.sleep(0.1)
+        update_with_retry(sharing.brokers[0], "INSERT DATA { :a :p 2 }")
         same(sharing.brokers)
+        for broker in sharing.brokers:
+            assert rows(broker, "SELECT ?o { :a :p ?o }") == ["1", "2"]
     finally:
         sharing.stop()

@@ -1,0 +1,52 @@
+"""Brokers that share a dataset on a Kafka that requires TLS and a login."""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+from support.certificates import LocalAuthority
+from support.following import following, rows, update
+from support.kafka import PASSWORD, USER, RunningKafka
+from support.sharing import Sharing
+
+from triplewire.clients.historic.journal.options import JournalOptions
+from triplewire.clients.historic.journal.place import OriginError, Place
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+
+
+def test_brokers_log_in_over_tls(tmp_path):
+    """By either mechanism, for records, the election and snapshots; a wrong password is named as a possible cause."""
+    authority, secret = LocalAuthority(tmp_path), tmp_path / "secret"
+    secret.write_text(f"{PASSWORD}\r\n", encoding="utf-8-sig")
+    kafka = RunningKafka.start(tmp_path / "kafka", authority)
+    url = f"kafka+ssl://{USER}@{kafka.address}"
+    sharing = Sharing(
+        kafka,
+        f"journal.kafka={url}",
+        f"journal.secret={secret}",
+        f"journal.ca={authority.ca}",
+        "journal.snapshot_bytes=1",
+    )
+    try:
+        first = sharing.start()
+        update(first, "INSERT DATA { :a :p 1 }")
+        until = time.monotonic() + 60
+        while following(first)["snapshots"] < 1:
+            assert time.monotonic() < until, first.log
+            time.sleep(0.1)
+        sharing.settings.append("--set=journal.sasl=SCRAM-SHA-512")
+        second = sharing.start()
+        assert first.stop() == 0
+        update(second, "INSERT DATA { :a :p 2 }")
+        assert rows(second, "SELECT ?o { :a :p ?o }") == ["1", "2"]
+        assert PASSWORD not in second.log
+        options = JournalOptions(url=f"{url}/{sharing.topic}", secret=str(secret), ca=str(authority.ca))
+        assert options.origin().end(Place(0, ""), 1 << 30).sequence == 2
+        secret.write_text("wrong")
+        with pytest.raises(OriginError, match=r"login|Authentication"):
+            options.origin().beginning()
+    finally:
+        sharing.stop()
+        kafka.kill()
