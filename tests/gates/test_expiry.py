@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import time
+from types import SimpleNamespace
 
 import pytest
 from support.judge import Judge, access
+from support.loop_control import advance_loop_clock, run_ready_tasks
 
 from triplewire.broker.rights import OPEN, Scope
 from triplewire.broker.security.authority import OpenAuthority
+from triplewire.gates.journal import gate
 from triplewire.gates.journal.gate import lapsed
 
 
@@ -18,25 +20,31 @@ async def test_it_ends_when_it_is_taken_back(change):
     """The token, or its scope; not before, and not by other changes."""
     judge = Judge()
     waiting = asyncio.create_task(lapsed(judge, access(2e9), Scope.ADMIN))
-    await asyncio.sleep(0.01)
+    await run_ready_tasks()
     judge.change()
-    await asyncio.sleep(0.01)
+    await run_ready_tasks()
     assert not waiting.done()
     judge.change(**change)
-    await asyncio.wait_for(waiting, 1)
+    await asyncio.wait_for(waiting, 30)
 
     assert judge.listeners == []
 
 
-async def test_it_ends_when_the_token_does():
+async def test_it_ends_when_the_token_does(monkeypatch):
     """By the clock."""
-    began = time.time()
-    await asyncio.wait_for(lapsed(Judge(), access(began + 0.1), Scope.ADMIN), 5)
-
-    assert time.time() >= began + 0.1
+    now = 1000.0
+    monkeypatch.setattr(gate, "time", SimpleNamespace(time=lambda: now))
+    waiting = asyncio.create_task(lapsed(Judge(), access(1100.0), Scope.ADMIN))
+    await advance_loop_clock(101)
+    assert not waiting.done()
+    now = 1101.0
+    await advance_loop_clock(101)
+    await asyncio.wait_for(waiting, 30)
 
 
 async def test_where_nobody_has_to_say_who_they_are_it_never_ends():
     """Until whoever waits ends it."""
-    with pytest.raises(TimeoutError):
-        await asyncio.wait_for(lapsed(OpenAuthority(), OPEN, Scope.ADMIN), 0.05)
+    waiting = asyncio.create_task(lapsed(OpenAuthority(), OPEN, Scope.ADMIN))
+    await advance_loop_clock(10_000)
+    assert not waiting.done()
+    waiting.cancel()

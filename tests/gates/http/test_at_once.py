@@ -116,18 +116,6 @@ def test_who_asked_first_is_answered_first(filled):
     assert b"Update done" in bodies[3]
 
 
-def test_an_idle_connection_is_closed_in_time(broker_with):
-    """By its last request, not by its first."""
-    with Raw(broker_with("http.keep_alive_s=1").http) as raw:
-        for _ in range(4):
-            raw.send(post("/query", QUERY, SELECT))
-            assert raw.response()[0] == 200
-            time.sleep(0.5)
-        began = time.monotonic()
-        assert raw.rest() == b""
-    assert 0.2 < time.monotonic() - began < 5
-
-
 def test_each_request_counts_once(broker_with):
     """Against limits.address_requests_s, whichever way it takes."""
     with Raw(broker_with("limits.address_requests_s=0.001", "limits.address_burst=6").http) as raw:

@@ -65,7 +65,7 @@ def test_one_client_behind_a_proxy_does_not_shut_out_the_others():
     """Each has requests of its own."""
     broker = RunningBroker.start(
         "--set=http.trusted_proxies=127.0.0.1",
-        "--set=limits.address_requests_s=0.1",
+        "--set=limits.address_requests_s=0.001",
         "--set=limits.address_burst=3",
         "--set=stream.url=https://example.org/streams",
     )
@@ -73,7 +73,9 @@ def test_one_client_behind_a_proxy_does_not_shut_out_the_others():
 
         def ask(address):
             headers = {"X-Forwarded-For": address}
-            return httpx.get(f"{broker.http}/query", params={"query": "ASK {}"}, headers=headers).status_code
+            return httpx.get(
+                f"{broker.http}/query", params={"query": "ASK {}"}, headers=headers, timeout=30
+            ).status_code
 
         assert [ask("1.2.3.4") for _ in range(4)] == [200, 200, 200, 429]
         assert ask("1.2.3.5") == 200
@@ -86,7 +88,7 @@ def test_one_client_behind_a_proxy_does_not_shut_out_the_others():
         assert statuses == [200, 200, 200, 429, 200]
         headers = {"Accept": "application/ld+json"}
         assert (
-            httpx.get(f"{broker.streams}/streams", headers=headers).json()["@id"]
+            httpx.get(f"{broker.streams}/streams", headers=headers, timeout=30).json()["@id"]
             == "https://example.org/streams/streams"
         )
     finally:

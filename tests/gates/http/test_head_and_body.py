@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 import uvicorn
+from support.loop_control import advance_loop_clock, run_ready_tasks
 from uvicorn.server import ServerState
 
 from triplewire.broker.config import HttpConfig
@@ -40,10 +41,10 @@ class Client:
         """Each comes by itself."""
         for part in parts:
             self.writer.write(part)
-            await asyncio.sleep(0.02)
+            await run_ready_tasks()
 
     async def response(self):
-        head = await asyncio.wait_for(self.reader.readuntil(b"\r\n\r\n"), 5)
+        head = await asyncio.wait_for(self.reader.readuntil(b"\r\n\r\n"), 30)
         status = int(head.split()[1])
         return status, await self.reader.readexactly(4 if status in {200, 201} else 0)
 
@@ -56,7 +57,7 @@ def connected(monkeypatch):
     async def connect(wait_s, keep_alive_s=60):
         monkeypatch.setattr(connection, "_BODY_S", wait_s)
         application, state = Application(), ServerState()
-        protocol = connection.connection_class(HttpConfig(), 10, quick=application)
+        protocol = connection.connection_class(HttpConfig(header_timeout_s=600), 10, quick=application)
         config = uvicorn.Config(
             application, log_config=None, access_log=False, timeout_keep_alive=keep_alive_s
         )
@@ -68,7 +69,7 @@ def connected(monkeypatch):
             finally:
                 writer.close()
                 await writer.wait_closed()
-                await asyncio.sleep(0.02)
+                await run_ready_tasks()
 
     return connect
 
@@ -84,10 +85,12 @@ async def test_they_are_answered_as_if_they_had_come_at_once(connected):
         assert [await client.response() for _ in range(2)] == [(200, b"abcd"), (200, b"efgh")]
 
 
-@pytest.mark.parametrize(("wait_s", "parts"), [(0.001, [b"abcd"]), (60, [b"ab", b"cd"])])
-async def test_a_body_that_is_late_or_in_parts_takes_the_longer_way(connected, wait_s, parts):
-    async with connected(wait_s) as client:
-        await client.send(HEAD, b"", *parts)
+@pytest.mark.parametrize(("delay_s", "parts"), [(61, [b"abcd"]), (0, [b"ab", b"cd"])])
+async def test_a_body_that_is_late_or_in_parts_takes_the_longer_way(connected, delay_s, parts):
+    async with connected(60, keep_alive_s=600) as client:
+        await client.send(HEAD)
+        await advance_loop_clock(delay_s)
+        await client.send(*parts)
         assert await client.response() == (201, b"abcd")
 
 
@@ -113,11 +116,21 @@ async def test_other_heads_are_read_at_once(connected, head, status):
 
 
 async def test_a_request_that_has_begun_outlasts_keep_alive_and_the_server_s_end(connected):
-    async with connected(60, keep_alive_s=1) as client:
+    async with connected(600) as client:
         await client.send(HEAD + b"abcd", HEAD)
         assert await client.response() == (200, b"abcd")
-        await asyncio.sleep(1.1)
+        await advance_loop_clock(61)
         (served,) = client.state.connections
         served.shutdown()
         await client.send(b"efgh")
         assert await client.response() == (201, b"efgh")
+
+
+async def test_keep_alive_is_counted_from_the_last_request(connected):
+    async with connected(600, keep_alive_s=100) as client:
+        for _ in range(4):
+            await client.send(HEAD + b"abcd")
+            assert await client.response() == (200, b"abcd")
+            await advance_loop_clock(60)
+        await advance_loop_clock(41)
+        assert await asyncio.wait_for(client.reader.read(), 30) == b""

@@ -10,24 +10,42 @@ from contextlib import ExitStack
 import pytest
 from support.raw import Raw
 from support.running import RunningBroker
+from support.sparql import Sparql
 
 QUERY = "SELECT ?v { <urn:s> <urn:p> ?v }"
 _FORM = b"x-www-form-urlencoded"
 
 
-@pytest.fixture(params=["in memory", "kept"])
-def running(request, tmp_path):
+@pytest.fixture(scope="module", params=["in memory", "kept"])
+def storage(request):
     """With a journal, updates are answered later: the core thread writes it."""
-    kept = ["--data", str(tmp_path)] if request.param == "kept" else []
-    found = RunningBroker.start(*kept, "--set=limits.update_s=0.5", memory=not kept)
-    yield found
-    if found.alive:
-        assert "Traceback" not in found.log
-        assert found.stop() == 0
+    return request.param
+
+
+def serve(storage, tmp_path_factory, *settings):
+    data = ["--data", str(tmp_path_factory.mktemp("data"))] if storage == "kept" else []
+    broker = RunningBroker.start(*data, *settings, memory=not data)
+    yield broker
+    log = broker.log
+    assert broker.stop() == 0
+    assert "Traceback" not in log
+
+
+@pytest.fixture(scope="module")
+def running(storage, tmp_path_factory):
+    yield from serve(storage, tmp_path_factory)
+
+
+@pytest.fixture(scope="module")
+def impatient(storage, tmp_path_factory):
+    """A broker that gives up on the WHERE clause of an update after half a second."""
+    yield from serve(storage, tmp_path_factory, "--set=limits.update_s=0.5")
 
 
 @pytest.fixture
 def raw(running):
+    with Sparql(running.http) as sparql:
+        sparql.update("DROP ALL")
     with Raw(running.http) as opened:
         yield opened
 
@@ -144,22 +162,25 @@ def begin_slow(raw: Raw) -> None:
     time.sleep(0.1)
 
 
-def test_requests_that_come_early_wait_for_the_response_before(raw):
-    begin_slow(raw)
-    for number in range(3):
-        raw.send(posted("/update", f"INSERT DATA {{ <urn:s> <urn:p> {number} }}"))
-        time.sleep(0.02)
-    assert [raw.response()[0] for _ in range(4)] == [504, 200, 200, 200]
-    assert values(raw) == ["0", "1", "2"]
+def test_requests_that_come_early_wait_for_the_response_before(impatient):
+    with Raw(impatient.http) as raw:
+        begin_slow(raw)
+        for number in range(3):
+            raw.send(posted("/update", f"INSERT DATA {{ <urn:s> <urn:p> {number} }}"))
+            time.sleep(0.02)
+        assert [raw.response()[0] for _ in range(4)] == [504, 200, 200, 200]
+        assert values(raw) == ["0", "1", "2"]
 
 
-def test_who_hangs_up_while_waiting_disturbs_nobody(running, raw):
-    with Raw(running.http) as other:
-        begin_slow(other)
-    raw.send(posted("/update", "INSERT DATA { <urn:s> <urn:p> 1 }"))
-    assert raw.response()[0] == 200
+def test_who_hangs_up_while_waiting_disturbs_nobody(impatient):
+    with Raw(impatient.http) as raw:
+        with Raw(impatient.http) as other:
+            begin_slow(other)
+        raw.send(posted("/update", "INSERT DATA { <urn:s> <urn:p> 1 }"))
+        assert raw.response()[0] == 200
 
 
+@pytest.mark.slow
 def test_a_response_that_is_due_outlasts_keep_alive_and_sigterm():
     running = RunningBroker.start("--set=limits.update_s=2", "--set=http.keep_alive_s=1")
     with Raw(running.http) as raw:

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import time
-
 import httpx
 import pytest
+from support.faults import until
 from websockets.exceptions import ConnectionClosedError
 from websockets.sync.client import connect
 
@@ -24,7 +23,9 @@ def test_both_kinds_are_told_and_ended(fresh_broker):
     query = {"query": "SELECT * { ?s <urn:connections> ?o }"}
     with (
         connect(fresh_broker.ws) as socket,
-        httpx.stream("GET", f"{fresh_broker.http}/subscribe", params=query, headers=events) as stream,
+        httpx.stream(
+            "GET", f"{fresh_broker.http}/subscribe", params=query, headers=events, timeout=30
+        ) as stream,
     ):
         socket.send(SUBSCRIBE)
         socket.recv()
@@ -34,15 +35,13 @@ def test_both_kinds_are_told_and_ended(fresh_broker):
         assert {kind: one["subscriptions"] for kind, one in found.items()} == {"websocket": 1, "events": 1}
         assert {one["address"] for one in found.values()} == {"127.0.0.1"}
         for one in found.values():
-            ended = httpx.delete(f"{fresh_broker.http}/connections/{one['id']}")
+            ended = httpx.delete(f"{fresh_broker.http}/connections/{one['id']}", timeout=30)
             assert ended.status_code == 204
         with pytest.raises(ConnectionClosedError) as closed:
-            socket.recv(timeout=5)
+            socket.recv(timeout=30)
         assert closed.value.rcvd.code == 4009
         with pytest.raises(httpx.TransportError):
             list(lines)
-    deadline = time.monotonic() + 5
-    while told(fresh_broker):
-        assert time.monotonic() < deadline
-    gone = httpx.delete(f"{fresh_broker.http}/connections/{found['events']['id']}")
+    until(lambda: not told(fresh_broker))
+    gone = httpx.delete(f"{fresh_broker.http}/connections/{found['events']['id']}", timeout=30)
     assert (gone.status_code, "no such connection" in gone.text) == (404, True)

@@ -9,7 +9,9 @@ from dataclasses import replace
 import pytest
 from support.counting import counting
 from support.judge import Judge, access
+from support.loop_control import run_ready_tasks
 from support.outboxes import delta_of, notification, step
+from support.streams import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import UnknownSubscription
@@ -52,7 +54,7 @@ class Connection:
         """What leaves by now, in short: the spuid with a sequence or the failure's status."""
         left = []
         running = asyncio.create_task(self.outbox.run(left.extend))
-        await asyncio.sleep(0.005)
+        await run_ready_tasks()
         running.cancel()
         return [
             (message.spuid, message.status if isinstance(message, Failure) else message.sequence)
@@ -304,7 +306,7 @@ async def test_time_alone_does_it():
     leases = Leases(Judge(), outbox, 0.05, ended.extend)
     leases.ask(access(time.time() + 0.05), None, QUERY)
     leases.put(notification(0, spuid="a"))
-    await asyncio.sleep(0.3)
+    await until(lambda: ended)
     leases.close()
 
     assert ended == ["a"]

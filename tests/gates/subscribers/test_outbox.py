@@ -9,6 +9,7 @@ from collections import Counter
 import pytest
 from pyoxigraph import Literal
 from support.counting import counting
+from support.loop_control import run_ready_tasks
 from support.outboxes import SPUID, delta_of, notification, sent_by, step
 
 from triplewire.broker.config import LimitsConfig
@@ -49,7 +50,7 @@ async def test_what_comes_while_sending_is_sent_too():
     running = asyncio.create_task(sent_by(outbox))
     for sequence in range(3):
         outbox.put(notification(sequence))
-        await asyncio.sleep(0.001)
+        await run_ready_tasks()
     outbox.finish()
 
     assert [message.sequence for message, _ in await running] == [0, 1, 2]
@@ -119,7 +120,7 @@ async def test_what_cancels_is_not_sent_and_takes_no_number():
     outbox.put(notification(1, came))
     outbox.put(notification(2, BindingsDelta(came.vars, came.removed, came.added)))
     running = asyncio.create_task(sent_by(outbox))
-    await asyncio.sleep(0.01)
+    await run_ready_tasks()
     outbox.put(notification(3))
     outbox.finish()
 
@@ -145,7 +146,7 @@ async def test_composing_goes_on_until_all_has_been_read():
         await asyncio.sleep(0)
     gate.release()
     gate.release()
-    await asyncio.sleep(0.02)
+    await run_ready_tasks()
     assert len(sent) == 4
     outbox.put(step(21))
     outbox.put(step(22))
@@ -353,7 +354,7 @@ async def sent_until_idle(outbox: Outbox) -> list[Notification]:
     """What leaves now."""
     sent = []
     running = asyncio.create_task(outbox.run(sent.extend))
-    await asyncio.sleep(0.01)
+    await run_ready_tasks()
     running.cancel()
     return [message for message, _ in sent]
 
@@ -471,10 +472,10 @@ async def test_who_is_taken_over_stops_at_once():
         await asyncio.Event().wait()
 
     running = asyncio.create_task(outbox.run(never))
-    await asyncio.sleep(0.01)
+    await run_ready_tasks()
     outbox.lose()
     with pytest.raises(TakenOver):
-        await asyncio.wait_for(running, 1)
+        await asyncio.wait_for(running, 30)
     with pytest.raises(TakenOver):
         await outbox.run(never)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from support.loop_control import run_ready_tasks
 from support.outboxes import delta_of, notification, step
 
 from triplewire.broker.config import LimitsConfig
@@ -49,7 +50,7 @@ async def one():
 
 async def test_the_first_of_a_turn_leaves_at_once_and_the_rest_together(one):
     assert one.flushed(step(1), step(2), step(3)) == [[1]]
-    await asyncio.sleep(0.01)
+    await run_ready_tasks()
     assert one.flushed(step(4)) == [[1], [2, 3], [4]]
     assert await one.all_written() == [[1], [2, 3], [4]]
 
@@ -78,7 +79,7 @@ async def test_nothing_overtakes_what_is_being_sent():
     one.running.cancel()
     one.running = asyncio.create_task(one.outbox.run(slowly, one))
     one.outbox.put(step(1))
-    await asyncio.sleep(0.01)
+    await run_ready_tasks()
     assert one.flushed(step(2)) == []
     gate.set()
     assert await one.all_written() == [[1], [2]]

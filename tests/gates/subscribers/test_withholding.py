@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections import Counter
 
 import pytest
+from support.loop_control import run_ready_tasks
 from support.outboxes import delta_of, notification, sent_by, step
+from support.streams import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import BindingsDelta, Failure, Notification, Unsubscribed
@@ -35,7 +36,7 @@ async def sent(box):
     """What leaves at once."""
     left = []
     running = asyncio.create_task(box.run(left.extend))
-    await asyncio.sleep(0.01)
+    await run_ready_tasks()
     running.cancel()
     return [message for message, _ in left]
 
@@ -197,12 +198,15 @@ async def test_nothing_leaves_before_it_was_looked_who_may_hear_it():
     box.expire = look
     box.put(notification(0, delta_of(5000), A))
     box.put(notification(0, spuid=B))
-    box.until = time.time() + 0.001
+    box.until, box.now = 1.0, lambda: 0.0
 
-    left = await sent(box)
-    await asyncio.sleep(0.2)
-    left += await sent(box)
-    assert left == [notification(0, spuid=B), failure(A)]
+    left = []
+    running = asyncio.create_task(box.run(left.extend))
+    await asyncio.sleep(0)  # the large notification is being encoded
+    box.now = lambda: 2.0
+    await until(lambda: len(left) >= 2)
+    running.cancel()
+    assert [message for message, _ in left] == [notification(0, spuid=B), failure(A)]
     assert looked == [2]
 
 

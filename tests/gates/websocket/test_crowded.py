@@ -8,6 +8,7 @@ import json
 import pytest
 from support.cores import ALL, insert
 from support.scheduling import Running
+from support.streams import until
 from websockets.asyncio.client import connect
 
 from triplewire.broker.config import LimitsConfig, PathsConfig, WebSocketConfig
@@ -29,11 +30,12 @@ async def behind(monkeypatch):
         holding = one.submit(insert(1))
         for number in range(12):
             await client.send(json.dumps({"subscribe": {"sparql": ALL.sparql, "alias": str(number)}}))
-        await asyncio.sleep(0.3)
+        await until(lambda: one.scheduler.is_crowded)
+        await asyncio.sleep(0.2)  # many times _ORDERLY_S, after which the gate would read on
         yield one, client
         one.gate.set()
         await holding
-    await one.scheduler.close(1)
+    await one.scheduler.close(30)
 
 
 async def test_all_are_answered_in_order(behind):
@@ -46,7 +48,5 @@ async def test_all_are_answered_in_order(behind):
 async def test_who_goes_meanwhile_is_not_kept(behind):
     one, client = behind
     await client.close()
-    async with asyncio.timeout(5):
-        while one.scheduler.subscribers:  # noqa: ASYNC110 - nothing tells of it
-            await asyncio.sleep(0.01)
+    await until(lambda: not one.scheduler.subscribers)
     assert not one.gate.is_set()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from support.loop_control import run_ready_tasks
 
 from triplewire.broker.errors import ShuttingDown, TooManyRequests, UnknownSubscription
 from triplewire.broker.model import Unsubscribe
@@ -29,7 +30,7 @@ class Busy:
 
 @pytest.fixture(autouse=True)
 def at_once(monkeypatch):
-    monkeypatch.setattr(session, "_AGAIN_S", 0.001)
+    monkeypatch.setattr(session, "_AGAIN_S", 0)
 
 
 async def test_a_busy_core_is_asked_again():
@@ -39,9 +40,9 @@ async def test_a_busy_core_is_asked_again():
     ended.subscriber = 7
     ended.add(["a", "b"])
     ended.add(["c"])
-    await asyncio.sleep(0.05)
+    await run_ready_tasks()
     ended.add(["d"])
-    await asyncio.sleep(0.05)
+    await run_ready_tasks()
 
     assert core.asked == [Unsubscribe(spuid, 7) for spuid in "aaabcd"]
 
@@ -51,15 +52,15 @@ async def test_the_end_of_the_connection_or_the_broker_is_the_end():
     core = Busy(ShuttingDown("bye"))
     ended = Endings(core)
     ended.add(["a", "b"])
-    await asyncio.sleep(0.02)
+    await run_ready_tasks()
     assert len(core.asked) == 1
 
     core = Busy(*[TooManyRequests("full")] * 1000)
     ended = Endings(core)
     ended.add(["a"])
-    await asyncio.sleep(0.02)
+    await run_ready_tasks()
     ended.close()
-    await asyncio.sleep(0.01)
+    await run_ready_tasks()
     asked = len(core.asked)
-    await asyncio.sleep(0.02)
+    await run_ready_tasks()
     assert len(core.asked) == asked

@@ -109,12 +109,13 @@ def test_nothing_is_heard_of_a_subscription_after_its_end(broker, subscriber, sp
     rng = random.Random(7)
     with ThreadPoolExecutor(1) as pool:
         updating = pool.submit(lambda: [sparql.update(count_to(number)) for number in range(100)])
-        held, heard = [], []
-        while not updating.done() or held:
+        held, heard, subscribes = [], [], 0
+        while not updating.done() or held or subscribes <= 5:
             if held and (updating.done() or rng.random() < 0.5):
                 subscriber.say({"unsubscribe": {"spuid": held.pop(rng.randrange(len(held)))}})
             else:
                 subscriber.say({"subscribe": {"sparql": ALL, "alias": "x"}})
+                subscribes += 1
             while True:
                 message = subscriber.hear()
                 heard.append(message)
@@ -143,10 +144,10 @@ def test_a_socket_that_closes_takes_its_subscriptions_with_it(url, sparql):
     clients[0].close()
     clients[1].socket.socket.close()
     clients[1].close()
-    sparql.wait_for_health(within_s=2, subscriptions=2)
+    sparql.wait_for_health(subscriptions=2)
     sparql.update("DROP ALL")
     sparql.update(count_to(1))
     assert [client.notification()["sequence"] for client in clients[2:]] == [1, 1]
     for client in clients[2:]:
         client.close()
-    sparql.wait_for_health(within_s=2, subscriptions=0, units=0, sockets=0)
+    sparql.wait_for_health(subscriptions=0, units=0, sockets=0)

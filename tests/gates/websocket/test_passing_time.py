@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 from support.subscriber import Subscriber, values
 
 DUE = "SELECT ?s { ?s <due> ?t FILTER(?t <= NOW()) }"
@@ -27,9 +25,8 @@ def test_it_is_told_at_the_moment_and_once(subscriber, sparql, url):
     sparql.update(due_in(0.3, "a", "b"))
     lost.socket.socket.close()
     lost.close()
-    began = time.monotonic()
     assert names(subscriber.notification()["addedResults"]) == ["a", "b"]
-    assert 0.1 < time.monotonic() - began < 5
+    assert len(sparql.rows(DUE)) == 2, "the notification came before the rows were due"
     with Subscriber(url) as back:
         heard = back.subscribe(DUE, resume={"spuid": spuid, "sequence": 0})
         assert (heard["spuid"], heard["sequence"], names(heard["addedResults"])) == (spuid, 1, ["a", "b"])

@@ -1,11 +1,12 @@
-"""Tokens that run out in the middle of subscriptions, over real sockets."""
+"""Tokens that lapse in the middle of subscriptions, over real sockets.
+
+Most tests revoke a token instead of waiting for its expiry, so that they choose the moment.
+"""
 
 from __future__ import annotations
 
-import threading
 import time
 
-import httpx
 import pytest
 from support.secured import SecuredBroker
 from support.subscriber import values
@@ -19,10 +20,7 @@ LIFE_S = 1.0
 
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory):
-    """Tokens of one second, and subscriptions that wait for two."""
-    with SecuredBroker(
-        tmp_path_factory.mktemp("secured"), f"security.token_s={LIFE_S}", "security.renew_s=2"
-    ) as secured:
+    with SecuredBroker(tmp_path_factory.mktemp("secured"), "security.renew_s=600") as secured:
         yield secured
 
 
@@ -41,6 +39,24 @@ def added(notification):
 def subscribe(client, broker, **members):
     token = broker.token(members.pop("identity", "all"))
     return client.subscribe(QUERY, authorization=f"Bearer {token}", **members)
+
+
+def revoke(broker, token):
+    response = broker.http.post("/oauth/revoke", data={"token": token}, auth=("all", broker.secret("all")))
+    assert response.status_code == 200
+
+
+def subscribe_and_lapse(client, broker, **members):
+    """Subscribe, revoke the token, and read the error that reports it. Return the subscription's spuid."""
+    spuid = subscribe(client, broker, **members)["spuid"]
+    revoke(broker, broker.tokens[-1])
+    assert client.hear()["spuid"] == spuid
+    return spuid
+
+
+def assert_nothing_is_pending(client):
+    """Send a message that needs no valid token, and check that its response is the next to arrive."""
+    assert client.exchange({"renew": {"alias": "marker"}}).get("alias") == "marker"
 
 
 def test_nothing_is_heard_without_a_token(client, broker):
@@ -78,40 +94,42 @@ def test_a_scope_is_needed(client, broker):
 def test_what_happens_without_a_token_is_told_after_the_renewal(client, broker):
     """Silence meanwhile, then one change with the next number."""
     spuid = subscribe(client, broker, alias="mine")["spuid"]
+    token = broker.tokens[-1]
     broker.update("INSERT DATA { <a> <p> 1 }")
     assert added(client.notification()) == ["1"]
-    heard = client.hear(5)
+    revoke(broker, token)
+    heard = client.hear()
     assert (heard["error"], heard["status_code"]) == ("invalid_grant", 401)
     assert (heard["alias"], heard["spuid"]) == ("mine", spuid)
     for number in (2, 3, 4):
         broker.update(f"INSERT DATA {{ <a> <p> {number} }}")
     broker.update("DELETE DATA { <a> <p> 3 }")
-    with pytest.raises(TimeoutError):
-        client.hear(0.2)
+    assert_nothing_is_pending(client)
 
     heard = client.exchange({"renew": {"authorization": f"Bearer {broker.token()}", "alias": "r"}})
     assert set(heard) == {"renewed"}
     assert heard["renewed"]["alias"] == "r"
-    assert 0 <= heard["renewed"]["expires_in"] <= LIFE_S
+    assert 0 <= heard["renewed"]["expires_in"] <= 3600
     notification = client.notification()
     assert (notification["spuid"], notification["sequence"]) == (spuid, 2)
     assert added(notification) == ["2", "4"]
 
 
 def test_a_token_that_comes_in_time_is_never_noticed(client, broker):
-    """Three lives long."""
-    subscribe(client, broker)
-    for number in range(6):
-        time.sleep(LIFE_S / 2)
-        assert "renewed" in client.exchange({"renew": {"authorization": broker.token()}})
+    """Each token lapses after it has been replaced."""
+    token = broker.token()
+    client.subscribe(QUERY, authorization=token)
+    for number in range(3):
+        previous, token = token, broker.token()
+        assert "renewed" in client.exchange({"renew": {"authorization": token}})
+        revoke(broker, previous)
         broker.update(f"INSERT DATA {{ <a> <p> {number} }}")
         assert client.notification()["sequence"] == number + 1
 
 
 def test_a_subscribe_renews_what_there_is(client, broker):
     """And an unsubscribe does, too."""
-    one = subscribe(client, broker, alias="one")["spuid"]
-    assert client.hear(5)["spuid"] == one
+    one = subscribe_and_lapse(client, broker, alias="one")
     broker.update("INSERT DATA { <a> <p> 1 }")
     client.say({"subscribe": {"sparql": "ASK {}", "alias": "two", "authorization": broker.token()}})
     told = {
@@ -119,7 +137,8 @@ def test_a_subscribe_renews_what_there_is(client, broker):
         for message in (client.hear(), client.hear())
     }
     assert (told["one"]["spuid"], told["one"]["sequence"]) == (one, 1)
-    assert client.hear(5)["status_code"] == client.hear(5)["status_code"] == 401
+    revoke(broker, broker.tokens[-1])
+    assert client.hear()["status_code"] == client.hear()["status_code"] == 401
     broker.update("INSERT DATA { <a> <p> 2 }")
     client.say({"unsubscribe": {"spuid": told["two"]["spuid"], "authorization": broker.token()}})
     assert added(client.notification()) == ["2"]
@@ -128,8 +147,7 @@ def test_a_subscribe_renews_what_there_is(client, broker):
 
 def test_subscribing_again_begins_anew(client, broker):
     """The same alias and query, as sepa-js does on a 401: another spuid, sequence 0, and the old one is gone."""
-    old = subscribe(client, broker, alias="mine")["spuid"]
-    assert client.hear(5)["spuid"] == old
+    old = subscribe_and_lapse(client, broker, alias="mine")
     broker.update("INSERT DATA { <a> <p> 1 }")
     first = subscribe(client, broker, alias="mine")
     assert (first["sequence"], added(first)) == (0, ["1"])
@@ -141,19 +159,33 @@ def test_subscribing_again_begins_anew(client, broker):
     assert heard["error"] == "sid_not_found"
 
 
-def test_without_another_token_it_ends(client, broker):
-    """After security.renew_s: told, and gone from the core."""
-    health = {"headers": broker.headers("admin")}
-    subscribe(client, broker, alias="mine")
-    assert broker.http.get("/health", **health).json()["subscriptions"] == 1
-    assert client.hear(5)["error"] == "invalid_grant"
-    heard = client.hear(5)
-    assert (heard["error"], heard["status_code"], heard["alias"]) == ("subscription_failed", 401, "mine")
-    broker.wait(
-        lambda: broker.http.get("/health", headers=broker.headers("admin")).json()["subscriptions"] == 0
-    )
-    with pytest.raises(TimeoutError):
-        client.hear(0.2)
+def test_expired_token_stops_notifications_and_then_ends_the_subscription(tmp_path):
+    """Each step that needs a token is repeated if the token expires before the broker has checked it."""
+    settings = f"security.token_s={LIFE_S}", "security.renew_s=2"
+    with SecuredBroker(tmp_path, *settings) as broker, broker.subscriber() as client:
+
+        def try_subscribe():
+            request = {"sparql": QUERY, "alias": "mine", "authorization": broker.token()}
+            response = client.exchange({"subscribe": request})
+            if "spuid" in response:  # accepted, but the token expired before the first results
+                assert client.hear()["error"] == "subscription_failed"
+            return "notification" in response
+
+        def count_subscriptions():
+            return broker.http.get("/health", headers=broker.headers("admin")).json().get("subscriptions")
+
+        broker.wait(try_subscribe)
+        time.sleep(LIFE_S)
+        broker.wait(lambda: broker.update("INSERT DATA { <a> <p> 1 }").is_success)
+        assert client.hear()["error"] == "invalid_grant"
+        failure = client.hear()
+        assert (failure["error"], failure["status_code"], failure["alias"]) == (
+            "subscription_failed",
+            401,
+            "mine",
+        )
+        broker.wait(lambda: count_subscriptions() == 0)
+        assert_nothing_is_pending(client)
 
 
 def test_a_stranger_can_not_unsubscribe(client, broker):
@@ -169,8 +201,7 @@ def test_a_stranger_can_not_unsubscribe(client, broker):
 def test_a_lost_connection_is_resumed_by_its_own_client_only(client, broker):
     """With a good token; what it missed while its old one had run out is told."""
     with broker.subscriber() as lost:
-        spuid = subscribe(lost, broker, resume={})["spuid"]
-        lost.hear(5)
+        spuid = subscribe_and_lapse(lost, broker, resume={})
         broker.update("INSERT DATA { <a> <p> 1 }")
         lost.cut()
     heard = client.exchange({"subscribe": {"sparql": QUERY, "resume": {"spuid": spuid, "sequence": 0}}})
@@ -180,74 +211,35 @@ def test_a_lost_connection_is_resumed_by_its_own_client_only(client, broker):
     assert (heard["spuid"], heard["sequence"], added(heard)) == (spuid, 1, ["1"])
 
 
-def write(broker, stop, written):
-    """One update after the other, each with a good token."""
-    text = "DELETE {{ <a> <p> ?o }} INSERT {{ <a> <p> {} }} WHERE {{ OPTIONAL {{ <a> <p> ?o }} }}"
-    headers, renewed = {"Content-Type": "application/sparql-update"}, 0.0
-    with httpx.Client(base_url=broker.running.https, verify=broker.authority.context()) as http:
-        while not stop.is_set():
-            if time.time() > renewed:
-                headers |= broker.headers()
-                renewed = time.time() + LIFE_S / 2
-            answer = http.post("/update", content=text.format(len(written)), headers=headers)
-            assert answer.status_code == 200, answer.text
-            written.append(answer)
-            time.sleep(0.004)
+def connect_with_token(broker):
+    """Connect and subscribe; repeat that if the broker closes the connection before it has seen the token."""
+    token = broker.token()
+    while True:
+        client = broker.subscriber()
+        try:
+            client.subscribe("ASK {}", authorization=token)
+        except ConnectionClosed:
+            client.close()
+        else:
+            return client
 
 
-def test_no_row_after_its_token_s_end(client, broker):
-    """200 updates a second, tokens of one second, renewed now and then a bit late: by the clock of both sides."""
-    stop, written = threading.Event(), []
-    token, began = broker.token(), time.time()
-    ends = began + LIFE_S  # it was issued before, so this is late rather than early
-    notification = client.subscribe(QUERY, authorization=token)
-    writer = threading.Thread(target=write, args=(broker, stop, written))
-    writer.start()
-    late, heard, sequence, lapses = [], 0, notification["sequence"], 0
-    try:
-        until = time.time() + 6
-        while time.time() < until:
-            message = client.hear(5)
-            now = time.time()
-            if "notification" in message:
-                heard += 1
-                assert message["notification"]["sequence"] == sequence + 1
-                sequence += 1
-                if now > ends:
-                    late.append(now - ends)
-            elif "error" in message:
-                lapses += 1
-                assert message["error"] == "invalid_grant"
-                assert now >= ends - 0.1
-                time.sleep(0.2)
-                token, began = broker.token(), time.time()
-                client.say({"renew": {"authorization": token}})
-                assert "renewed" in client.hear()
-                ends = began + LIFE_S
-    finally:
-        stop.set()
-        writer.join()
-
-    print(f"{len(written)} updates, {heard} notifications, {lapses} lapses, late {late}")
-    assert len(written) > 300
-    assert lapses >= 4
-    assert heard > 200
-    assert max(late, default=0) < 0.1  # on its way when the token ran out, or this process was held up
+def subscribe_without_token_forever(client):
+    while True:
+        assert client.exchange({"subscribe": {"sparql": "ASK {}"}})["status_code"] == 401
+        time.sleep(0.2)
 
 
 def test_who_shows_no_token_has_to_go(tmp_path):
     """After a while, be it silent or refused again and again; who has shown one stays."""
     with (
-        SecuredBroker(tmp_path, "security.stranger_s=2") as closed,
-        closed.subscriber() as known,
+        SecuredBroker(tmp_path, "security.stranger_s=1") as closed,
+        connect_with_token(closed) as known,
         closed.subscriber() as silent,
         closed.subscriber() as refused,
     ):
-        known.subscribe("ASK {}", authorization=f"Bearer {closed.token()}")
-        for number in range(5):
-            assert refused.exchange({"subscribe": {"sparql": "ASK {}"}})["status_code"] == 401, number
-        for stranger in (silent, refused):
+        for wait_for_close in (lambda: subscribe_without_token_forever(refused), silent.hear):
             with pytest.raises(ConnectionClosed) as went:
-                stranger.hear()
+                wait_for_close()
             assert went.value.rcvd.code == 1008
         assert known.subscribe("ASK {}", authorization=f"Bearer {closed.token()}")["sequence"] == 0

@@ -11,6 +11,12 @@ OTHER = "SELECT ?o { ?s <p> ?o }"
 
 
 @pytest.fixture(scope="module")
+def broker(broker_with):
+    """A broker that keeps the subscriptions of a lost connection for longer than any test waits."""
+    return broker_with("limits.resume_s=600")
+
+
+@pytest.fixture(scope="module")
 def hasty(broker_with):
     """A broker that waits for no client longer than half a second."""
     return broker_with("limits.resume_s=0.5")
@@ -88,7 +94,7 @@ def test_a_client_of_sepa_is_gone_at_once(subscriber, sparql, url, resume):
     lost = Subscriber(url)
     spuid = lost.subscribe(ALL, resume=resume)["spuid"]
     cut(lost)
-    sparql.wait_for_health(within_s=2, sockets=1, subscriptions=0, away=0, units=0)
+    sparql.wait_for_health(sockets=1, subscriptions=0, away=0, units=0)
     heard = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})
     assert (heard["sequence"], heard["spuid"] == spuid) == (0, False)
 
@@ -97,7 +103,7 @@ def test_a_goodbye_ends_subscriptions_at_once(subscriber, sparql, url):
     """1000, normal closure."""
     with Subscriber(url) as client:
         spuid = client.subscribe(ALL, resume={})["spuid"]
-    sparql.wait_for_health(within_s=2, sockets=1, subscriptions=0, away=0, units=0)
+    sparql.wait_for_health(sockets=1, subscriptions=0, away=0, units=0)
     assert subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})["sequence"] == 0
 
 
@@ -137,10 +143,8 @@ def test_who_does_not_come_back_in_time_begins_anew(hasty):
     with Sparql(hasty.http) as sparql:
         lost = Subscriber(hasty.ws)
         spuid = lost.subscribe(ALL, resume={})["spuid"]
-        sparql.wait_for_health(subscriptions=1)  # the first answer can take longer than resume_s
         cut(lost)
-        sparql.wait_for_health(within_s=3, subscriptions=0, away=1)
-        sparql.wait_for_health(within_s=3, subscriptions=0, away=0, units=0)
+        sparql.wait_for_health(subscriptions=0, away=0, units=0)
         sparql.update("INSERT DATA { <a> <p> 1 }")
         with Subscriber(hasty.ws) as client:
             heard = client.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})
