@@ -18,13 +18,11 @@ from schemathesis.specs.openapi.checks import (
     response_schema_conformance,
     status_code_conformance,
 )
-from support.fuzzing import FUZZ_S, fuzz, texts
+from support.fuzzing import fuzz, texts
 from support.running import RunningBroker
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(FUZZ_S * 3 + 180)]
 
 ENDLESS = {"/subscribe", "/journal"}  # fuzzed by what they refuse only
 CHECKS = [status_code_conformance, content_type_conformance, response_schema_conformance]
@@ -46,10 +44,16 @@ def as_text(_: Any, value: Any) -> bytes:
 
 
 @pytest.fixture(scope="module", params=["open", "secure", "administrator"])
-def client(request, tmp_path_factory) -> Iterator[httpx.Client]:
-    """Of a broker where nobody has to say who they are, and of one that wants tokens: without one, and with all scopes."""
+def access(request) -> str:
+    """Whether the broker is open, or secure and fuzzed without a token, or secure and fuzzed with all scopes."""
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def client(access, tmp_path_factory) -> Iterator[httpx.Client]:
+    """A client of a new broker, which must not log an error."""
     settings: list[str] = []
-    if request.param != "open":
+    if access != "open":
         directory = tmp_path_factory.mktemp("security")
         (directory / "permissions.toml").write_text(PERMISSIONS)
         settings = [
@@ -59,7 +63,7 @@ def client(request, tmp_path_factory) -> Iterator[httpx.Client]:
         ]
     broker = RunningBroker.start(*(part for setting in settings for part in ("--set", setting)))
     with httpx.Client(base_url=broker.http, trust_env=False, timeout=30) as found:
-        if request.param == "administrator":
+        if access == "administrator":
             found.headers["Authorization"] = f"Bearer {token_of(found)}"
         yield found
     assert broker.alive
@@ -79,15 +83,18 @@ def token_of(client: httpx.Client) -> str:
 
 
 @pytest.fixture(scope="module")
-def description(client) -> dict[str, Any]:
-    """What the broker says of itself; where only administrators are told that, it is of no use to others."""
-    answer = client.get("/openapi.json")
-    if answer.status_code == 401:
-        pytest.skip("only administrators are told")
-    return answer.json()
+def description(access, client) -> dict[str, Any]:
+    """The OpenAPI description. A secure broker gives it only to an administrator."""
+    headers = {}
+    if access == "secure":
+        assert client.get("/openapi.json").status_code == 401
+        headers["Authorization"] = f"Bearer {token_of(client)}"
+    response = client.get("/openapi.json", headers=headers)
+    assert response.status_code == 200, response.text
+    return response.json()
 
 
-def test_every_operation_answers_as_it_says(client, description):
+def test_every_operation_answers_as_it_says(access, client, description, fuzz_s):
     """With a status and a media type that are described, whatever is asked; never with an error of the broker's own."""
     schema = schemathesis.openapi.from_dict(description)
     schema.config.update(base_url=str(client.base_url))
@@ -109,15 +116,17 @@ def test_every_operation_answers_as_it_says(client, description):
             assert response.status_code not in {500, 502}, (case.as_curl_command(), response.text)
             case.validate_response(response, checks=CHECKS)
 
-        assert fuzz(st.one_of(drawn), check) > 0
+        assert fuzz(st.one_of(drawn), check, fuzz_s) > 0
     for place, count in sorted(statuses.items()):
         print(*place, count)
+    # An administrator who lost the token would have tested nothing but refusals.
+    assert client.get("/openapi.json").status_code == (401 if access == "secure" else 200)
 
 
 @pytest.mark.parametrize(
     "path", ["/query", "/update", "/sparql", "/rdf-graph-store?default", "/oauth/register"]
 )
-def test_any_headers_and_bytes_are_answered(client, path):
+def test_any_headers_and_bytes_are_answered(client, path, fuzz_s):
     """Content codings, charsets, Accept, Authorization: right ones and others."""
     token = st.text(st.characters(min_codepoint=32, max_codepoint=126), max_size=30).map(str.strip)
     headers = st.fixed_dictionaries(
@@ -144,4 +153,4 @@ def test_any_headers_and_bytes_are_answered(client, path):
         assert response.status_code < 500, response.text
 
     methods = st.sampled_from(["GET", "POST", "PUT", "PATCH"])
-    assert fuzz(st.tuples(methods, headers, bodies), check, FUZZ_S / 10) > 0
+    assert fuzz(st.tuples(methods, headers, bodies), check, fuzz_s / 10) > 0

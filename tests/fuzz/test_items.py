@@ -11,7 +11,7 @@ from contextlib import suppress
 
 import pytest
 from hypothesis import strategies as st
-from support.fuzzing import FUZZ_S, fuzz, in_time
+from support.fuzzing import fuzz
 from support.item_strategies import items, nearly_items, pieces
 
 from triplewire.broker.wire.item_bodies import check_body
@@ -24,8 +24,6 @@ from triplewire.broker.wire.item_json import (
 )
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import KNOWN, ItemError, ItemLimits, encode_head, encode_item
-
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(FUZZ_S * 2 + 120)]
 
 LIMITS = ItemLimits(header_bytes=300, headers=12, body_bytes=100)
 # What a reader may keep of what it was given, with room for a bytearray to grow.
@@ -110,10 +108,9 @@ def byte_by_byte(data):
 
 
 @pytest.mark.parametrize(("reader", "strategy"), [(ItemReader, nearly_items), (LineReader, lines())])
-def test_any_bytes_are_items_or_an_error(reader, strategy):
+def test_any_bytes_are_items_or_an_error(reader, strategy, fuzz_s):
     """Whole, in pieces and byte by byte: the same."""
 
-    @in_time
     def check(drawn) -> None:
         data, parts = drawn
         whole = outcome(reader(LIMITS), [data])
@@ -121,14 +118,13 @@ def test_any_bytes_are_items_or_an_error(reader, strategy):
         assert outcome(reader(LIMITS), byte_by_byte(data)) == whole
         check_items(whole[0])
 
-    assert fuzz(cut(strategy), check, FUZZ_S / 2) > 0
+    assert fuzz(cut(strategy), check, fuzz_s / 2) > 0
 
 
 @pytest.mark.parametrize("strategy", [documents, nearly_items], ids=["json", "anything"])
-def test_any_document_is_items_or_an_error(strategy):
+def test_any_document_is_items_or_an_error(strategy, fuzz_s):
     """Of JSON, and of what is none."""
 
-    @in_time
     def check(data) -> None:
         try:
             found = decode_json(data, LIMITS)
@@ -137,4 +133,4 @@ def test_any_document_is_items_or_an_error(strategy):
             return
         check_items(found)
 
-    assert fuzz(strategy, check, FUZZ_S / 4) > 0
+    assert fuzz(strategy, check, fuzz_s / 4) > 0

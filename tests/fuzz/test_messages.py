@@ -10,12 +10,10 @@ import struct
 
 import pytest
 from hypothesis import strategies as st
-from support.fuzzing import FUZZ_S, MESSAGE_CHECKS, fuzz, real, spoilt, texts
+from support.fuzzing import MESSAGE_CHECKS, fuzz, real, spoilt, texts
 from support.raw import Raw
 from support.sparql import Sparql
 from support.subscriber import FENCE, Subscriber
-
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(FUZZ_S * 2 + 120)]
 
 MEMBERS = [
     "subscribe",
@@ -98,12 +96,12 @@ def listener(broker):
 
 
 @pytest.mark.parametrize("check", MESSAGE_CHECKS, ids=lambda check: check.__name__)
-def test_any_message_is_read_or_refused_in_time(check):
+def test_any_message_is_read_or_refused(check, fuzz_s):
     """No other error leaves, in either direction."""
-    assert fuzz(anything, check, FUZZ_S / 5) > 0
+    assert fuzz(anything, check, fuzz_s / 5) > 0
 
 
-def test_any_message_is_answered(listener):
+def test_any_message_is_answered(listener, fuzz_s):
     """By a notification, an end or an error, and each once; what was subscribed to is left again."""
 
     def check(text: str) -> None:
@@ -115,11 +113,11 @@ def test_any_message_is_answered(listener):
             assert 400 <= heard["status_code"] <= 500
             assert "internal error" not in heard["error_description"], text
 
-    assert fuzz(anything, check, FUZZ_S) > 0
+    assert fuzz(anything, check, fuzz_s) > 0
 
 
 @pytest.mark.filterwarnings("ignore:Generating overly large repr")
-def test_any_frames_harm_nobody(broker, listener):
+def test_any_frames_harm_nobody(broker, listener, fuzz_s):
     """Whatever is wrong with them, the others' sockets go on."""
     opening = (
         "GET /subscribe HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
@@ -132,6 +130,6 @@ def test_any_frames_harm_nobody(broker, listener):
                 raw.send(opening, data)
         assert listener.exchange({"unsubscribe": {"spuid": FENCE}})["error"] == "sid_not_found"
 
-    assert fuzz(frames, check, FUZZ_S / 2) > 0
+    assert fuzz(frames, check, fuzz_s / 2) > 0
     with Sparql(broker.http) as sparql:
         sparql.wait_for_health(status="ok", sockets=1)

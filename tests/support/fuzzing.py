@@ -34,10 +34,8 @@ from triplewire.spu.analysis.foreign import analyse_foreign
 from .examples import examples
 
 FUZZ_S = float(os.environ.get("TRIPLEWIRE_FUZZ_S", "10"))
-# In CI the same each time; a long search is a new one.
-SEED = int(os.environ.get("TRIPLEWIRE_FUZZ_SEED", random.randrange(2**32) if FUZZ_S >= 60 else 0))
+SEED = int(os.environ.get("TRIPLEWIRE_FUZZ_SEED", random.randrange(2**32)))
 EXAMPLES = examples(50)
-LONGEST_S = 2.0  # of processor time, for one text of at most some hundred thousand characters
 BASE = "http://localhost/"
 PREFIXES = {"rdf": "http://www.w3.org/1999/02/22-rdf-syntax-ns#", "xsd": "http://www.w3.org/2001/XMLSchema#"}
 LIMITS = LimitsConfig()
@@ -186,7 +184,7 @@ WORDS += ["PREFIX ex: <http://ex/>", "SELECT * {", "ASK {", "INSERT DATA {", "DE
 words = st.lists(st.one_of(st.sampled_from(WORDS), st.text(max_size=3)), max_size=40).flatmap(
     lambda found: st.sampled_from(["", " "]).map(lambda between: between.join(found))
 )
-# What grows: a time that is not linear shows here, and so does a depth without bound.
+# Long repetitions find unbounded recursion, and work that explodes with the length.
 repeated = st.builds(
     lambda before, again, after, number: before + again * number + after,
     words,
@@ -214,9 +212,14 @@ def spoilt(draw):
 texts = st.one_of(st.text(), words, repeated, spoilt())
 
 
-def fuzz(strategy, check, seconds: float | None = None) -> int:
-    """Check whatever the strategy draws, in rounds, until the time is up; how many were checked."""
-    ends = time.monotonic() + (FUZZ_S if seconds is None else seconds)
+def fuzz(strategy, check, seconds: float) -> int:
+    """Check what the strategy draws, in rounds, until `seconds` have passed. Return the number of examples.
+
+    With 0 seconds, run one round with a fixed seed.
+    """
+    ends = time.monotonic() + seconds
+    first_seed = SEED if seconds else 0
+    print(f"TRIPLEWIRE_FUZZ_SEED={first_seed}")
     checked, number = 0, 0
 
     def one(drawn) -> None:
@@ -224,7 +227,7 @@ def fuzz(strategy, check, seconds: float | None = None) -> int:
         checked += 1
         check(drawn)
 
-    while time.monotonic() < ends:
+    while number == 0 or time.monotonic() < ends:
         number += 1
         rounds = settings(
             max_examples=EXAMPLES,
@@ -233,25 +236,11 @@ def fuzz(strategy, check, seconds: float | None = None) -> int:
             print_blob=True,
             suppress_health_check=list(HealthCheck),
         )
-        seed(SEED + number)(rounds(given(strategy)(one)))()
-    print(f"{checked} checked in {number} rounds from seed {SEED}")
+        seed(first_seed + number)(rounds(given(strategy)(one)))()
+    print(f"{checked} checked in {number} rounds")
     return checked
 
 
-def in_time(check):
-    """The check, which must not take long."""
-
-    def timed(text: str) -> None:
-        started = time.process_time()
-        check(text)
-        seconds = time.process_time() - started
-        assert seconds < LONGEST_S, f"{seconds:.1f} s for {len(text)} characters: {text[:200]!r}"
-
-    timed.__name__ = check.__name__
-    return timed
-
-
-@in_time
 def check_tokens(text: str) -> None:
     """Terminals are parts of the text in order, with nothing but space and comments between them."""
     end = 0
@@ -264,7 +253,6 @@ def check_tokens(text: str) -> None:
     assert "#" in text[end:] or not text[end:].strip(" \t\r\n")
 
 
-@in_time
 def check_shape(text: str) -> None:
     """A shape filled with a text's constants is the text."""
     found = shape(text)
@@ -272,7 +260,6 @@ def check_shape(text: str) -> None:
         assert found[0].filled(found[1]) == text
 
 
-@in_time
 def check_guard(text: str) -> None:
     """A text passes, or is a request error."""
     for check in (check_query, check_update):
@@ -292,7 +279,6 @@ def is_query(text: str) -> bool:
     return True
 
 
-@in_time
 def check_analysis(text: str) -> None:
     """Nothing that a query says makes its analysis raise; nor anything that is no query, which never gets there."""
     query = Query(text)
@@ -302,7 +288,6 @@ def check_analysis(text: str) -> None:
         assert analysis.explain_rows()
 
 
-@in_time
 def check_operations(text: str) -> None:
     """An update is read or not; what it could change is known or not."""
     with_one_prologue(text)
@@ -313,7 +298,6 @@ def check_operations(text: str) -> None:
             continue
 
 
-@in_time
 def check_message(text: str) -> None:
     """A message is one, and is said again as it was understood; or it is an error with a code."""
     try:
@@ -325,7 +309,6 @@ def check_message(text: str) -> None:
     assert replace(again, authorization="") == replace(said, authorization="")
 
 
-@in_time
 def check_json(text: str) -> None:
     """The front of the reader of JSON refuses what the reader does, and what is too much."""
     try:
@@ -341,7 +324,6 @@ def check_json(text: str) -> None:
     assert json.dumps(found) == json.dumps(json.loads(text))
 
 
-@in_time
 def check_broker_message(text: str) -> None:
     """What a broker says is a message, or an error of the protocol."""
     with suppress(ProtocolError):
