@@ -66,7 +66,7 @@ def listening(*arguments: str) -> Iterator[str]:
             yield url[1]
         finally:
             process.send_signal(signal.SIGTERM)
-            errors = process.communicate(timeout=20)[1]
+            errors = process.communicate(timeout=30)[1]
         assert process.returncode == 0, errors
         assert "Traceback" not in errors
 
@@ -76,7 +76,7 @@ async def over_http(url: str, token: str | None = None, **client: Any) -> AsyncI
     """An agent that brings a token."""
     headers = {"Authorization": f"Bearer {token}"} if token is not None else {}
     async with (
-        httpx2.AsyncClient(headers=headers, timeout=20) as http,
+        httpx2.AsyncClient(headers=headers, timeout=30) as http,
         Client(streamable_http_client(url, http_client=http), **client) as connected,
     ):
         yield Agent(connected)

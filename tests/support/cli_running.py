@@ -21,4 +21,4 @@ def running(*arguments):
             yield process
         finally:
             process.send_signal(signal.SIGINT)
-            process.errors = process.communicate(timeout=20)[1].decode()
+            process.errors = process.communicate(timeout=30)[1].decode()

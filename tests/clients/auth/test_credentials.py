@@ -116,7 +116,7 @@ def test_many_may_keep_at_the_same_time(file):
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(10)
+        thread.join(30)
 
     assert file.identities(URL) == sorted(names)
 

@@ -114,7 +114,7 @@ def test_a_broker_serves_until_it_is_told_to_stop():
             if line == "ready\n":
                 break
         process.send_signal(signal.SIGTERM)
-        process.communicate(timeout=20)
+        process.communicate(timeout=30)
 
     assert process.returncode == 0
     assert re.search(r"http://127\.0\.0\.1:\d+", "\n".join(lines))

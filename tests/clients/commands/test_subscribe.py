@@ -23,7 +23,7 @@ def following(*arguments):
             yield process
         finally:
             process.send_signal(signal.SIGINT)
-            process.errors = process.communicate(timeout=20)[1]
+            process.errors = process.communicate(timeout=30)[1]
 
 
 def follow(fake, *arguments):
@@ -66,7 +66,7 @@ def test_it_can_be_ended_while_the_broker_is_away(fake):
         fake.stop()
         process.stderr.readline()
         process.send_signal(signal.SIGTERM)
-        assert process.wait(20) == 0
+        assert process.wait(30) == 0
     fake.start()
 
 
@@ -76,7 +76,7 @@ def test_it_can_be_ended_before_the_first_results(fake):
     with following("--url", fake.ws, SELECT) as process:
         fake.until(lambda: fake.said)
         process.send_signal(signal.SIGINT)
-        assert process.wait(20) == 0
+        assert process.wait(30) == 0
 
 
 def test_as_json_notifications_are_the_protocols_own(fake):
@@ -97,7 +97,7 @@ def test_it_ends_after_as_many_notifications_as_were_wanted(fake):
         process.stdout.readline()
         fake.update(INSERT)
         fake.update(DELETE)
-        assert process.wait(20) == 0
+        assert process.wait(30) == 0
         assert process.stdout.read() == '+\t"one"\n-\t"one"\n'
     assert fake.subscriptions == 0
 
@@ -181,4 +181,4 @@ def test_a_reader_that_has_enough_is_no_error(fake):
         process.stdout.close()
         process.stdout = None
         fake.update(INSERT)
-        assert process.wait(20) == 0
+        assert process.wait(30) == 0

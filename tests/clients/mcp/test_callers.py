@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import time
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
+from support.applications import running, until
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.broker.model import Failure, Query
@@ -40,9 +43,7 @@ async def make(published):
     made = []
 
     def callers(**limits):
-        made.append(
-            Callers(ClientSettings(timeout_s=5), None, Limits(**{"notify_s": 0.05, **limits}), published)
-        )
+        made.append(Callers(ClientSettings(), None, Limits(**{"notify_s": 0.05, **limits}), published))
         return made[-1]
 
     yield callers
@@ -54,21 +55,18 @@ def to(fake, sparql=ALL):
     return Addressed(Query(sparql), fake.ws)
 
 
-async def until(condition):
-    async with asyncio.timeout(5):
-        while not condition():  # noqa: ASYNC110 - another thread's doing
-            await asyncio.sleep(0.01)
-
-
-async def test_changes_are_told_of_no_faster_than_is_allowed(fake, make, published):
-    """However many there are; all of them are read."""
-    followed = await make(notify_s=0.3).of(None).subscribe(to(fake))
+async def test_changes_within_notify_s_are_published_once(fake, make, published, monkeypatch):
+    """All changes can be read before the resource update is published."""
+    notify_s, interval_over, sleep = 3600, asyncio.Event(), asyncio.sleep
+    monkeypatch.setattr(asyncio, "sleep", lambda s: interval_over.wait() if s == notify_s else sleep(s))
+    followed = await make(notify_s=notify_s).of(None).subscribe(to(fake))
     for number in range(10):
         await asyncio.to_thread(fake.update, f"INSERT DATA {{ <x:s> <x:p> {number} }}")
-    await until(lambda: published)
     await until(lambda: followed.read(0, 100)["number"] == 10)
-    assert published[0] == followed.uri
-    assert len(published) < 5
+    assert published == []
+    interval_over.set()
+    await until(lambda: published)
+    assert published == [followed.uri]
 
 
 async def test_each_token_is_a_caller(fake, make):
@@ -95,14 +93,16 @@ async def test_a_refused_subscription_is_none(fake, make):
     await caller.subscribe(to(fake))
 
 
-async def test_an_abandoned_subscription_gives_its_place(fake, make):
+async def test_an_abandoned_subscription_gives_its_place(fake, make, monkeypatch):
     """One that is read, listened to or kept does not."""
-    caller = make(subscriptions=2, abandoned_s=0.2).of(None)
+    clock = SimpleNamespace(monotonic=lambda: 0.0)
+    monkeypatch.setattr("triplewire.clients.mcp.callers.time", clock)
+    caller = make(subscriptions=2, abandoned_s=300).of(None)
     listened, abandoned = await caller.subscribe(to(fake)), await caller.subscribe(to(fake))
     caller.listens(listened.name, 1)
     with pytest.raises(ToolRefused, match="there are 2 subscriptions already"):
         await caller.subscribe(to(fake))
-    await asyncio.sleep(0.25)
+    clock.monotonic = lambda: 301.0
     third = await caller.subscribe(to(fake))
     assert caller.followed == (listened, third)
     assert "needed its place" in abandoned.ended
@@ -131,11 +131,11 @@ async def test_callers_without_subscriptions_are_let_go(fake, make):
     busy = callers.of("busy")
     followed = await busy.subscribe(to(fake))
     busy.listens(followed.name, 1)
-    callers.of("gone")
-    tidying = asyncio.create_task(callers.tidy())
-    await asyncio.sleep(0.4)
-    tidying.cancel()
-    assert callers.of("new") is not busy
+    idle = callers.of("idle")
+    idle.close = AsyncMock(wraps=idle.close)
+    async with running(callers.tidy()):
+        await until(lambda: idle.close.await_count)
+    assert callers.of("idle") is not idle
     assert callers.of("busy") is busy
 
 

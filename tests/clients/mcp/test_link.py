@@ -16,7 +16,7 @@ from triplewire.clients.settings import ClientSettings
 
 @pytest.fixture
 async def link():
-    made = Link(ClientSettings(timeout_s=5), lambda: "the-token", Limits(scanned_bytes=1000))
+    made = Link(ClientSettings(), lambda: "the-token", Limits(scanned_bytes=1000))
     yield made
     await made.close()
 

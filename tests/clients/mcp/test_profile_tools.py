@@ -129,7 +129,7 @@ async def test_an_agent_uses_the_applications_tools(broker, tmp_path):
         assert first["rows"] == []
         for value in (1.5, 7.25):
             await agent.call("update_MEASURE", value=value)
-        read = await agent.call("read_subscription", subscription=first["subscription"], wait_s=5)
+        read = await agent.call("read_subscription", subscription=first["subscription"], wait_s=20)
         assert [change["added"] for change in read["changes"]] == [[["7.25"]]]
         assert (await agent.call("query_VALUES_of"))["count"] == 2
         assert (await agent.call("query", sparql="ASK { ex:one ex:value 1.5 }"))["boolean"]

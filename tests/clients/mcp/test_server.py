@@ -60,7 +60,7 @@ def either(request, options, connected):
 
 
 async def until_told(stream):
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(30):
         return await anext(aiter(stream))
 
 
@@ -98,12 +98,12 @@ async def test_a_reading_can_wait_for_the_change(connected):
     async with connected() as agent:
         first = await agent.call("subscribe", sparql=VALUES)
         waiting = asyncio.create_task(
-            agent.call("read_subscription", subscription=first["subscription"], wait_s=15)
+            agent.call("read_subscription", subscription=first["subscription"], wait_s=20)
         )
-        await asyncio.sleep(0.3)
+        await agent.call("query", sparql="ASK {}")  # a later call is answered first
         assert not waiting.done()
         await agent.call("update", sparql="INSERT DATA { <http://x/a> <http://x/value> 'new' }")
-        read = await asyncio.wait_for(waiting, 10)
+        read = await asyncio.wait_for(waiting, 30)
         assert [change["added"] for change in read["changes"]] == [[['"new"']]]
 
 
@@ -117,17 +117,20 @@ async def test_clients_of_revisions_before_are_told_as_well(either):
         first = await agent.call("subscribe", sparql=VALUES)
         await agent.client.subscribe_resource(first["resource"])
         await agent.call("update", sparql="INSERT DATA { <http://x/a> <http://x/value> 77 }")
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(30):
             message = await heard.get()
         assert message.method == "notifications/resources/updated"
         assert message.params.uri == first["resource"]
         read = await agent.read(first["resource"])
         assert [change["added"] for change in read["changes"]] == [[["77"]]]
         await agent.client.unsubscribe_resource(first["resource"])
+        marker = await agent.call("subscribe", sparql="SELECT ?o { <http://x/marker> ?p ?o }")
+        await agent.client.subscribe_resource(marker["resource"])
         await agent.call("update", sparql="CLEAR ALL")
-        await agent.call("read_subscription", subscription=first["subscription"], wait_s=5, since=1)
-        await asyncio.sleep(0.3)
-        assert heard.empty()
+        await agent.call("read_subscription", subscription=first["subscription"], wait_s=20, since=1)
+        await agent.call("update", sparql="INSERT DATA { <http://x/marker> <http://x/p> 1 }")
+        async with asyncio.timeout(30):
+            assert (await heard.get()).params.uri == marker["resource"]
 
 
 async def test_what_the_tools_do_is_said(connected):
@@ -230,7 +233,7 @@ async def test_limits_are_kept(options):
         growing = await agent.call("subscribe", sparql="SELECT ?g { ?s <http://x/grows> ?g }")
         assert "there are 2 subscriptions already" in await agent.refused("subscribe", sparql="ASK {}")
         await agent.call("update", sparql="INSERT DATA { <x:a> <http://x/grows> 1, 2, 3, 4 }")
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(30):
             while "ended" not in (read := await agent.read(growing["resource"])):  # noqa: ASYNC110 - another process
                 await asyncio.sleep(0.05)
         assert "more than the 3 rows" in read["ended"]

@@ -66,7 +66,7 @@ async def test_a_subscription_is_its_callers_alone(broker, url):
         ):
             assert not theirs.honored.resource_subscriptions
             await owner.call("update", sparql=INSERT.format(3))
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(30):
                 assert (await anext(aiter(mine))).uri == uri
             with pytest.raises(TimeoutError):
                 async with asyncio.timeout(0.3):
@@ -93,7 +93,7 @@ async def test_only_bearer_tokens_are_taken(url):
     from mcp.client.streamable_http import streamable_http_client
 
     async with (
-        httpx2.AsyncClient(headers={"Authorization": "Basic YTpi"}) as http,
+        httpx2.AsyncClient(headers={"Authorization": "Basic YTpi"}, timeout=30) as http,
         Client(streamable_http_client(url, http_client=http)) as client,
     ):
         result = await client.call_tool("query", {"sparql": "ASK {}"})
@@ -103,12 +103,15 @@ async def test_only_bearer_tokens_are_taken(url):
 
 async def test_a_subscription_ends_with_its_token(tmp_path):
     """The agent is told why, and one with a new token subscribes again."""
-    with SecuredBroker(tmp_path, "security.token_s=3", "security.renew_s=1") as broker:
+    with SecuredBroker(tmp_path, "security.renew_s=1") as broker:
         given = ("--url", broker.running.https, "--ca", str(broker.authority.ca))
         with listening(*given) as url:
-            async with over_http(url, broker.token("all")) as agent:
+            token = broker.token("all")
+            async with over_http(url, token) as agent:
                 first = await agent.call("subscribe", sparql=HIDDEN)
-                read = await agent.call("read_subscription", subscription=first["subscription"], wait_s=15)
+                login = ("all", broker.secret("all"))
+                broker.http.post("/oauth/revoke", data={"token": token}, auth=login).raise_for_status()
+                read = await agent.call("read_subscription", subscription=first["subscription"], wait_s=20)
                 assert read["state"] == "ended"
                 assert "token" in read["ended"]
                 assert "not good" in await agent.refused("query", sparql=HIDDEN)

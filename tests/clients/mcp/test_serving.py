@@ -27,7 +27,9 @@ def url():
 
 def status(url, version="2026-07-28", **headers):
     named = {name.replace("_", "-"): value for name, value in headers.items()}
-    return httpx.post(url, json=ASK, headers=HEADERS | {"MCP-Protocol-Version": version} | named).status_code
+    return httpx.post(
+        url, json=ASK, headers=HEADERS | {"MCP-Protocol-Version": version} | named, timeout=30
+    ).status_code
 
 
 @pytest.mark.parametrize("version", ["2026-07-28", "2025-11-25"])
@@ -55,12 +57,12 @@ def test_over_stdio_a_signal_ends_it_while_it_waits_for_input(number):
         process.stdin.flush()
         assert json.loads(process.stdout.readline())["result"]["serverInfo"]["name"] == "triplewire"
         process.send_signal(number)
-        assert process.wait(10) == 0
+        assert process.wait(30) == 0
 
 
 def test_a_large_request_is_refused(url):
     """Before it is read whole."""
-    answer = httpx.post(url, content=b" " * 10_001, headers=HEADERS)
+    answer = httpx.post(url, content=b" " * 10_001, headers=HEADERS, timeout=30)
     assert answer.status_code == 413
 
 

@@ -48,7 +48,7 @@ async def test_wrong_arguments_are_named(name, arguments, expected):
 async def test_no_call_takes_longer_than_is_allowed():
     """Whatever the broker does."""
     with pytest.raises(TimeoutError):
-        await asyncio.wait_for(tools(time_s=0.05).call(SlowCaller(), "query", {"sparql": "ASK {}"}), 5)
+        await tools(time_s=0.05).call(SlowCaller(), "query", {"sparql": "ASK {}"})
 
 
 def test_texts_stay_as_they_are():

@@ -1,16 +1,15 @@
 import io
-import threading
-import time
 
 import pytest
 from PIL import Image
+from support.faults import until
 
 from triplewire.clients import ClientSettings
 from triplewire.clients.notebook import Live, chart
 
 pytestmark = pytest.mark.slow
 
-QUICK = ClientSettings(timeout_s=5, backoff_first_s=0.01, backoff_longest_s=0.05)
+QUICK = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
 SELECT = "SELECT ?room ?t { ?room <urn:t> ?t }"
 
 
@@ -22,15 +21,6 @@ def insert(room, value):
 def live(fake):
     with Live(fake.ws, SELECT, settings=QUICK) as live:
         yield live
-
-
-def until(condition):
-    waiting = threading.Event()
-    for _ in range(500):
-        if condition():
-            return
-        waiting.wait(0.01)
-    raise AssertionError("it did not come about within 5 s")
 
 
 def bars(made):
@@ -48,7 +38,7 @@ def test_rows_over_the_moment_when_they_came(fake, live):
     fake.update(insert("a", 1))
     fake.update(insert("b", 2))
     fake.update("DELETE DATA { <urn:a> <urn:t> 1 } ; INSERT DATA { <urn:a> <urn:t> 3 }")
-    live.wait(3, timeout_s=5)
+    live.wait(3, timeout_s=30)
 
     assert lines(made.draw()) == {"a": [1, 3], "b": [2]}
 
@@ -68,16 +58,17 @@ def test_a_file_is_kept_current(fake, live, tmp_path):
 
 
 def test_many_changes_are_one_picture(fake, live, tmp_path):
-    """At most one in `every_s`, and the last of all changes is in the last."""
-    began = time.monotonic()
-    made = chart(live, x="room", y="t", to=tmp_path / "chart.png", every_s=0.3)
-    for number in range(50):
-        fake.update(insert(f"room{number}", number))
-    live.wait(50, timeout_s=10)
-    until(lambda: bars(made) == 50)
-    made.stop()
+    """At most one picture is drawn in `every_s`, and the last picture has the last change."""
+    with (
+        chart(live, x="room", y="t", to=tmp_path / "hourly.png", every_s=3600) as hourly,
+        chart(live, x="room", y="t", to=tmp_path / "frequent.png", every_s=0.05) as frequent,
+    ):
+        for number in range(50):
+            fake.update(insert(f"room{number}", number))
+            live.wait()
+        until(lambda: bars(frequent) == 50)
 
-    assert made.drawn <= 2 + (time.monotonic() - began) / 0.3
+    assert hourly.drawn <= 2  # the initial picture, and one for the first change
 
 
 def test_it_stops(fake, live, tmp_path):
@@ -86,7 +77,7 @@ def test_it_stops(fake, live, tmp_path):
         pass
     drawn = made.drawn
     fake.update(insert("a", 1))
-    live.wait(timeout_s=5)
+    live.wait(timeout_s=30)
 
     assert not made._thread.is_alive()
     assert made.drawn == drawn
@@ -96,11 +87,11 @@ def test_rows_that_can_not_be_drawn_are_named(fake, live):
     """In the picture, as they may go again."""
     made = chart(live, x="room", y="t")
     fake.update(insert("a", '"hot"'))
-    live.wait(timeout_s=5)
+    live.wait(timeout_s=30)
     assert made.draw().texts[0].get_text() == "t is not a number everywhere: 'hot'"
 
     fake.update('DELETE DATA { <urn:a> <urn:t> "hot" } ; INSERT DATA { <urn:a> <urn:t> 1 }')
-    live.wait(timeout_s=5)
+    live.wait(timeout_s=30)
     assert [bar.get_height() for bar in made.draw().axes[0].patches] == [1]
 
 
@@ -125,7 +116,7 @@ def test_mistakes_are_told_at_once(fake, live):
     with pytest.raises(FileNotFoundError):
         chart(live, y="t", to="/absent/chart.png")
     fake.update(insert("a", '"hot"'))
-    live.wait(timeout_s=5)
+    live.wait(timeout_s=30)
     with pytest.raises(ValueError, match="'hot'"):
         chart(live, y="t")
 

@@ -43,7 +43,7 @@ def test_a_wait_ends_with_the_change():
     teller = threading.Timer(0.05, tell, [feed, 1])
     teller.start()
 
-    feed.wait(1, 5)
+    feed.wait(1, 30)
     teller.join()
 
 
@@ -53,13 +53,13 @@ def test_a_wait_ends_with_the_feed():
     closer = threading.Timer(0.05, feed.close)
     closer.start()
     with pytest.raises(ClientError, match="closed, and 0 of 1 changes came before"):
-        feed.wait(1, 5)
+        feed.wait(1, 30)
     closer.join()
 
     failed = Feed(10, 10)
     failed.callbacks()["on_error"](RuntimeError("no more"))
     with pytest.raises(ClientError, match="has ended: no more"):
-        failed.wait(1, 5)
+        failed.wait(1, 30)
 
 
 def test_an_answer_that_grows_too_large_ends_it():

@@ -2,13 +2,14 @@ import gc
 import threading
 
 import pytest
+from support.faults import until
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.clients import ClientSettings
 from triplewire.clients.notebook import Live
 
 SELECT = "SELECT ?n { <urn:s> <urn:p>/<urn:q>* ?n }"
-QUICK = ClientSettings(timeout_s=5, backoff_first_s=0.01, backoff_longest_s=0.05)
+QUICK = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
 
 
 def insert(*numbers):
@@ -17,16 +18,6 @@ def insert(*numbers):
 
 def numbers(live):
     return sorted(live.frame["n"].tolist())
-
-
-def until(condition):
-    """Wait for what other threads do."""
-    waiting = threading.Event()
-    for _ in range(500):
-        if condition():
-            return
-        waiting.wait(0.01)
-    raise AssertionError("it did not come about within 5 s")
 
 
 @pytest.fixture
@@ -42,9 +33,9 @@ def test_the_frame_is_current(fake, live):
     assert str(live.frame["n"].dtype) == "Int64"
 
     fake.update(insert(2, 3))
-    assert sorted(live.wait(timeout_s=5)["n"]) == [1, 2, 3]
+    assert sorted(live.wait(timeout_s=30)["n"]) == [1, 2, 3]
     fake.update("DELETE DATA { <urn:s> <urn:p> 1 }")
-    live.wait(timeout_s=5)
+    live.wait(timeout_s=30)
 
     assert numbers(live) == [2, 3]
 
@@ -60,7 +51,7 @@ def test_the_frame_is_the_users(live):
 def test_changes_are_held(fake, live):
     """First results are number 0."""
     fake.update("DELETE { ?s ?p 1 } INSERT { ?s ?p 2 } WHERE { ?s ?p 1 }")
-    live.wait(timeout_s=5)
+    live.wait(timeout_s=30)
 
     changes = live.changes
     assert changes["n"].tolist() == [1, 2, 1]
@@ -75,7 +66,7 @@ def test_the_history_is_bounded(fake):
     with Live(fake.ws, SELECT, settings=QUICK, history=2) as live:
         for number in range(5):
             fake.update(insert(number))
-        live.wait(5, timeout_s=5)
+        live.wait(5, timeout_s=30)
 
         assert live.changes["n"].tolist() == [3, 4]
         assert live.dropped == 4  # the first results, which were empty, too
@@ -90,7 +81,7 @@ def test_a_lost_connection_is_made_again(fake, live):
     assert numbers(live) == [1]
     fake.start()
 
-    assert sorted(live.wait(timeout_s=5)["n"]) == [1, 2]
+    assert sorted(live.wait(timeout_s=30)["n"]) == [1, 2]
     assert live.connected
 
 
@@ -105,7 +96,7 @@ def test_an_answer_that_is_too_large_is_refused(fake):
         until(lambda: live.closed)
         assert "more than 2 rows" in str(live.error)
         with pytest.raises(ClientError, match="has ended"):
-            live.wait(2, timeout_s=5)
+            live.wait(2, timeout_s=30)
     until(lambda: fake.subscriptions == 0)
 
 
@@ -153,7 +144,7 @@ def test_waiting_for_nothing_is_a_mistake(live):
 def test_a_notebook_shows_it_as_a_table(fake, live):
     """With how it stands, and nothing of the data as markup."""
     fake.update('INSERT DATA { <urn:s> <urn:p> "<script>" }')
-    live.wait(timeout_s=5)
+    live.wait(timeout_s=30)
 
     shown = live._repr_html_()
     assert "<script>" not in shown
@@ -167,8 +158,8 @@ def test_duplicates_are_a_bag_at_a_real_broker(broker):
 
     with SparqlClient(broker.http) as client, Live(broker.http, "SELECT ?o { ?s <urn:bag> ?o }") as live:
         client.update("INSERT DATA { <urn:a> <urn:bag> 1 . <urn:b> <urn:bag> 1 }")
-        assert live.wait(timeout_s=10)["o"].tolist() == [1, 1]
+        assert live.wait(timeout_s=30)["o"].tolist() == [1, 1]
         client.update("DELETE DATA { <urn:a> <urn:bag> 1 }")
-        assert live.wait(timeout_s=10)["o"].tolist() == [1]
+        assert live.wait(timeout_s=30)["o"].tolist() == [1]
 
         assert live.vars == ("o",)

@@ -45,7 +45,7 @@ def test_many_threads_share_it():
     waiting.start()
     found.append(loop.run(second()))
     gate.set()
-    waiting.join(5)
+    waiting.join(30)
     assert found == ["second", "first"]
 
 
@@ -56,7 +56,7 @@ def test_a_forked_process_has_a_thread_of_its_own():
     loop.run(asyncio.sleep(0))
     child = multiprocessing.get_context("fork").Process(target=lambda: loop.run(asyncio.sleep(0)))
     child.start()
-    child.join(10)
+    child.join(30)
     alive = child.is_alive()
     child.kill()
     assert (alive, child.exitcode) == (False, 0)

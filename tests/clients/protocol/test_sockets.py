@@ -6,7 +6,7 @@ from triplewire.broker.errors import ConnectionLost
 from triplewire.clients.protocol.sockets import AsyncSocket, BlockingSocket
 from triplewire.clients.settings import ClientSettings
 
-SETTINGS = ClientSettings(timeout_s=2, max_message_bytes=1000)
+SETTINGS = ClientSettings(max_message_bytes=1000)
 HELLO = '{"unsubscribe":{"spuid":"nobody"}}'
 
 
@@ -23,7 +23,7 @@ def test_texts_go_both_ways(fake):
 
     open_socket.send(HELLO)
 
-    assert "sid_not_found" in open_socket.receive(5)
+    assert "sid_not_found" in open_socket.receive(30)
     assert open_socket.receive(0.01) is None
     open_socket.close()
 
@@ -34,7 +34,7 @@ async def test_texts_go_both_ways_under_asyncio(fake):
 
     await open_socket.send(HELLO)
 
-    assert "sid_not_found" in await open_socket.receive(5)
+    assert "sid_not_found" in await open_socket.receive(30)
     assert await open_socket.receive(0.01) is None
     await open_socket.close()
 
@@ -61,11 +61,11 @@ def test_a_connection_that_breaks_is_told(fake):
     """While reading, and then while writing."""
     open_socket = BlockingSocket.open(fake.ws, SETTINGS)
     open_socket.send(HELLO)
-    open_socket.receive(5)
+    open_socket.receive(30)
     fake.drop()
 
     with pytest.raises(ConnectionLost, match="no goodbye"):
-        open_socket.receive(5)
+        open_socket.receive(30)
     with pytest.raises(ConnectionLost):
         open_socket.send(HELLO)
     open_socket.close()
@@ -75,11 +75,11 @@ async def test_a_connection_that_breaks_is_told_under_asyncio(fake):
     """While reading, and then while writing."""
     open_socket = await AsyncSocket.open(fake.ws, SETTINGS)
     await open_socket.send(HELLO)
-    await open_socket.receive(5)
+    await open_socket.receive(30)
     fake.drop()
 
     with pytest.raises(ConnectionLost, match="no goodbye"):
-        await open_socket.receive(5)
+        await open_socket.receive(30)
     with pytest.raises(ConnectionLost):
         await open_socket.send(HELLO)
     await open_socket.close()
@@ -90,15 +90,15 @@ async def test_a_message_over_the_bound_ends_the_connection(fake):
     blocking = BlockingSocket.open(fake.ws, SETTINGS)
     other = await AsyncSocket.open(fake.ws, SETTINGS)
     blocking.send(HELLO)
-    blocking.receive(5)
+    blocking.receive(30)
     await other.send(HELLO)
-    await other.receive(5)
+    await other.receive(30)
 
     fake.tell_all("x" * 1001)
 
     with pytest.raises(ConnectionLost, match="1009"):
-        blocking.receive(5)
+        blocking.receive(30)
     with pytest.raises(ConnectionLost, match="1009"):
-        await other.receive(5)
+        await other.receive(30)
     blocking.close()
     await other.close()

@@ -7,6 +7,7 @@ import threading
 
 import pytest
 from rdflib import Graph, Literal, URIRef
+from support.faults import until
 
 from triplewire.broker.errors import BrokerRefused, ClientError
 from triplewire.broker.model import Failure
@@ -14,7 +15,7 @@ from triplewire.clients import ClientSettings
 from triplewire.clients.rdflib import LiveGraph
 
 CONSTRUCT = "CONSTRUCT { ?s <urn:is> ?o } WHERE { ?s <urn:p> ?o }"
-QUICK = ClientSettings(timeout_s=5, backoff_first_s=0.01, backoff_longest_s=0.05)
+QUICK = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
 A, B, IS = URIRef("urn:a"), URIRef("urn:b"), URIRef("urn:is")
 
 
@@ -136,8 +137,4 @@ def test_who_forgets_it_leaves_no_thread(fake):
     """The subscription ends with the last reference."""
     LiveGraph(fake.ws, CONSTRUCT, settings=QUICK)
     gc.collect()
-    for _ in range(200):
-        if not [one for one in threading.enumerate() if one.name == "triplewire-subscriber"]:
-            return
-        threading.Event().wait(0.02)
-    raise AssertionError("its thread is still there")
+    until(lambda: all(thread.name != "triplewire-subscriber" for thread in threading.enumerate()))

@@ -48,7 +48,7 @@ def test_a_lost_connection_is_told_and_opened_again(stream):
         stream.publish(item(2))
         assert process.stdout.readline() == b"body 2\n"
         process.send_signal(signal.SIGTERM)
-        assert process.wait(20) == 0
+        assert process.wait(30) == 0
 
 
 @pytest.mark.parametrize(

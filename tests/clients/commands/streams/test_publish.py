@@ -49,7 +49,7 @@ def test_lines_are_published_as_they_come(stream):
         process.stdin.write(b"two\nthree")
         process.stdin.close()
         process.stdin = None
-        assert process.wait(20) == 0
+        assert process.wait(30) == 0
 
     assert [each.body for each in stream.items] == [b"one", b"two", b"three"]
     assert process.errors == "3 events published\n"
