@@ -1,6 +1,6 @@
-"""Clients that mean harm, in a process of their own: `attackers.py KIND HTTP WS COUNT SECONDS`.
+"""Clients that mean harm, in a process of their own: `attackers.py KIND HTTP WS COUNT`.
 
-Says `ready` when all are at it, and at the end what they were answered, as JSON.
+Prints `ready` when all are active, runs until standard input ends, and then prints the counts of responses as JSON.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ import asyncio
 import json
 import struct
 import sys
-import time
 import zlib
 from collections import Counter
 from typing import TYPE_CHECKING
@@ -22,12 +21,20 @@ DRIP_S = 0.5
 # Six of a kind make a gigabit a second of it; bombs come as fast as they go off.
 PAUSES_S = {"bombs": 0.01, "deep": 0.05, "long": 0.25}
 GIGABYTE = 1 << 30
+GZIP_HEADER = b"\x1f\x8b\x08" + bytes(7)
 
 
 def bomb(size: int = GIGABYTE) -> bytes:
-    """A thousandth of `size`, which it inflates to."""
-    stream = zlib.compressobj(9, zlib.DEFLATED, 16 + zlib.MAX_WBITS)
-    return b"".join(stream.compress(bytes(1 << 20)) for _ in range(size >> 20)) + stream.flush()
+    """Build a gzip body that inflates to `size` zero bytes, about a thousand times its length."""
+    megabyte, count = bytes(1 << 20), size >> 20
+    stream = zlib.compressobj(9, zlib.DEFLATED, -zlib.MAX_WBITS)
+    block = stream.compress(megabyte) + stream.flush(
+        zlib.Z_FULL_FLUSH
+    )  # self-contained, so it can be repeated
+    checksum = 0
+    for _ in range(count):
+        checksum = zlib.crc32(megabyte, checksum)
+    return GZIP_HEADER + block * count + stream.flush() + struct.pack("<II", checksum, size)
 
 
 def frame(text: str) -> bytes:
@@ -55,11 +62,11 @@ BOMB = ("Content-Encoding: gzip", "Content-Type: application/sparql-update")
 class Attack:
     """What all attackers of one process do, and what they were answered."""
 
-    def __init__(self, kind: str, http: str, ws: str, seconds: float) -> None:
+    def __init__(self, kind: str, http: str, ws: str) -> None:
         self.http, self.ws = http, ws
         self.pause_s = PAUSES_S.get(kind, 0)
         self.bomb = post("/update", bomb(), *BOMB) if kind == "bombs" else b""
-        self.ends = time.monotonic() + seconds
+        self.ended = asyncio.Event()
         self.answers: Counter[str] = Counter()
         self.ready = 0
 
@@ -68,7 +75,7 @@ class Attack:
         reader, writer = await self._connect(self.http)
         writer.write(b"GET /query?query=ASK%7B%7D HTTP/1.1\r\nX-A: ")
         self.ready += 1
-        while time.monotonic() < self.ends:
+        while not self.ended.is_set():
             writer.write(b"b")
             await asyncio.sleep(DRIP_S)
         await self._hang_up(reader, writer)
@@ -80,7 +87,7 @@ class Attack:
             f"POST /query HTTP/1.1\r\nHost: x\r\n{QUERY}\r\nContent-Length: 1000000\r\n\r\n".encode()
         )
         self.ready += 1
-        while time.monotonic() < self.ends:
+        while not self.ended.is_set():
             writer.write(b"b")
             await asyncio.sleep(DRIP_S)
         await self._hang_up(reader, writer)
@@ -92,7 +99,7 @@ class Attack:
             writer.write(UPGRADE)
             await reader.readuntil(b"\r\n\r\n")
         self.ready += 1
-        await asyncio.sleep(max(0, self.ends - time.monotonic()))
+        await self.ended.wait()
         await self._hang_up(reader, writer)
 
     async def bombs(self, _: int) -> None:
@@ -123,7 +130,7 @@ class Attack:
     async def _repeat(self, request: bytes) -> None:
         """Again and again, on a new connection where the last was cut."""
         self.ready += 1
-        while time.monotonic() < self.ends:
+        while not self.ended.is_set():
             reader, writer = await self._connect(self.http)
             try:
                 writer.write(request)
@@ -137,7 +144,7 @@ class Attack:
         """The same on one WebSocket, or on another where the last was closed."""
         reader, writer = await self._upgraded()
         self.ready += 1
-        while time.monotonic() < self.ends:
+        while not self.ended.is_set():
             try:
                 writer.write(message)
                 answer, is_open = await self._frame(reader)
@@ -190,17 +197,19 @@ async def run(attack: Attack, one: Callable[[int], Awaitable[None]], count: int)
             attack.answers["cut"] += 1
 
     tasks = [asyncio.create_task(begin(number)) for number in range(count)]
-    while attack.ready < count and time.monotonic() < attack.ends:  # noqa: ASYNC110 - a counter, not an event
+    while attack.ready < count or (attack.pause_s and attack.answers.total() < count):  # noqa: ASYNC110 - a counter, not an event
         await asyncio.sleep(0.05)
     print("ready", flush=True)
+    await asyncio.to_thread(sys.stdin.read)
+    attack.ended.set()
     await asyncio.gather(*tasks)
     print(json.dumps(attack.answers), flush=True)
 
 
 def main() -> None:
     """See the module."""
-    kind, http, ws, count, seconds = sys.argv[1:]
-    attack = Attack(kind, http, ws, float(seconds))
+    kind, http, ws, count = sys.argv[1:]
+    attack = Attack(kind, http, ws)
     asyncio.run(run(attack, getattr(attack, kind), int(count)))
 
 

@@ -431,13 +431,14 @@ async def test_half_open_and_half_said_is_closed(start: Callable[..., RunningBro
 # Those that are very many.
 
 
-async def test_ten_thousand_subscriptions_on_five_hundred_sockets(
-    start: Callable[..., RunningBroker],
+@sizes(125, 500)
+async def test_twenty_subscriptions_on_each_of_many_sockets(
+    start: Callable[..., RunningBroker], count: int
 ) -> None:
     """All hear their first results; an update for one reaches that one, an update for all reaches all; then all go."""
     room_for(1500)
     broker = start()
-    sockets, own, shared = 500, 10, 10
+    sockets, own, shared = count, 10, 10
 
     def mine(socket_number: int, n: int) -> str:
         return f"SELECT ?v WHERE {{ <urn:mine:{socket_number}:{n}> <urn:v> ?v }}"

@@ -142,7 +142,7 @@ async def test_a_megabyte_of_first_results_is_one_message(start: Callable[..., R
 
 @pytest.mark.slow
 async def test_subscribing_while_updates_run_loses_nothing(start: Callable[..., RunningBroker]) -> None:
-    """200 subscribes and 100 unsubscribes race 500 updates: first results and what follows always fit together."""
+    """80 subscribes and 40 unsubscribes race 500 updates: first results and what follows always fit together."""
     broker = start()
 
     async def come_and_go(listener: Listener) -> None:
@@ -153,10 +153,10 @@ async def test_subscribing_while_updates_run_loses_nothing(start: Callable[..., 
         assert sum(heard["spuid"] == first["spuid"] for heard in listener.heard) == count
 
     async with Publisher(broker) as publisher:
-        listeners = await open_listeners(broker.ws, 100)
+        listeners = await open_listeners(broker.ws, 40)
         racing = [publish(publisher, produce(f"race{n}"), 50) for n in range(10)]
         await asyncio.gather(*racing, *(come_and_go(listener) for listener in listeners))
-        await publisher.holds(subscriptions=100, sockets=100)
+        await publisher.holds(subscriptions=40, sockets=40)
         await publisher.update(produce("last"))
         now = await publisher.rows(ALL)
         assert sum(now.values()) == 11

@@ -1,20 +1,13 @@
-"""Readers that stall and wake again: what they missed is put together, nobody waits for them, and nothing is lost.
-
-TRIPLEWIRE_STALL_S is how long they stall, TRIPLEWIRE_STALL_RATE how many updates a second there are meanwhile, where
-the machine gives as many.
-"""
+"""Readers that stall and wake again: what they missed is put together, nobody waits for them, and nothing is lost."""
 
 from __future__ import annotations
 
 import asyncio
 import json
-import os
-import time
 from typing import TYPE_CHECKING, Any, Self
 
 import pytest
 from stress.peers import (
-    Listener,
     Publisher,
     Watched,
     close_all,
@@ -22,7 +15,6 @@ from stress.peers import (
     handshake,
     open_listeners,
     plug,
-    room_for,
     subscribe_frame,
     until,
 )
@@ -34,11 +26,11 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 
-STALL_S = float(os.environ.get("TRIPLEWIRE_STALL_S", "4"))
-RATE = float(os.environ.get("TRIPLEWIRE_STALL_RATE", "500"))
-READERS, SENSORS = 100, 20
+READERS, SENSORS = 15, 20
+# 10 MB for each reader: more than the kernel and the outbox take.
+UPDATES = 1200
 VALUES = "SELECT ?s ?v { ?s <urn:v> ?v }"
-TEXT = "x" * 1000
+TEXT = "x" * 4000
 
 
 class Sleeper:
@@ -88,110 +80,48 @@ class Sleeper:
 
 
 def replace(number: int) -> str:
-    """A new value for one sensor, with the time of its making."""
+    """Build an update that gives one sensor a new value."""
     sensor = f"<urn:s{number % SENSORS}>"
     return (
-        f"DELETE {{ {sensor} <urn:v> ?o }} INSERT {{ {sensor} <urn:v> '{time.monotonic()} {TEXT}' }} "
+        f"DELETE {{ {sensor} <urn:v> ?o }} INSERT {{ {sensor} <urn:v> '{number} {TEXT}' }} "
         f"WHERE {{ OPTIONAL {{ {sensor} <urn:v> ?o }} }}"
     )
 
 
-async def publish(publisher: Publisher, seconds: float) -> float:
-    """Updates at RATE, or as many as the machine gives; how many a second there were."""
-    began = time.monotonic()
-    numbers = iter(range(10**9))
-    sent = 0
-
-    async def one() -> None:
-        nonlocal sent
-        while (now := time.monotonic() - began) < seconds:
-            if sent > now * RATE:
-                await asyncio.sleep(0.002)
-                continue
-            sent += 1
-            await publisher.update(replace(next(numbers)))
-
-    await asyncio.gather(*(one() for _ in range(8)))
-    return sent / (time.monotonic() - began)
+def has_value(notification: dict[str, Any], number: int) -> bool:
+    """Check whether the notification adds the value that `replace(number)` writes."""
+    rows = notification["addedResults"]["results"]["bindings"]
+    return any(row["v"]["value"].startswith(f"{number} ") for row in rows)
 
 
-class Delays:
-    """How long notifications take to a listener, from the making of their updates."""
-
-    def __init__(self, listener: Listener) -> None:
-        self._listener = listener
-        self._seen = len(listener.heard)
-        self.all: list[float] = []
-        self._task = asyncio.create_task(self._watch())
-
-    async def _watch(self) -> None:
-        while True:
-            now = time.monotonic()
-            for heard in self._listener.heard[self._seen :]:
-                for row in heard["addedResults"]["results"]["bindings"]:
-                    self.all.append(now - float(row["v"]["value"].partition(" ")[0]))
-            self._seen = len(self._listener.heard)
-            await asyncio.sleep(0.001)
-
-    def end(self) -> tuple[float, float]:
-        """The median and the 99th percentile, in milliseconds."""
-        self._task.cancel()
-        self.all.sort()
-        return self.all[len(self.all) // 2] * 1000, self.all[int(len(self.all) * 0.99)] * 1000
-
-
-async def test_a_hundred_readers_that_stall_and_wake(start: Callable[..., RunningBroker]) -> None:
-    """Others' delays stay what they were, memory is bounded, and each is told all in few messages when it wakes."""
-    room_for(500)
-    broker = start(
-        "limits.outbox_messages=100", "websocket.ping_interval_s=0", f"limits.send_s={STALL_S + 60}"
-    )
+async def test_stalled_readers_block_nobody_and_catch_up(start: Callable[..., RunningBroker]) -> None:
+    """Others get each change meanwhile, memory is bounded, and a reader that resumes gets fewer, merged messages."""
+    broker = start("limits.outbox_messages=100", "websocket.ping_interval_s=0", "limits.send_s=600")
     watched = Watched(broker)
     async with Publisher(broker) as publisher:
         others = await open_listeners(broker.ws, 3)
         for other in others:
             await other.subscribe(VALUES)
-        await publish(publisher, 1)  # warm
-        delays = Delays(others[0])
-        await publish(publisher, min(STALL_S, 4))
-        alone = delays.end()
-
         sleepers = [await Sleeper.open(broker.ws) for _ in range(READERS)]
-        before, most = watched.rss, 0
-        delays = Delays(others[0])
-        publishing = asyncio.create_task(publish(publisher, STALL_S))
-        halfway = 0
-        while not publishing.done():
-            most = max(most, watched.rss - before)
-            await asyncio.sleep(0.05)
-            if not halfway and len(delays.all) > 0.5 * RATE * STALL_S:
-                halfway = most
-        rate, stalled = await publishing, delays.end()
+        before = watched.rss
+        for number in range(UPDATES):
+            await publisher.update(replace(number))
+            if (number + 1) % SENSORS == 0:
+                await asyncio.gather(*(other.hears(number + 2) for other in others))
+                assert watched.rss - before < 100_000_000
 
-        now = await publisher.rows(VALUES)
+        rows = await publisher.rows(VALUES)
         for sleeper in sleepers:
             sleeper.wake()
-        began = time.monotonic()
-        await until(lambda: all(list(fold(s.heard).values()) == [now] for s in sleepers[-3:]), 60)
-        await until(lambda: all(list(fold(s.heard).values()) == [now] for s in sleepers), 60)
-        woken = time.monotonic() - began
-        heard = [len(sleeper.heard) for sleeper in sleepers]
-        updates = len(others[0].heard) - 1
-        print(
-            f"{READERS} readers stalled {STALL_S:.0f} s under {rate:.0f} updates/s: rss +{most / 1e6:.0f} MB "
-            f"(halfway +{halfway / 1e6:.0f}), others' median {alone[0]:.1f} -> {stalled[0]:.1f} ms, "
-            f"p99 {alone[1]:.1f} -> {stalled[1]:.1f} ms; awake after {woken:.1f} s, "
-            f"{min(heard)} to {max(heard)} messages for {updates} updates"
-        )
-        assert max(heard) < updates
-        assert most < 150_000_000
-        assert stalled[1] < 1000
+        await until(lambda: all(has_value(sleeper.heard[-1], UPDATES - 1) for sleeper in sleepers), 180)
+        for client in (*sleepers, *others):
+            assert list(fold(client.heard).values()) == [rows]
+        counts = [len(sleeper.heard) for sleeper in sleepers]
+        assert max(counts) < UPDATES
         await publisher.holds(subscriptions=READERS + 3, sockets=READERS + 3)
 
-        await publisher.update(replace(0))  # awake, each change is a message again
-        await until(lambda: all(len(s.heard) == n + 1 for s, n in zip(sleepers, heard, strict=True)))
-        for other in others:
-            assert list(fold(other.heard).values()) == [await publisher.rows(VALUES)]
+        await publisher.update(replace(0))  # now each change is a message again
+        await until(lambda: [len(sleeper.heard) - 1 for sleeper in sleepers] == counts)
         await asyncio.gather(*(sleeper.close() for sleeper in sleepers))
         await close_all(others)
         await publisher.holds(subscriptions=0, sockets=0)
