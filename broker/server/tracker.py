@@ -35,7 +35,7 @@ class Running:
 
 
 @contextlib.asynccontextmanager
-async def running(config: Config) -> AsyncIterator[Running]:
+async def running(config: Config, *, clock: Callable[[], float] = time.monotonic) -> AsyncIterator[Running]:
     """A tracker that answers until the block ends.
 
     Raises:
@@ -48,7 +48,7 @@ async def running(config: Config) -> AsyncIterator[Running]:
     registry = Registry(settings, config.paths)
     access = TrackerAccess(judged.authority, registry)
     key = TrackerKey.open(Path(settings.data) if settings.data else None)
-    quotas = Quotas(config.limits)
+    quotas = Quotas(config.limits, clock)
 
     def reread() -> None:
         if tls is not None:
@@ -57,7 +57,7 @@ async def running(config: Config) -> AsyncIterator[Running]:
 
     async with registry.followed():
         # The time in which nodes only tell what they have begins now, when they can
-        tracking = Tracking(settings, key, now=time.monotonic(), judge=access, degree=registry.degree)
+        tracking = Tracking(settings, key, now=clock(), judge=access, degree=registry.degree)
         tracker = Tracker(
             config,
             tracking,
@@ -66,6 +66,7 @@ async def running(config: Config) -> AsyncIterator[Running]:
             registry=registry,
             quotas=quotas,
             routers=(page_routes(),),
+            clock=clock,
         )
         async with (
             tracker.running(),
