@@ -19,10 +19,10 @@ from triplewire.clients.streams import StreamPublisher, new_item
 
 pytestmark = pytest.mark.slow
 
-QUICK = ("--set", "relay.backfill_s=0.5", "--set", "relay.linger_s=30")
+QUICK = ("--set", "relay.backfill_s=0.5", "--set", "relay.linger_s=300", "--set", "relay.dial_s=30")
 
 
-def until(condition, timeout_s=25):
+def until(condition, timeout_s=60):
     end = time.monotonic() + timeout_s
     while not condition():
         assert time.monotonic() < end, "it does not come"
@@ -32,7 +32,7 @@ def until(condition, timeout_s=25):
 def kept(broker):
     """The bodies of what the broker keeps, in order, with markers as what is missing."""
     url = f"{broker.streams}/news/long-polling"
-    answer = httpx.get(url, params={"last-seen": "none"}, timeout=10)
+    answer = httpx.get(url, params={"last-seen": "none"}, timeout=30)
     items = [item for item in ItemReader().feed(answer.content) if item.command is None]
     return [missing_of(item) or item.body.decode() for item in items]
 
@@ -70,7 +70,7 @@ class Scene:
     def met(self):
         """The broker has what is published from now on."""
         for number in itertools.count():
-            assert number < 200
+            assert number < 600
             self.publish(f"hello{number}")
             with contextlib.suppress(httpx.HTTPError):
                 if kept(self.broker):
@@ -91,33 +91,42 @@ def scene_of(tmp_path):
         yield lambda *settings: Scene(stack, tmp_path, *settings)
 
 
-def test_a_broker_that_was_away(scene_of):
-    """It has what others keep, though that is older than relay.backfill_s; what nobody keeps any more it tells."""
-    scene = scene_of("--set", "relay.kept_s=10", "--set", "relay.gap_tries=2")
+def test_restarted_broker_recovers_items_older_than_the_backfill(scene_of):
+    scene = scene_of("--set", "relay.kept_s=300")
     scene.start()
     scene.met()
     scene.publish("before")
     until(lambda: "before" in kept(scene.broker))
+
     scene.die()
     texts = [f"meanwhile{number}" for number in range(50)]
     for text in texts:
         scene.publish(text)
-    time.sleep(1.0)  # longer than relay.backfill_s, and so they come by their places only
+    time.sleep(1.0)  # longer than relay.backfill_s, so only the broker's checkpoint makes it ask for these
     scene.start()
     until(lambda: texts[-1] in kept(scene.broker))
-    found = kept(scene.broker)
-    assert found[found.index("before") :] == ["before", *texts]
+    bodies = kept(scene.broker)
+    assert bodies[bodies.index("before") :] == ["before", *texts]
+    assert len({*bodies}) == len(bodies)
+
+
+def test_restarted_broker_marks_items_that_no_relay_keeps(scene_of):
+    scene = scene_of("--set", "relay.kept_s=1", "--set", "relay.gap_tries=2")
+    scene.start()
+    scene.met()
+    scene.publish("before")
+    until(lambda: "before" in kept(scene.broker))
+    before = kept(scene.broker)
+
     scene.die()
     for number in range(20):
         scene.publish(f"lost{number}")
-    time.sleep(11.5)  # longer than relay.kept_s
+    time.sleep(2.5)  # longer than relay.kept_s
     scene.start()
-    until(
-        lambda: "lost19" in kept(scene.broker)
-    )  # the last one stays longer, and proves that there were others
+    # A relay keeps the last item of a chain longer, which proves that there were others
+    until(lambda: "lost19" in kept(scene.broker))
     marker = kept(scene.broker)[-2]
     assert marker.last - marker.first == 18
     scene.publish("after")
     until(lambda: "after" in kept(scene.broker))
-    assert kept(scene.broker) == [*found, marker, "lost19", "after"]
-    assert len({*found}) == len(found)
+    assert kept(scene.broker) == [*before, marker, "lost19", "after"]

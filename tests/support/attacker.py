@@ -51,22 +51,18 @@ def dialling(at: str, name: str, ticket: str | None) -> connect:
 
 
 class Wire:
-    """One link of an attacker; `heard` are the messages that came, `size` their bytes."""
+    """One link of an attacker. `heard` lists the messages that arrived."""
 
     def __init__(self, peer: str, socket: ClientConnection) -> None:
         self.peer = peer
         self.socket = socket
         self.heard: list[Message] = []
-        self.size = 0
-        self.keeps = True
         self._task = asyncio.create_task(self._hear())
 
     async def _hear(self) -> None:
         with suppress(ConnectionClosed):
             async for frame in self.socket:
-                self.size += len(frame)
-                if self.keeps:
-                    self.heard += decode(frame)
+                self.heard += decode(frame)
 
     @property
     def is_open(self) -> bool:
@@ -92,7 +88,7 @@ class Wire:
         with suppress(ConnectionClosed):
             await self.socket.send(frame)
 
-    async def ended(self, within_s: float = 5.0) -> int | None:
+    async def ended(self, within_s: float = 30.0) -> int | None:
         """Wait until the other end has ended it; with which code."""
         await until(lambda: not self.is_open, within_s, f"{self.peer} keeps the link")
         return self.socket.close_code
@@ -131,7 +127,7 @@ class Attacker:
         self._instance = secrets.token_hex(8)
         self._number = 0
         self._taken = ("", 0)
-        self._http = httpx.AsyncClient(base_url=tracker, timeout=10)
+        self._http = httpx.AsyncClient(base_url=tracker, timeout=30)
         self._task: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> Self:
@@ -146,7 +142,7 @@ class Attacker:
         await self._goodbye()
         await self._http.aclose()
 
-    async def linked(self, *peers: str, within_s: float = 10.0) -> None:
+    async def linked(self, *peers: str, within_s: float = 30.0) -> None:
         """Wait until these, or all that it is told to be linked with, share the stream with it."""
 
         def shared() -> bool:
@@ -162,7 +158,7 @@ class Attacker:
     async def certified(self) -> str:
         """Publish from now on, lawfully; the certificate of its chain."""
         self.publishes = True
-        await until(lambda: self.token, 5, "the tracker gives it no certificate")
+        await until(lambda: self.token, 30, "the tracker gives it no certificate")
         return self.token
 
     def parcel(self, first: int, items: list[Any], **instead: Any) -> Parcel:
@@ -209,11 +205,6 @@ class Attacker:
         headers = {"Content-Type": "application/json"}
         return await self._http.put(f"/nodes/{self.name}", content=content, headers=headers)
 
-    async def forget(self) -> None:
-        """Leave at the tracker, and come back as a newcomer with the next status."""
-        await self._goodbye()
-        self._taken = ("", 0)
-
     async def _goodbye(self) -> None:
         await self._http.delete(f"/nodes/{self.name}", params={"instance": self._instance})
 
@@ -235,48 +226,3 @@ class Attacker:
             if (wire is None or not wire.is_open) and self.dials(one.node):
                 with suppress(OSError, InvalidHandshake, TimeoutError):
                     self.wires[one.node] = await self.share(one.node)
-
-
-class FalseTracker:
-    """Stands between nodes and their tracker; `answers` are those of the tracker to statuses, `says` what comes in their place."""
-
-    def __init__(self, tracker: str) -> None:
-        self.url = ""
-        self.answers: list[bytes] = []
-        self.says: bytes | None = None
-        self._http = httpx.AsyncClient(base_url=tracker, timeout=10)
-        self._server: asyncio.Server | None = None
-
-    async def __aenter__(self) -> Self:
-        self._server = await asyncio.start_server(self._serve, "127.0.0.1", 0)
-        self.url = f"http://127.0.0.1:{self._server.sockets[0].getsockname()[1]}"
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        assert self._server is not None
-        self._server.close()
-        await self._server.wait_closed()
-        await self._http.aclose()
-
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with suppress(asyncio.IncompleteReadError, ConnectionError):
-            head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
-            method, path, _ = head.split(" ", 2)
-            lines = dict(line.lower().split(": ", 1) for line in head.split("\r\n")[1:] if ": " in line)
-            body = await reader.readexactly(int(lines.get("content-length", "0")))
-            status, answer = await self._answered(method, path, body)
-            head = f"HTTP/1.1 {status} Of a false tracker\r\nContent-Length: {len(answer)}\r\nConnection: close\r\n\r\n"
-            writer.write(head.encode() + answer)
-            await writer.drain()
-        writer.close()
-
-    async def _answered(self, method: str, path: str, body: bytes) -> tuple[int, bytes]:
-        if "/instructions" in path:
-            return 404, b""  # its nodes hear only answers
-        headers = {"Content-Type": "application/json"}
-        answer = await self._http.request(method, path, content=body, headers=headers)
-        if method == "PUT" and answer.is_success:
-            if self.says is not None:
-                return 200, self.says
-            self.answers.append(answer.content)
-        return answer.status_code, answer.content

@@ -67,7 +67,7 @@ class ClosedSite:
         self.broker = stack.enter_context(SecuredBroker(directory, *settings, permissions=PERMISSIONS))
         assert self.broker.update(REGISTERED, self.broker.headers("keeper")).status_code == 200
         self.tracker = self.started()
-        self.http = stack.enter_context(httpx.Client(base_url=self.tracker.http, timeout=20))
+        self.http = stack.enter_context(httpx.Client(base_url=self.tracker.http, timeout=30))
 
     def started(self, *settings: str) -> RunningTracker:
         """A tracker that takes the broker's tokens, has its permissions and follows its registry."""

@@ -25,11 +25,12 @@ def items(count: int, source: str = "sensor", size: int = 100) -> list[Item]:
     return [Item(f"{source}-{next(_numbers):07d}", source, "text/plain", b"x" * size) for _ in range(count)]
 
 
-async def until(condition, within_s: float = 15.0, what: str = "") -> None:
-    """Wait for a condition; raises AssertionError when it does not come true in time."""
-    deadline = time.monotonic() + within_s
+async def until(condition, within_s: float = 60.0, what: str = "") -> None:
+    """Wait for a condition, by the event loop's clock. Raise AssertionError if it does not become true in time."""
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + within_s
     while not condition():
-        assert time.monotonic() < deadline, what() if callable(what) else what or "it did not come true"
+        assert clock() < deadline, what() if callable(what) else what or "it did not come true"
         await asyncio.sleep(0.01)
 
 
@@ -79,7 +80,8 @@ class Network:
 async def tracker(**settings):
     """A tracker on this event loop; its URL."""
     defaults = {"port": 0, "collect_s": 0.0}
-    async with running(Config(tracker=TrackerConfig(**{**defaults, **settings}))) as found:
+    config = Config(tracker=TrackerConfig(**{**defaults, **settings}))
+    async with running(config, clock=asyncio.get_running_loop().time) as found:
         yield found.url
 
 
@@ -136,7 +138,7 @@ class Overlay:
         """How many neighbours each node shares the stream with."""
         return {name: len(neighbours_of(node)) for name, node in self.nodes.items()}
 
-    async def linked(self, degree: int = 4, within_s: float = 20.0) -> None:
+    async def linked(self, degree: int = 4, within_s: float = 60.0) -> None:
         """Wait until all have as many neighbours as there can be, and both ends say so."""
 
         def settled():

@@ -202,7 +202,7 @@ async def test_a_slow_store_holds_up_what_comes(carrier):
 
     inner.publish = slow
     feed = OverlayFeed(inner, carrier)
-    await asyncio.wait_for(feed.take([item("a")], "them"), 5)
+    await asyncio.wait_for(feed.take([item("a")], "them"), 30)
     assert kept(feed) == ["a"]
     await feed.close()
 
@@ -224,7 +224,7 @@ async def test_a_disk_that_is_full_holds_up_what_comes(tmp_path, carrier, monkey
         await feed.publish([item("mine")], "us")
     assert not taking.done()
     monkeypatch.setattr(file.HistoryFile, "append", append)
-    await asyncio.wait_for(taking, 5)
+    await asyncio.wait_for(taking, 30)
     assert (kept(feed), inner.history.trouble) == (["a", "b"], "")
     inner.close()
     await feed.close()

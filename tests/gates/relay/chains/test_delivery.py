@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from support.overlay import Recorder, items, until
 
@@ -13,6 +14,8 @@ from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.chains.delivery import DeliveryQueue
 from triplewire.gates.relay.chains.gaps import GapMarker, Piece
 from triplewire.gates.relay.protocol.parcels import seal
+
+pytestmark = pytest.mark.usefixtures("simulated_time")
 
 KEY = Ed25519PrivateKey.generate()
 CHAIN = b"12345678"

@@ -28,6 +28,8 @@ from triplewire.gates.relay.protocol.messages import (
 from triplewire.gates.relay.protocol.parcels import Parcel, seal
 from triplewire.gates.relay.protocol.tickets import Certificate
 
+pytestmark = pytest.mark.usefixtures("simulated_time")
+
 KEY = Ed25519PrivateKey.generate()
 CHAIN, OTHER = b"12345678", b"abcdefgh"
 

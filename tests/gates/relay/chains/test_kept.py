@@ -7,7 +7,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.chained import CHAIN, chain_of, unsigned
 from support.examples import examples
-from support.own_time import own_time
 
 from triplewire.gates.relay.chains.kept import Kept
 
@@ -130,20 +129,19 @@ def test_a_chain_can_be_forgotten():
     assert heads(kept) == {chain_of(1): (2, 6)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("are_old", [True, False])
 def test_many_chains_can_be_forgotten_at_once(are_old):
-    """Each costs what is kept of it, however much is kept of others."""
-    kept = Kept(10_000_000, 60.0)
-    for number in range(10_000):
+    """Forgetting a chain must not scan the parcels of other chains: at this size that would hit the test timeout."""
+    kept = Kept(100_000_000, 60.0)
+    for number in range(50_000):
         kept.add(unsigned(1, chain=chain_of(number)), 0.0)
-    for number in range(30_000):
+    for number in range(100_000):
         kept.add(unsigned(number + 1), 100.0 if are_old else 0.0)
 
-    with own_time() as took_s:
-        for number in range(10_000):
-            kept.forget(chain_of(number))
-        assert took_s() < 2
-    assert (len(kept), kept.size, kept.head(CHAIN)) == (30_000, 3_000_000, (1, 30_000))
+    for number in range(50_000):
+        kept.forget(chain_of(number))
+    assert (len(kept), kept.size, kept.head(CHAIN)) == (100_000, 10_000_000, (1, 100_000))
 
 
 class Naive:

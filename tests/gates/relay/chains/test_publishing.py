@@ -64,6 +64,7 @@ async def test_each_chain_has_a_key_and_proves_it():
     assert not is_proven("news", "n", key[1:], proof)
 
 
+@pytest.mark.usefixtures("simulated_time")
 async def test_the_first_of_a_quiet_chain_leaves_at_once():
     """What follows waits for the others of its parcel."""
     sent = []

@@ -11,6 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.carriers import FakeCarrier
 from support.overlay import Recorder, items, until
+from support.simulated_time import simulate_time
 from support.streams import opened
 
 from triplewire.broker.config.overlay import RelayConfig
@@ -24,8 +25,6 @@ from triplewire.gates.relay.protocol.messages import Absent, Heads, Wanted, deco
 from triplewire.gates.relay.protocol.parcels import seal, unpack
 from triplewire.gates.relay.protocol.tickets import Certificate
 from triplewire.gates.relay.replication import OverlayFeed
-
-pytestmark = pytest.mark.slow
 
 KEY = Ed25519PrivateKey.generate()
 CHAIN, OTHER = b"12345678", b"abcdefgh"
@@ -105,10 +104,11 @@ class Back:
 
     async def settled(self):
         """All has been told that is told of its own accord."""
-        end = time.monotonic() + 10
+        clock = asyncio.get_running_loop().time
+        end = clock() + 30
         # What came in part is waited for anew
         while not self.forwarding._returning._over or self.forwarding._sequencer.due() is not None:
-            assert time.monotonic() < end
+            assert clock() < end
             self.forwarding.tick()
             await asyncio.sleep(0.01)
         await asyncio.sleep(0.02)
@@ -141,6 +141,7 @@ def places_of(tmp_path):
     return make
 
 
+@pytest.mark.usefixtures("simulated_time")
 async def test_the_newest_of_a_neighbour_proves_what_is_missing(places_of):
     """Another one has what was before it, and does not say so."""
     kept = [parcel(number) for number in range(1, 9)]
@@ -155,6 +156,7 @@ async def test_the_newest_of_a_neighbour_proves_what_is_missing(places_of):
     await back.forwarding.close()
 
 
+@pytest.mark.usefixtures("simulated_time")
 async def test_what_is_left_of_it_comes_and_the_rest_is_told(places_of):
     """By a marker that is certain, as what comes after it is signed: then the stream has passed it."""
     back = Back(places_of(4), Neighbour("a", [parcel(7), parcel(8)], 8))
@@ -167,6 +169,7 @@ async def test_what_is_left_of_it_comes_and_the_rest_is_told(places_of):
     await back.forwarding.close()
 
 
+@pytest.mark.usefixtures("simulated_time")
 async def test_what_nobody_has_is_told_and_not_passed_over(places_of):
     """There is only a neighbour's word: should it come all the same, it is taken."""
     back = Back(places_of(4), Neighbour("a", newest=8))
@@ -181,6 +184,7 @@ async def test_what_nobody_has_is_told_and_not_passed_over(places_of):
     await back.forwarding.close()
 
 
+@pytest.mark.usefixtures("simulated_time")
 async def test_a_chain_that_began_meanwhile_is_wanted_whole(places_of):
     """Not only what neighbours say that they have."""
     back = Back(places_of(4), Neighbour("a", [parcel(number, chain=OTHER) for number in (3, 4)], 4))
@@ -191,6 +195,7 @@ async def test_a_chain_that_began_meanwhile_is_wanted_whole(places_of):
     await back.forwarding.close()
 
 
+@pytest.mark.usefixtures("simulated_time")
 async def test_who_missed_nothing_asks_for_nothing(places_of):
     """And hears of no gap; nor does a process whose own chain it was."""
     places = places_of(9)
@@ -205,6 +210,7 @@ async def test_who_missed_nothing_asks_for_nothing(places_of):
     await back.forwarding.close()
 
 
+@pytest.mark.usefixtures("simulated_time")
 async def test_a_stream_that_is_new_begins_where_others_are(tmp_path):
     """What was before that it never had; what begins later is wanted whole."""
     places = Checkpoints(tmp_path / "p", "me", 0, 1000)
@@ -225,8 +231,10 @@ async def test_a_stream_that_is_new_begins_where_others_are(tmp_path):
     (30, True, False, True),  # others are new themselves
     (700, False, True, False),  # nobody else was ever there
 ])  # fmt: skip
+@pytest.mark.usefixtures("simulated_time")
 async def test_what_nobody_knows_of_any_more(places_of, ago_s, there, is_known, is_told):
     """One marker of the whole stream, between two times."""
+    left_at = time.time() - ago_s
     back = Back(places_of(9, ago_s=ago_s, there=there), Neighbour("a", newest=8))
     if is_known:
         back.certify()
@@ -235,10 +243,12 @@ async def test_what_nobody_knows_of_any_more(places_of, ago_s, there, is_known, 
     assert back.said() == (["*"] if is_told else [])
     if is_told:
         ((_, first, last),) = back.sink.gaps
-        assert last - first == pytest.approx(ago_s, abs=10)
+        assert left_at - 1 <= first <= time.time() - ago_s + 1
+        assert left_at + ago_s - 1 <= last <= time.time() + 1
     await back.forwarding.close()
 
 
+@pytest.mark.usefixtures("simulated_time")
 async def test_places_that_can_not_be_believed(tmp_path):
     """All that others keep is asked for, and it is told that there may have been more."""
     (tmp_path / "p").write_bytes(b"TWSp")
@@ -250,6 +260,7 @@ async def test_places_that_can_not_be_believed(tmp_path):
     await back.forwarding.close()
 
 
+@pytest.mark.usefixtures("simulated_time")
 async def test_many_words_are_few_markers(places_of):
     """A neighbour can say that there was much in many chains."""
     back = Back(places_of(), Neighbour("a", newest=8))
@@ -262,6 +273,7 @@ async def test_many_words_are_few_markers(places_of):
     await back.forwarding.close()
 
 
+@pytest.mark.usefixtures("simulated_time")
 async def test_left_alone_and_back_among_others(places_of):
     """The same as after a start: a chain's last items came and went meanwhile."""
     back = Back(places_of(1), Neighbour("a", newest=0), Neighbour("b", [parcel(2), parcel(3)], 3))
@@ -279,6 +291,7 @@ async def test_left_alone_and_back_among_others(places_of):
     await back.forwarding.close()
 
 
+@pytest.mark.usefixtures("simulated_time")
 async def test_places_are_told_when_the_stream_has_taken_it(tmp_path):
     """Not before, as it may be kept by nobody then; and not once the stream has ended."""
     carrier, stream = FakeCarrier(), opened()
@@ -340,5 +353,9 @@ def test_each_item_is_there_or_told(tmp_path_factory, data):
         if any(neighbours) or goes_on:
             assert {*came} >= {n for kept in neighbours for n in kept if n >= following}
 
+    async def run_in_simulated_time():
+        with simulate_time():
+            await run()
+
     path = tmp_path_factory.mktemp("returning") / "p"
-    asyncio.run(run())
+    asyncio.run(run_in_simulated_time())

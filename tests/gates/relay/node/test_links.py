@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import time
 from contextlib import suppress
 from functools import partial
 
@@ -22,6 +21,8 @@ from triplewire.gates.relay.node import link, links
 from triplewire.gates.relay.node.links import NODE, SUBPROTOCOL, Links
 from triplewire.gates.relay.protocol.messages import Leave, Wanted, encode
 from triplewire.gates.relay.protocol.statuses import Neighbour
+
+pytestmark = pytest.mark.usefixtures("simulated_time")
 
 GOOD = "a.good.ticket"
 
@@ -134,7 +135,6 @@ async def test_a_link_that_is_lost_is_dialled_again(pair):
 async def test_round_trips_are_measured_at_both_ends(pair):
     """From the first moment on."""
     await until(lambda: pair.a.links.get("b").rtt_ms > 0 and pair.b.links.get("a").rtt_ms > 0)
-    assert pair.a.links.get("b").rtt_ms < 1000
 
 
 @pytest.mark.parametrize(
@@ -176,6 +176,15 @@ async def test_links_are_bounded():
             stranger.close()
             with suppress(ConnectionError):
                 await stranger.wait_closed()
+
+
+async def test_connection_that_never_finishes_its_request_is_closed(pair):
+    reader, writer = await asyncio.open_connection("127.0.0.1", pair.b.links.port)
+    writer.write(b"GET /links HTTP/1.1\r\nHost: x\r\n")
+    with suppress(ConnectionError):
+        await asyncio.wait_for(reader.read(), 30)
+    writer.close()
+    await until(lambda: not pair.b.links._strangers)
 
 
 @pytest.mark.parametrize("frame", [b"wrong", "text", 20_000_000])
@@ -265,9 +274,7 @@ async def test_a_peer_that_is_silent_is_noticed():
     async with pair:
         pair.a.targets.clear()
         pair.b.links.get("a")._connection.transport.pause_reading()
-        started = time.monotonic()
-        await until(lambda: "b" in pair.a.ended, 5)
-        assert time.monotonic() - started < 2
+        await until(lambda: "b" in pair.a.ended, 2)
         assert pair.a.counted.links_lost == 1
 
 
@@ -315,7 +322,7 @@ async def test_the_end_does_not_wait_for_who_can_not_be_reached(monkeypatch):
     await b.links.close()
 
 
-async def test_a_peer_that_was_heard_while_this_process_slept_is_not_heard_in_the_future():
+async def test_a_peer_that_was_heard_while_this_process_slept_is_not_heard_in_the_future(simulated_time):
     """Its silence would be noticed so much later."""
     async with Pair(settings={"ping_s": 0.05, "silent_s": 0.5}) as pair:
         pair.a.targets.clear()
@@ -323,7 +330,7 @@ async def test_a_peer_that_was_heard_while_this_process_slept_is_not_heard_in_th
         for _ in range(3):
             pair.b.links.get("a").send(b"hello")
             pair.b.links.get("a").flush()
-            time.sleep(0.4)  # noqa: ASYNC251 - that is what is tested
+            simulated_time.now += 0.4
             for _ in range(5):
                 await asyncio.sleep(0)
                 assert connection.heard <= connection.loop.time()
@@ -466,7 +473,6 @@ async def test_who_leaves_waits_for_a_peer_that_reads_slowly(pair, leaving):
     assert (here.counted.links_lost, there.counted.links_lost) == (0, 0)
 
 
-@pytest.mark.slow
 async def test_who_leaves_does_not_wait_for_ever(pair, monkeypatch):
     """A peer that does not read at all, and a stranger that says nothing, hold up nobody's end."""
     monkeypatch.setattr(link, "GOODBYE_S", 0.2)

@@ -16,6 +16,8 @@ from triplewire.gates.relay.node.membership import Membership
 from triplewire.gates.relay.protocol.messages import Join, Leave
 from triplewire.gates.relay.protocol.statuses import Neighbour, StreamInstructions
 
+pytestmark = pytest.mark.usefixtures("simulated_time")
+
 TICKET = "a.b.c"
 
 

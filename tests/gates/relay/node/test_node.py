@@ -31,17 +31,7 @@ from triplewire.gates.relay.protocol.statuses import Neighbour, StreamInstructio
 from triplewire.gates.relay.protocol.tickets import TrackerKey
 from triplewire.gates.relay.tracker.access import TrackerAccess
 
-pytestmark = pytest.mark.slow
-
-
-async def admitted(node):
-    """Ask as a publisher does: on a busy machine, the tracker's first answer takes longer than a short `dial_s`."""
-    async with asyncio.timeout(10):
-        while True:
-            try:
-                return await node.ready(STREAM)
-            except Overloaded:
-                await asyncio.sleep(0.05)
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("simulated_time")]
 
 
 @pytest.fixture
@@ -93,7 +83,7 @@ async def test_tickets_that_are_not_for_this_pair_are_refused(overlay):
     """Another's, one for a stream that this node is not in, one that has ended, another tracker's, and none that is a ticket: 401, each counted."""
     node = overlay.nodes["n00"]
     key = trusting(overlay, "n00")
-    later, stranger = time.time() + 60, TrackerKey(Ed25519PrivateKey.generate())
+    later, stranger = time.time() + 600, TrackerKey(Ed25519PrivateKey.generate())
     certificate = key.certificate(STREAM, bytes(32), "", "x", "ws://x", later)
     bad = [
         key.ticket(STREAM, "x", "n01", "e", later),
@@ -112,19 +102,18 @@ async def test_tickets_that_are_not_for_this_pair_are_refused(overlay):
     assert node.counted.links_refused == len(bad)
 
 
-@pytest.mark.slow
 async def test_a_newcomer_whom_nobody_instructed_gets_nothing_and_has_to_go(overlay):
     """Its ticket is good: it waits for our own instructions, which do not come; the degree stays as it is."""
     node = overlay.nodes["n00"]
-    ticket = trusting(overlay, "n00").ticket(STREAM, "x", "n00", "e", time.time() + 60)
+    ticket = trusting(overlay, "n00").ticket(STREAM, "x", "n00", "e", time.time() + 600)
     async with Stranger(node, "x", ticket) as stranger:
         await stranger.say(Join(STREAM, ticket))
         await overlay.nodes["n01"].ready(STREAM)
         await overlay.nodes["n01"].publish(STREAM, items(5))
         await until(lambda: len(overlay.sinks["n00"].ids) == 5)
         assert len(neighbours_of(node)) == 2
-        await until(lambda: stranger.heard == [Leave(STREAM)], 5)
-        await until(lambda: stranger.link.close_code == 1000, 8)
+        await until(lambda: stranger.heard == [Leave(STREAM)])
+        await until(lambda: stranger.link.close_code == 1000)
     assert set(neighbours_of(node)) == {"n01", "n02"}
 
 
@@ -133,7 +122,7 @@ async def test_a_ticket_for_one_stream_opens_no_other(overlay):
     node = overlay.nodes["n00"]
     node.carry("other", Recorder())
     node.follow("other", 1)
-    ticket = trusting(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 60)
+    ticket = trusting(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 600)
     async with Stranger(node, "x", ticket) as stranger:
         await stranger.say(Join(STREAM, ticket))
         await until(lambda: stranger.heard == [Leave(STREAM)])
@@ -149,7 +138,7 @@ async def test_forged_parcels_go_nowhere(overlay):
     chain = overlay.nodes["n01"]._members[STREAM].own.name
     mine = Ed25519PrivateKey.generate()
     key = trusting(overlay, "n00")
-    later = time.time() + 60
+    later = time.time() + 600
     ticket = key.ticket(STREAM, "x", "n00", "e", later)
     public = mine.public_key().public_bytes_raw()
     async with Stranger(node, "x", ticket) as stranger:
@@ -178,7 +167,7 @@ async def test_who_has_shown_no_ticket_is_given_nothing(overlay):
     chain = node._members[STREAM].own.name
     node.carry("other", Recorder())
     node.follow("other", 1)
-    ticket = trusting(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 60)
+    ticket = trusting(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 600)
     async with Stranger(node, "x", ticket) as stranger:
         await stranger.say(Wanted(chain, 1, 3))
         await until(lambda: node.counted.misfit == 1)
@@ -187,7 +176,7 @@ async def test_who_has_shown_no_ticket_is_given_nothing(overlay):
 
 async def test_what_is_said_of_a_chain_waits_for_the_keys_of_its_certificate(overlay, monkeypatch):
     """The signer's keys are asked for first, and what came behind the certificate keeps its place."""
-    node, later = overlay.nodes["n00"], time.time() + 60
+    node, later = overlay.nodes["n00"], time.time() + 600
     newer, publisher = TrackerKey(Ed25519PrivateKey.generate()), Ed25519PrivateKey.generate().public_key()
     chain = chain_name(STREAM, "x", publisher.public_bytes_raw())
     token = newer.certificate(STREAM, publisher.public_bytes_raw(), "", "x", "ws://x:1/links", later)
@@ -201,12 +190,12 @@ async def test_what_is_said_of_a_chain_waits_for_the_keys_of_its_certificate(ove
     async with Stranger(node, "x", ticket) as stranger:
         await stranger.say(Join(STREAM, ticket), Certified(token), Heads({chain: (3, 7)}))
         heads = node._members[STREAM].forwarding._sequencer
-        await until(lambda: chain in heads._chains and heads._chains[chain].claims == {"x": (3, 7)}, 3)
+        await until(lambda: chain in heads._chains and heads._chains[chain].claims == {"x": (3, 7)})
 
 
 async def test_the_certificate_of_a_chain_that_only_heads_tell_of_is_asked_for(overlay):
     """Of who told; then what was told counts, and the others hear of the chain as of one that has begun."""
-    node, later = overlay.nodes["n00"], time.time() + 60
+    node, later = overlay.nodes["n00"], time.time() + 600
     key, mine = trusting(overlay, "n00"), Ed25519PrivateKey.generate()
     public = mine.public_key().public_bytes_raw()
     chain = chain_name(STREAM, "x", public)
@@ -220,7 +209,7 @@ async def test_the_certificate_of_a_chain_that_only_heads_tell_of_is_asked_for(o
         token = key.certificate(STREAM, public, "", "x", "ws://x:1/links", later)
         await stranger.say(Certified(token, begun=True))
         heads = node._members[STREAM].forwarding._sequencer
-        await until(lambda: chain in heads._chains and heads._chains[chain].claims == {"x": (4, 4)}, 3)
+        await until(lambda: chain in heads._chains and heads._chains[chain].claims == {"x": (4, 4)})
         await stranger.say(seal(chain, 4, items(1), mine))
         for each in overlay.sinks.values():
             await until(lambda each=each: len(each.ids) == 1)
@@ -230,7 +219,7 @@ async def test_the_certificate_of_a_chain_that_only_heads_tell_of_is_asked_for(o
 
 async def test_a_parcel_of_a_chain_that_is_not_known_has_its_certificate_asked_for(overlay):
     """Of whom it came from; what came meanwhile is missed, and filled in."""
-    node, later = overlay.nodes["n00"], time.time() + 60
+    node, later = overlay.nodes["n00"], time.time() + 600
     key, mine = trusting(overlay, "n00"), Ed25519PrivateKey.generate()
     public = mine.public_key().public_bytes_raw()
     chain = chain_name(STREAM, "x", public)
@@ -251,7 +240,7 @@ async def test_a_newcomer_hears_of_more_chains_than_a_queue_holds():
         key, member, size = trusting(overlay, "n00"), one._members[STREAM], 0
         for _ in range(700):
             public = Ed25519PrivateKey.generate().public_key().public_bytes_raw()
-            token = key.certificate(STREAM, public, "", "x", "ws://x:1/links", time.time() + 60)
+            token = key.certificate(STREAM, public, "", "x", "ws://x:1/links", time.time() + 600)
             certificate = one._tracked.keys.certificate(token, time.time())
             member.forwarding.certified(certificate, token, "x", begun=True)
             member.forwarding._chains[certificate.chain].newest = 5
@@ -279,7 +268,7 @@ async def test_who_needs_certificates_is_given_them(overlay):
     node = overlay.nodes["n00"]
     node.carry("other", Recorder())
     node.follow("other", 1)
-    ticket = trusting(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 60)
+    ticket = trusting(overlay, "n00").ticket("other", "x", "n00", "e", time.time() + 600)
     async with Stranger(node, "x", ticket) as stranger:
         await stranger.say(Need((chain,)))
         await until(lambda: node.counted.misfit == 1)
@@ -288,7 +277,7 @@ async def test_who_needs_certificates_is_given_them(overlay):
 
 async def test_too_much_that_is_signed_by_nobody_knows_whom_ends_its_link_alone(overlay, monkeypatch):
     """And those whose keys can't be had are refused."""
-    node, later = overlay.nodes["n00"], time.time() + 60
+    node, later = overlay.nodes["n00"], time.time() + 600
 
     async def learn():
         await asyncio.sleep(0.5)
@@ -313,10 +302,10 @@ async def test_a_chain_whose_certificate_has_ended_is_refused_while_there_is_a_t
     node = overlay.nodes["n00"]
     mine = Ed25519PrivateKey.generate()
     key = trusting(overlay, "n00")
-    ticket = key.ticket(STREAM, "x", "n00", "e", time.time() + 60)
+    ticket = key.ticket(STREAM, "x", "n00", "e", time.time() + 600)
     public = mine.public_key().public_bytes_raw()
     name = chain_name(STREAM, "x", public)
-    token = key.certificate(STREAM, public, "", "x", "ws://x:1/links", time.time() + 60)
+    token = key.certificate(STREAM, public, "", "x", "ws://x:1/links", time.time() + 600)
     async with Stranger(node, "x", ticket) as stranger:
         await stranger.say(Join(STREAM, ticket), Certified(token), seal(name, 1, items(1), mine))
         await until(lambda: len(overlay.sinks["n00"].ids) == 1)
@@ -368,7 +357,6 @@ async def test_a_slow_sink_holds_up_nothing_but_itself():
         assert not slow.gaps
 
 
-@pytest.mark.slow
 async def test_what_a_slow_sink_was_too_slow_for_is_told_as_a_gap():
     """Where nobody keeps it any more: the marker stands in its place, and it goes on behind it."""
     async with tracker() as url, Overlay(url, sink_parcels=2, kept_bytes=3_000, gap_tries=2) as overlay:
@@ -390,7 +378,6 @@ async def test_what_a_slow_sink_was_too_slow_for_is_told_as_a_gap():
         assert overlay.nodes["n01"].counted.gaps == 1
 
 
-@pytest.mark.slow
 async def test_what_no_neighbour_has_is_asked_of_its_origin():
     """A node that only the origin could help gets a ticket for one link with it."""
     async with tracker(improve_s=100.0) as url, Overlay(url, gap_tries=5) as overlay:
@@ -415,10 +402,10 @@ async def test_what_no_neighbour_has_is_asked_of_its_origin():
             if name not in {"n00", far}:
                 overlay.nodes[name]._members[STREAM].forwarding._sequencer.wants = lambda now: []  # noqa: ARG005
         await overlay.nodes["n00"].publish(STREAM, some[8:])
-        await until(lambda: len(overlay.sinks[far].ids) == 12, 15, lambda: str(overlay.sinks[far].ids))
+        await until(lambda: len(overlay.sinks[far].ids) == 12, what=lambda: str(overlay.sinks[far].ids))
         assert overlay.sinks[far].ids == [item.event_id for item in some]
         assert overlay.nodes[far].counted.origins >= 1
-        await until(lambda: "n00" not in {link.peer for link in overlay.nodes[far]._links}, 10)
+        await until(lambda: "n00" not in {link.peer for link in overlay.nodes[far]._links})
 
 
 async def test_items_that_come_together_share_parcels(overlay):
@@ -480,7 +467,7 @@ async def refused(node, stream=STREAM):
 
 async def until_refused(node, why):
     """Wait until a publisher is told so; until it is let, where that is ""."""
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(30):
         while (found := await refused(node)) != why and not (why and why in found):  # noqa: ASYNC110
             await asyncio.sleep(0.02)
 
@@ -490,14 +477,14 @@ async def test_a_refusal_of_the_tracker_is_told_until_it_is_none_any_more(monkey
     async with tracker(heartbeat_s=0.5, rejoin_s=0.0) as url, Overlay(url, dial_s=0.4) as overlay:
         await overlay.grow(3)
         node = overlay.nodes["n00"]
-        await admitted(node)
+        await node.ready(STREAM)
         with monkeypatch.context() as patched:
             patched.setattr(TrackerAccess, "refusal", lambda *_: "not for you")
             await until_refused(node, "not for you")
             assert not neighbours_of(node)
             with pytest.raises(Forbidden, match="not for you"):
                 await node.publish(STREAM, items(1))
-            await until(lambda: not node.is_there(STREAM), 5)
+            await until(lambda: not node.is_there(STREAM))
         await until_refused(node, "")
         await overlay.linked()
         assert node.is_there(STREAM)
@@ -535,7 +522,7 @@ async def test_who_may_publish_again_is_let_at_once(monkeypatch):
 
 async def test_a_certificate_that_has_ended_is_waited_for_anew(overlay):
     """Others would not take what is signed by it, as there is a tracker; while there is none, it counts on."""
-    late = await overlay.add("late", follows=False, linger_s=0.1)
+    late = await overlay.add("late", follows=False, linger_s=1.0)
     await late.ready(STREAM)
     own, talk = late._members[STREAM].own, late._tracked._talks[late._tracked._home]
     assert own.expires > time.time() + 100
@@ -563,7 +550,7 @@ async def test_a_node_whom_nobody_reaches_is_not_there():
         assert lost.is_there(STREAM)  # for a moment
         member = lost._members[STREAM]
         await until(lambda: member._counter and not member.wanted)
-        await until(lambda: not lost.is_there(STREAM), 5)
+        await until(lambda: not lost.is_there(STREAM))
         with pytest.raises(Overloaded, match="not linked"):
             await lost.ready(STREAM)
         assert all(overlay.nodes[name].is_there(STREAM) for name in ("n00", "n01"))
@@ -576,9 +563,9 @@ async def test_a_node_that_all_have_left_is_not_there():
     async with tracker(**settings) as url, Overlay(url, dial_s=0.5) as overlay:
         await overlay.grow(2)
         node = overlay.nodes["n01"]
-        await admitted(node)
+        await node.ready(STREAM)
         await overlay.lose("n00")
-        await until(lambda: not node.is_there(STREAM), 10)
+        await until(lambda: not node.is_there(STREAM))
         with pytest.raises(Overloaded, match="not linked"):
             await node.ready(STREAM)
         await overlay.add("n02")
@@ -595,10 +582,10 @@ async def test_a_node_that_is_alone_is_there():
             assert node.is_there(STREAM)
             node.follow(STREAM, 1)
             assert node.is_there(STREAM)
-            await admitted(node)
+            await node.ready(STREAM)
             await asyncio.sleep(0.6)  # twice the time in which it would be none
             assert node.is_there(STREAM)
-        await until(lambda: node.health()["tracker_trouble"], 10)
+        await until(lambda: node.health()["tracker_trouble"])
         await asyncio.sleep(0.6)
         assert node.is_there(STREAM)
         await node.ready(STREAM)
@@ -606,7 +593,7 @@ async def test_a_node_that_is_alone_is_there():
 
 async def test_a_token_that_is_no_good_any_more_ends_no_link(overlay):
     """An honest node may show it, or one by a key that is new; a wrong signature is nobody's but the sender's."""
-    node, later = overlay.nodes["n00"], time.time() + 60
+    node, later = overlay.nodes["n00"], time.time() + 600
     key = trusting(overlay, "n00")
     forger = TrackerKey(Ed25519PrivateKey.generate())
     forger.kid = key.kid
@@ -625,12 +612,11 @@ async def test_a_token_that_is_no_good_any_more_ends_no_link(overlay):
     assert node.counted.links_refused == 2
 
 
-@pytest.mark.slow
 async def test_a_stream_that_is_dropped_is_left_at_once(overlay):
     """Its neighbours go on without it, and the links end when no stream is shared over them."""
     await overlay.nodes["n00"].drop(STREAM)
     await until(lambda: "n00" not in neighbours_of(overlay.nodes["n01"]))
-    await until(lambda: overlay.nodes["n00"].health()["links"] == 0, 10)
+    await until(lambda: overlay.nodes["n00"].health()["links"] == 0)
     await overlay.nodes["n00"].drop(STREAM)
     assert overlay.nodes["n00"].status([]).carries == ()
 
@@ -642,15 +628,15 @@ async def test_what_waits_leaves_before_a_stream_is_dropped(overlay):
     published = [asyncio.create_task(one.publish(STREAM, items(1))) for _ in range(3)]
     await asyncio.sleep(0)
     await one.drop(STREAM)
-    async with asyncio.timeout(2):
+    async with asyncio.timeout(30):
         await asyncio.gather(*published)
     await until(lambda: len(overlay.sinks["n01"].ids) == 3)
 
 
 async def test_what_is_published_behind_the_linger_time_comes_to_the_others(overlay):
     """A store may have been slow: the stream has been left between `ready` and `publish`."""
-    late = await overlay.add("late", follows=False, linger_s=0.1)
-    await admitted(late)
+    late = await overlay.add("late", follows=False, linger_s=1.0)
+    await late.ready(STREAM)
     await until(lambda: late.health()["members"] == 0)
     await late.publish(STREAM, items(1))
     await until(lambda: len(overlay.sinks["n01"].ids) == 1)
@@ -723,3 +709,29 @@ async def test_a_neighbour_who_does_not_come_is_told_as_missing():
         assert "a0" not in member.status().neighbours
         await until(lambda: member.missed == {"a0"})
         assert node.counted.dials_failed == 0
+
+
+async def test_shared_link_carries_only_the_streams_that_both_ends_follow(overlay):
+    sink = Recorder()
+    for name, recorder in (("n00", Recorder()), ("n01", sink)):
+        overlay.nodes[name].carry("more", recorder)
+        overlay.nodes[name].follow("more", 1)
+    publisher, bystander = overlay.nodes["n00"], overlay.nodes["n02"]
+    bystander.carry("more", Recorder())
+    await publisher.ready("more")
+    await publisher.publish("more", items(5, size=10_000))
+    await until(lambda: len(sink.ids) == 5)
+
+    await publisher.ready(STREAM)
+    await publisher.publish(STREAM, items(1, "marker"))
+    await until(lambda: overlay.sinks["n02"].ids)
+    assert bystander.counted.data_in_bytes < 10_000
+
+
+async def test_node_adopts_the_delay_that_its_tracker_estimates(overlay):
+    """The estimate decides how long the node waits before it asks for a missing item."""
+    node = overlay.nodes["n00"]
+    member = node._members[STREAM]
+    instructions = StreamInstructions(member._counter, tuple(member.wanted.values()), p99_ms=432.0)
+    node.instructed(STREAM, member._epoch, instructions, None)
+    assert member.forwarding._sequencer.p99_ms == 432.0

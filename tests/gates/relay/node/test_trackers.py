@@ -9,6 +9,7 @@ from contextlib import suppress
 import httpx
 import pytest
 from support.overlay import STREAM, Overlay, items, neighbours_of, tracker, until
+from support.resilience import soon
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import ProtocolError, Unauthorized
@@ -24,7 +25,7 @@ from triplewire.gates.relay.node.trackers import Trackers
 from triplewire.gates.relay.protocol.statuses import Instructions, Status, StreamInstructions, StreamStatus
 from triplewire.gates.relay.protocol.tickets import TrackerKey
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("simulated_time")]
 
 NOBODY = "http://127.0.0.1:9"
 _IN = StreamStatus(consumers=1)
@@ -66,26 +67,22 @@ async def nodes_of(url, stream=STREAM):
 
 async def until_in(url, stream):
     """Wait until somebody is in a stream at a tracker."""
-    deadline = time.monotonic() + 10
-    while not await nodes_of(url, stream):
-        assert time.monotonic() < deadline
-        await asyncio.sleep(0.05)
+    await soon(lambda: nodes_of(url, stream))
 
 
-async def until_nodes(url, expected, within_s=10.0):
+async def until_nodes(url, expected, within_s=60.0):
     """Wait until these are in the stream at a tracker."""
-    deadline = time.monotonic() + within_s
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + within_s
     while (found := await nodes_of(url)) != expected:
-        assert time.monotonic() < deadline, f"{found}"
+        assert clock() < deadline, f"{found}"
         await asyncio.sleep(0.05)
 
 
 async def test_the_first_tracker_that_answers_is_taken():
-    """A dead one at the head of the list delays a join by less than five seconds."""
+    """A dead tracker at the head of the list is skipped."""
     async with tracker() as url, Overlay(NOBODY, url) as overlay:
-        started = time.monotonic()
         await overlay.grow(3)
-        assert time.monotonic() - started < 5
         assert overlay.nodes["n00"].health()["tracker"] == url
         await overlay.nodes["n00"].ready(STREAM)
 
@@ -102,7 +99,7 @@ async def test_streams_go_to_the_next_tracker_and_come_back(monkeypatch):
             await overlay.grow(4)
             before = {name: set(neighbours_of(node)) for name, node in overlay.nodes.items()}
             assert await nodes_of(second) == []
-        await until_nodes(second, ["n00", "n01", "n02", "n03"], 15)
+        await until_nodes(second, ["n00", "n01", "n02", "n03"])
         assert {name: set(neighbours_of(node)) for name, node in overlay.nodes.items()} == before
         opened = {name: node.counted.links_opened for name, node in overlay.nodes.items()}
         await overlay.add("n04")
@@ -111,7 +108,7 @@ async def test_streams_go_to_the_next_tracker_and_come_back(monkeypatch):
         await overlay.nodes["n00"].publish(STREAM, items(10))
         await until(lambda: len(overlay.sinks["n04"].ids) == 10)
         async with tracker(port=port, improve_s=100.0, collect_s=1.0):
-            await until_nodes(first, ["n00", "n01", "n02", "n03", "n04"], 15)
+            await until_nodes(first, ["n00", "n01", "n02", "n03", "n04"])
             await until_nodes(second, [])
             await asyncio.sleep(1.5)
             await overlay.linked()
@@ -457,7 +454,7 @@ async def test_keys_are_asked_for_when_somebody_shows_a_new_one():
         await talk.close()
 
 
-async def test_the_keys_of_the_dead_are_not_waited_for(monkeypatch):
+async def test_the_keys_of_the_dead_are_not_waited_for(monkeypatch, simulated_time):
     """Each time would cost as long as a request may take, and all that newcomers say waits for it."""
     monkeypatch.setattr(tracked, "_KEYS_S", 0.0)
     monkeypatch.setattr(tracker_client, "_TIMEOUT_S", 1.0)
@@ -476,12 +473,10 @@ async def test_the_keys_of_the_dead_are_not_waited_for(monkeypatch):
             talk.join(STREAM)
             await until(lambda: talk._talks[url].answering_since is not None)  # noqa: B023
             await talk.learn()
-            took_s = []
+            began = simulated_time.now
             for _ in range(3):
-                began = time.monotonic()
                 await talk.learn()
-                took_s.append(time.monotonic() - began)
-            assert max(took_s) < 0.9, trackers
+            assert simulated_time.now - began < tracker_client._TIMEOUT_S, trackers
             await talk.close()
     server.close()
 

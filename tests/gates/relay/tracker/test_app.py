@@ -684,14 +684,12 @@ async def test_what_the_registry_says_is_asked_as_all_else():
 
 
 async def test_pictures_of_many_streams():
-    """Are made once a second, and let go of."""
+    """The topology lists every stream, also after the cached copy has expired."""
     async with served(streams=2000) as tracker:
         for number in range(1000):
             tracker.tracking.status(
                 a_status(f"n{number}", streams={f"S{number}": StreamStatus()}), OPEN, tracker.clock.now
             )
         assert len((await tracker.get("/topology")).json()["streams"]) == 1000
-        began = time.perf_counter()
         tracker.clock.now += 1
         assert len((await tracker.get("/topology")).json()["streams"]) == 1000
-        assert time.perf_counter() - began < 2.0

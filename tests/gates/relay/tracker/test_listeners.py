@@ -41,7 +41,7 @@ class Listening:
 
     async def until(self, count):
         """So many messages have come."""
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             while len(self.sent) < count:
                 self.arrived.clear()
                 await self.arrived.wait()
@@ -123,7 +123,7 @@ async def test_who_hangs_up_listens_no_more():
         await listening.until(2)
         assert len(tracker.listeners) == 1
         listening.hangs_up.set()
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             await listening.task
         assert len(tracker.listeners) == 0
         assert tracker.world.tracking.nodes.get("a").listening == 0
@@ -140,7 +140,7 @@ async def test_a_newer_stream_takes_the_place_of_the_older():
         await first.until(2)
         second = tracker.open()
         await second.until(2)
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             await first.task
         assert first.sent[-1] == {"type": "http.response.body", "body": b"", "more_body": False}
         for _ in range(4):
@@ -159,7 +159,7 @@ async def test_the_stream_of_a_node_that_is_gone_ends():
         await listening.until(2)
         tracker.world.tracking.remove("a", tracker.world.now)
         tracker.listeners.wake(["a"])
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             await listening.task
         tracker.world.join("a")
         listening = tracker.open()
@@ -167,7 +167,7 @@ async def test_the_stream_of_a_node_that_is_gone_ends():
         tracker.world.tracking.remove("a", tracker.world.now)
         tracker.world.tracking.status(a_status("a", "2"), OPEN, tracker.world.now)
         tracker.listeners.wake(["a"])
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             await listening.task
         assert tracker.world.tracking.nodes.get("a").listening == 0
 
@@ -188,7 +188,7 @@ async def test_who_never_reads_is_cut():
         await listening.until(2)
         listening.reads.clear()
         tracker.listeners.wake(["a"])
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             await listening.task
         assert listening.aborted
         assert len(tracker.listeners) == 0
@@ -200,7 +200,7 @@ async def test_all_end_with_the_tracker():
         listening = tracker.open()
         await listening.until(2)
         tracker.listeners.close()
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             await listening.task
         with pytest.raises(ShuttingDown):
             tracker.listeners.open("a", "1")
@@ -224,12 +224,12 @@ async def test_a_stream_ends_with_its_node_also_where_the_node_is_back():
         tracker.world.tracking.remove("a", tracker.world.now)
         tracker.world.join("a")
         tracker.listeners.wake(["a"])
-        await asyncio.wait_for(listening.task, 5)
+        await asyncio.wait_for(listening.task, 30)
         other = tracker.open()
         await other.until(2)
         assert tracker.world.tracking.nodes.get("a").listening == 1
         other.hangs_up.set()
-        await asyncio.wait_for(other.task, 5)
+        await asyncio.wait_for(other.task, 30)
         assert tracker.world.tracking.nodes.get("a").listening == 0
         nodes, now = tracker.world.tracking.nodes, tracker.world.now
         assert [nodes.gone(now + past_s) for past_s in (0.0, 0.5, 1.0, 1.5, 2.0)][-1] == ["a"]

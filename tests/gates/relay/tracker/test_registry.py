@@ -7,9 +7,9 @@ from pathlib import Path
 
 import httpx
 import pytest
+from support.overlay import until
 from support.running import RunningBroker, free_port
 from support.secured import SecuredBroker
-from support.streams import until
 
 from triplewire.broker.config import PathsConfig
 from triplewire.broker.config.overlay import TrackerConfig
@@ -41,13 +41,19 @@ scopes = ["subscribe"]
 """
 
 
+@pytest.fixture(autouse=True)
+def _wait_for_first_reading(monkeypatch):
+    """Let `followed` wait for the first reading even on a busy machine."""
+    monkeypatch.setattr(registry_module, "_FIRST_S", 30.0)
+
+
 def registry_of(url, **settings):
     return Registry(TrackerConfig(registry=url, **settings), PathsConfig())
 
 
 async def change(broker, text):
     """An update of a broker that is open."""
-    async with httpx.AsyncClient() as http:
+    async with httpx.AsyncClient(timeout=30) as http:
         (await http.post(f"{broker.http}/update", data={"update": PREFIXES + text})).raise_for_status()
 
 
@@ -83,7 +89,7 @@ def test_its_graph_is_an_iri():
 
 async def test_the_example_is_read(fresh_broker):
     """As it comes with the package, loaded as it says itself; its problems are none."""
-    async with httpx.AsyncClient() as http:
+    async with httpx.AsyncClient(timeout=30) as http:
         url = f"{fresh_broker.http}/rdf-graph-store?graph={GRAPH}"
         headers = {"Content-Type": "text/turtle"}
         answer = await http.post(url, content=EXAMPLE.read_bytes(), headers=headers)
@@ -144,6 +150,7 @@ async def test_a_list_is_replaced_in_one_step(fresh_broker):
         assert registry.problems == []
 
 
+@pytest.mark.slow
 async def test_what_was_read_last_stays_in_force(tmp_path):
     """While the broker is away, and until it is back with something else."""
     port = free_port()
@@ -160,13 +167,14 @@ async def test_what_was_read_last_stays_in_force(tmp_path):
         broker = await asyncio.to_thread(lambda: RunningBroker.start(*arguments, memory=False))
         try:
             await change(broker, f"DELETE WHERE {{ GRAPH <{GRAPH}> {{ ?s tw:mayPublish ?o }} }}")
-            await until(lambda: not registry.may_publish("s", "a"), 20)
+            await until(lambda: not registry.may_publish("s", "a"))
             assert registry.takes("s")
             assert registry.trouble == ""
         finally:
             await asyncio.to_thread(broker.stop)
 
 
+@pytest.mark.slow
 async def test_nobody_publishes_before_it_was_read(monkeypatch):
     """A tracker that starts while the broker is away lets nobody get round the registry, and goes on trying."""
     monkeypatch.setattr("triplewire.gates.relay.tracker.registry._FIRST_S", 0.05)
@@ -176,15 +184,16 @@ async def test_nobody_publishes_before_it_was_read(monkeypatch):
         assert not registry.known
         assert registry.takes("s")
         assert not registry.may_publish("s", "a")
-        assert registry.health()["trouble"]
+        await until(lambda: registry.health()["trouble"])
         broker = await asyncio.to_thread(lambda: RunningBroker.start("--http-port", str(port)))
         try:
-            await until(lambda: registry.known, 20)
+            await until(lambda: registry.known)
             assert registry.may_publish("s", "a")
         finally:
             await asyncio.to_thread(broker.stop)
 
 
+@pytest.mark.slow
 async def test_what_was_read_last_outlives_the_tracker(tmp_path, monkeypatch):
     """With tracker.data, a tracker that starts while the broker is away goes on by what it knew."""
     port = free_port()
@@ -208,6 +217,7 @@ async def test_what_was_read_last_outlives_the_tracker(tmp_path, monkeypatch):
         assert not again.takes("other")
 
 
+@pytest.mark.slow
 async def test_who_may_not_write_the_graph_changes_nothing(tmp_path):
     """A broker that is closed: 403 for a client without the right, and what one with it says holds at once."""
     with SecuredBroker(tmp_path, permissions=PERMISSIONS) as broker:
@@ -236,6 +246,7 @@ async def test_who_may_not_write_the_graph_changes_nothing(tmp_path):
         assert readings == 2
 
 
+@pytest.mark.slow
 async def test_a_tracker_that_may_not_read_it_knows_nothing(tmp_path):
     """What is there does not exist for it; that is not the same as a registry that is not read."""
     with SecuredBroker(tmp_path, permissions=PERMISSIONS) as broker:
@@ -263,7 +274,7 @@ async def test_an_error_of_ours_does_not_end_the_following(fresh_broker, monkeyp
     monkeypatch.setattr(registry_module, "read", read)
     await change(fresh_broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ {stream('s', 'a')} }} }}")
     async with registry.followed():
-        await until(lambda: registry.may_publish("s", "a"), 20)
+        await until(lambda: registry.may_publish("s", "a"))
     assert len(fails) == 2
     assert "ZeroDivisionError" in fails[1]
     assert "ZeroDivisionError" in caplog.text

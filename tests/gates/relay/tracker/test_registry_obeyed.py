@@ -7,8 +7,8 @@ from contextlib import ExitStack
 
 import pytest
 from support.closed_overlay import GRAPH, PREFIXES, ClosedSite
+from support.overlay import until
 from support.running_relay import RunningRelay
-from support.streams import until
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.clients.streams import AsyncStreamConsumer, AsyncStreamPublisher, new_item
@@ -20,7 +20,7 @@ TAKEN_OUT = f"{PREFIXES} DELETE DATA {{ GRAPH <{GRAPH}> {{ <urn:s:weather> tw:ma
 def site(tmp_path):
     with ExitStack() as stack:
         made = ClosedSite(stack, tmp_path / "site")
-        made.tracker = made.started("tracker.heartbeat_s=0.5", "tracker.silent_s=8")  # relays ask as often
+        made.tracker = made.started("tracker.heartbeat_s=0.5")  # relays ask as often
         yield made
 
 
@@ -31,6 +31,7 @@ def relay(site, identity):
         *("--tracker", site.tracker.http, "--identity", identity, "--url", broker.running.https),
         *("--ca", str(broker.authority.ca), "--node", f"node-{identity}"),
         *("--set", f"relay.credentials={site.directory / identity}.json"),
+        *("--set", "relay.dial_s=30"),
         streams=("weather",),
     )
     site.stack.callback(running.stop)
@@ -64,7 +65,7 @@ async def test_a_publisher_that_is_taken_out_is_refused(site):
             AsyncStreamPublisher(f"{two.streams}/weather/publish") as never,
         ):
             await allowed.publish(new_item("urn:test", "text/plain", b"early"))
-            await until(lambda: b"early" in got, 20)
+            await until(lambda: b"early" in got)
             refused = await refusal_of(never)
             assert refused is not None
             assert refused.status == 403
@@ -74,7 +75,7 @@ async def test_a_publisher_that_is_taken_out_is_refused(site):
                 refused = await refusal_of(allowed)
                 return refused is not None and refused.status == 403
 
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(30):
                 while not await is_out():  # noqa: ASYNC110 - it has no event
                     await asyncio.sleep(0.05)
     finally:

@@ -1,4 +1,4 @@
-"""Acceptance: a third of the relays is cut from the others and from the tracker, and later it is not.
+"""A third of the relays is cut from the others and from the tracker, and later it is not.
 
 Relays are processes in two network namespaces, consumers and publishers are on both sides, over HTTP.  One stream has relays
 that keep what they must for longer than the cut lasts, and another one relays that do not.
@@ -14,26 +14,27 @@ from dataclasses import dataclass, field
 import pytest
 from support.overlay import until
 from support.relay_readers import Poster, Reader
-from support.resilience import check_whole, either
+from support.resilience import check_whole
 from support.running_relay import RunningRelay
 from support.running_tracker import RunningTracker
 from support.sites import Site, Sites, trouble
 
-CUT_S = either(4.0, 20.0)
+CUT_S = 4.0
 LONG, SHORT = "news", "traffic"
 # How many relays of each stream are at which site; "b" is cut off, "a" has the tracker
-RELAYS = either(
-    {LONG: {"a": 4, "b": 2}, SHORT: {"a": 2, "b": 1}}, {LONG: {"a": 16, "b": 8}, SHORT: {"a": 4, "b": 2}}
-)
+RELAYS = {LONG: {"a": 4, "b": 2}, SHORT: {"a": 2, "b": 1}}
 OPEN = "security.open_to_network=true"
 TRACKER = (
     OPEN,
     "tracker.collect_s=0",
-    *either(("tracker.heartbeat_s=0.5", "tracker.silent_s=2.5", "tracker.gone_s=1"), ()),
+    "tracker.heartbeat_s=0.5",
+    "tracker.silent_s=2.5",
+    "tracker.gone_s=1",
 )
-RELAY = (OPEN, *either(("relay.ping_s=0.5", "relay.silent_s=2", "relay.dial_s=1"), ()))
+RELAY = (OPEN, "relay.ping_s=0.5", "relay.silent_s=2", "relay.dial_s=1")
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(either(120, 300))]
+# The cut must outlast these short timeouts, which a busy machine can overrun without any cut.
+pytestmark = pytest.mark.soak
 
 
 def options(settings):
@@ -151,19 +152,11 @@ async def parted() -> Parted:
             sites.heal("b")
             healed = time.monotonic()
             await world.all_hear(LONG, SHORT)
-            whole_s = time.monotonic() - healed
             await asyncio.gather(*(side.site.run(side.poster.stop()) for side in world.sides.values()))
             for stream in RELAYS:
                 lasts = [ids[-1] for ids in world.sent(stream).values()]
                 for reader in world.readers(stream):
-                    await until(lambda: all(last in reader.times for last in lasts), 20)  # noqa: B023
-            counts = {source: len(ids) for stream in RELAYS for source, ids in world.sent(stream).items()}
-            print(f"all hear all again {whole_s:.1f} s after it was healed; published {counts}")
-            for (stream, letter), side in world.sides.items():
-                for number, reader in enumerate(side.readers):
-                    print(
-                        f"consumer {number} of {stream} at {letter}: {reader.reconnections} reconnections, now at {reader.relay}"
-                    )
+                    await until(lambda: all(last in reader.times for last in lasts))  # noqa: B023
             return Parted(
                 {stream: world.sent(stream) for stream in RELAYS},
                 {

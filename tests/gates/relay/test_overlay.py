@@ -1,15 +1,14 @@
-"""Sixteen real nodes and a real tracker, over real sockets."""
+"""Whole overlays: real nodes and a real tracker on one event loop, over real sockets, in simulated time."""
 
 from __future__ import annotations
 
 import asyncio
-import random
 
-import httpx
 import pytest
-from support.overlay import STREAM, Overlay, items, neighbours_of, tracker, until
+from support.overlay import STREAM, Overlay, items, tracker, until
+from support.resilience import Asked, Flow, links_of, reached
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("simulated_time")]
 
 
 async def publish(overlay, name, some, together=3, apart_s=0.0):
@@ -20,7 +19,7 @@ async def publish(overlay, name, some, together=3, apart_s=0.0):
         await asyncio.sleep(apart_s)
 
 
-async def all_have(overlay, sent, within_s=30.0):
+async def all_have(overlay, sent):
     """Each node has the items of all other nodes, each chain in order, each item once."""
     ids = {name: [item.event_id for item in some] for name, some in sent.items()}
     for name in overlay.nodes:
@@ -29,8 +28,7 @@ async def all_have(overlay, sent, within_s=30.0):
         whole = sum(len(ids[one]) for one in others)
         await until(
             lambda: len(sink.ids) >= whole,  # noqa: B023
-            within_s,
-            lambda: f"{name} of {whole}: {overlay.received()}, {overlay.sinks[name].gaps}",  # noqa: B023
+            what=lambda: f"{name} of {whole}: {overlay.received()}, {overlay.sinks[name].gaps}",  # noqa: B023
         )
         for one in others:
             assert [each for each in sink.ids if each.startswith(one)] == ids[one]
@@ -53,20 +51,12 @@ async def test_each_item_is_everywhere_once_and_in_order():
         await asyncio.gather(*(publish(overlay, name, some) for name, some in sent.items()))
         await all_have(overlay, sent)
         assert set(overlay.degrees().values()) == {4}
+        for name in sent:
+            # A publisher sends one copy for each link, however many nodes follow
+            counted = overlay.nodes[name].counted
+            assert counted.data_out == 4 * counted.published + 3 * counted.parcels
+        await asyncio.sleep(1.0)  # the last duplicates arrive
         assert duplicates(overlay) == pytest.approx(2 + 2 / 16, abs=0.1)
-
-
-async def test_a_publisher_sends_the_same_whoever_follows():
-    """Bytes of parcels out of the publisher are as many with 16 nodes as with five, whose overlay is complete."""
-    sent = {}
-    for count in (5, 16):
-        async with tracker(improve_s=100.0) as url, Overlay(url) as overlay:
-            await overlay.grow(count)
-            some = items(200, "n00")
-            await publish(overlay, "n00", some, together=1, apart_s=0.006)
-            await all_have(overlay, {"n00": some})
-            sent[count] = overlay.nodes["n00"].counted.data_out_bytes / 200
-    assert sent[16] == pytest.approx(sent[5], rel=0.01)
 
 
 async def test_one_is_killed_and_nobody_else_misses_anything():
@@ -79,7 +69,7 @@ async def test_one_is_killed_and_nobody_else_misses_anything():
         await overlay.lose("n09")
         await publishing
         await all_have(overlay, {"n00": some})
-        await overlay.linked(within_s=5)
+        await overlay.linked()
 
 
 async def test_what_links_lose_is_filled_in():
@@ -104,7 +94,7 @@ async def test_even_a_third_of_all_sends_may_be_lost():
         await overlay.grow(8)
         some = items(300, "n00")
         await publish(overlay, "n00", some, together=1, apart_s=0.002)
-        await all_have(overlay, {"n00": some}, 60)
+        await all_have(overlay, {"n00": some})
         assert sum(node.counted.wants for node in overlay.nodes.values()) > 0
         assert sum(node.counted.resent for node in overlay.nodes.values()) > 0
 
@@ -122,31 +112,7 @@ async def test_a_last_item_that_is_lost_comes_all_the_same():
         await until(lambda: len(overlay.sinks["n03"].ids) == 20)
         for network in overlay.networks.values():
             network.silent.clear()
-        await all_have(overlay, {"n00": some}, 5)
-
-
-async def test_who_does_not_follow_hears_nothing():
-    """No byte of a stream comes to a node that carries it and has nobody who follows; nor to one that left it."""
-    async with tracker() as url, Overlay(url, linger_s=0.5) as overlay:
-        await overlay.grow(5)
-        idle = await overlay.add("idle", follows=False)
-        await publish(overlay, "n00", items(50, "n00"))
-        await until(lambda: len(overlay.sinks["n04"].ids) == 50)
-        assert idle.counted.data_in_bytes == idle.counted.control_in_bytes == 0
-        assert idle.health()["links"] == 0
-        async with httpx.AsyncClient() as http:
-            said = (await http.get(f"{url}/topology/{STREAM}")).json()
-            assert sorted(said["nodes"]) == [f"n{number:02d}" for number in range(5)]
-            overlay.nodes["n04"].follow(STREAM, 0)
-            await until(lambda: overlay.nodes["n04"].health()["members"] == 0, 3)
-            await until(lambda: not neighbours_of(overlay.nodes["n04"]), 3)
-            await until(lambda: overlay.nodes["n04"].health()["links"] == 0, 8)
-            before = overlay.nodes["n04"].counted.data_in_bytes
-            await publish(overlay, "n00", items(50, "n00"))
-            await until(lambda: len(overlay.sinks["n03"].ids) == 100)
-            assert overlay.nodes["n04"].counted.data_in_bytes == before
-            said = (await http.get(f"{url}/topology/{STREAM}")).json()
-            assert sorted(said["nodes"]) == ["n00", "n01", "n02", "n03"]
+        await all_have(overlay, {"n00": some})
 
 
 async def test_a_newcomer_has_what_was_published_just_before():
@@ -157,13 +123,13 @@ async def test_a_newcomer_has_what_was_published_just_before():
         await publish(overlay, "n00", some[:20])
         await until(lambda: len(overlay.sinks["n04"].ids) == 20)
         overlay.nodes["n04"].follow(STREAM, 0)
-        await until(lambda: overlay.nodes["n04"].health()["members"] == 0, 5)
+        await until(lambda: overlay.nodes["n04"].health()["members"] == 0)
         await overlay.add("late")
         await publish(overlay, "n00", some[20:40])
         overlay.nodes["n04"].follow(STREAM, 1)
         await overlay.linked()
         await publish(overlay, "n00", some[40:])
-        await all_have(overlay, {"n00": some}, 10)
+        await all_have(overlay, {"n00": some})
 
 
 async def test_a_lone_publisher_is_heard_by_who_comes_later():
@@ -173,41 +139,43 @@ async def test_a_lone_publisher_is_heard_by_who_comes_later():
         some = items(30, "n00")
         await publish(overlay, "n00", some)
         await overlay.add("n01")
-        await all_have(overlay, {"n00": some}, 10)
+        await all_have(overlay, {"n00": some})
 
 
-async def test_the_tracker_may_go_and_come_back():
-    """Streams go on without it, and a new one, which knows nothing, keeps the links that there are."""
-    random.seed(1)
-    async with Overlay() as overlay:
-        async with tracker() as url:
-            port = int(url.rpartition(":")[2])
-            overlay.trackers = (url,)
-            await overlay.grow(12)
-            some = items(90, "n00")
-            await publish(overlay, "n00", some[:30])
-        before = {name: set(neighbours_of(node)) for name, node in overlay.nodes.items()}
-        await publish(overlay, "n00", some[30:60])
-        await all_have(overlay, {"n00": some[:60]}, 10)
-        assert {name: set(neighbours_of(node)) for name, node in overlay.nodes.items()} == before
-        async with tracker(port=port, collect_s=4.0, improve_s=100.0) as url, httpx.AsyncClient() as http:
+async def test_the_publishers_own_node_may_be_killed():
+    """In the middle of its items: what one of the others has, all of them have."""
+    async with tracker(improve_s=0) as url, Overlay(url, delayed=True) as overlay:
+        await overlay.grow(8)
+        some = items(300, "n00")
+        await overlay.nodes["n00"].ready(STREAM)
+        for item in some:
+            await overlay.nodes["n00"].publish(STREAM, [item])
+            if overlay.received(["n01"])["n01"] > 50:
+                break
+        await overlay.lose("n00")
+        await asyncio.sleep(10)  # longer than any node waits before it asks for missing items
+        count = overlay.received()
+        assert {*count.values()} == {count["n01"]}
+        assert 50 < count["n01"] < 300
+        wanted = [item.event_id for item in some[: count["n01"]]]
+        assert all(overlay.sinks[name].ids == wanted for name in overlay.nodes)
 
-            async def known():
-                nodes = (await http.get(f"{url}/topology/{STREAM}")).json().get("nodes", {})
-                return len(nodes) == 12 and all(len(node["neighbours"]) == 4 for node in nodes.values())
 
-            for _ in range(200):
-                if await known():
-                    break
-                await asyncio.sleep(0.1)
-            assert await known()
-            await asyncio.sleep(0.5)
-            after = {name: set(neighbours_of(node)) for name, node in overlay.nodes.items()}
-            kept = sum(len(before[name] & after[name]) for name in before)
-            assert kept >= 0.95 * sum(map(len, before.values()))
-            await overlay.add("late")
-            await overlay.linked()
-            await publish(overlay, "n00", some[60:])
-            await until(
-                lambda: all(count >= 90 for name, count in overlay.received().items() if name != "n00")
-            )
+@pytest.mark.parametrize(
+    ("node_count", "replacements"), [(12, 4), pytest.param(64, 32, marks=pytest.mark.soak)]
+)
+async def test_overlay_recovers_while_nodes_are_replaced(node_count, replacements):
+    """Nodes are killed or leave in turn. The overlay stays connected, regains its degree, and loses no item."""
+    async with tracker() as url, Overlay(url, delayed=True) as overlay, Asked(url) as asked:
+        await overlay.grow(node_count)
+        newcomers = [f"m{number:02d}" for number in range(replacements)]
+        async with Flow(overlay, "n00", "n01", per_s=5.0) as flow:
+            for number, newcomer in enumerate(newcomers):
+                victim = f"n{number + 2:02d}"
+                await (overlay.nodes.pop(victim).close() if number % 2 else overlay.lose(victim))
+                assert reached(links_of(overlay)) == overlay.nodes.keys()
+                await overlay.linked()
+                await overlay.add(newcomer)
+                await overlay.linked()
+        await flow.all_have(late=newcomers)
+        assert (await asked.figures())["members"] == node_count

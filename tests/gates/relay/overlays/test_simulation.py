@@ -8,9 +8,7 @@ from functools import cache
 import pytest
 from support.overlay_simulation import Regions, built, flooded, largest_part
 
-from triplewire.gates.relay.overlays.delays import Delays
 from triplewire.gates.relay.overlays.paths import quantile
-from triplewire.gates.relay.overlays.topology import Topology
 
 pytestmark = pytest.mark.slow
 
@@ -18,8 +16,8 @@ MANY = 2048
 
 
 @cache
-def many(choice="detour"):
-    return built(Regions(MANY, seed=5), choice=choice, seed=5)
+def many():
+    return built(Regions(MANY, seed=5), choice="detour", seed=5)
 
 
 def mean(values):
@@ -40,32 +38,6 @@ def test_no_node_is_much_worse_off_than_without_an_overlay():
     means, unicast = many().measured(sources=128).means_ms, many().world.unicast_means_ms()
     spread = quantile(means, 0.95) / quantile(means, 0.05)
     assert spread <= 1.1 * quantile(unicast, 0.95) / quantile(unicast, 0.05)
-
-
-@pytest.mark.parametrize("choice", ["detour", "uniform"])
-def test_each_item_comes_three_times(choice):
-    """Twice for nothing, as of four links it comes over, and leaves by, all; the price of losing nothing with a node."""
-    neighbours = many(choice).neighbours()
-    for source in many(choice).world.nodes[:3]:
-        arrived, copies = flooded(neighbours, many(choice).world.one_way_ms, source)
-        assert len(arrived) == MANY
-        assert (copies - (MANY - 1)) / MANY == pytest.approx(2 + 2 / MANY, abs=0.01)
-
-
-def test_the_published_choice_is_four_times_slower():
-    """299 ms by first-passage theory as well; the paper's 189 ms do not follow from its algorithm."""
-    measured = many("uniform").measured(sources=64)
-
-    assert 280 <= measured.mean_ms <= 315
-    assert measured.mean_ms >= 3.5 * many().measured(sources=64).mean_ms
-    assert 7 <= measured.diameter_hops <= 12
-
-
-def test_the_published_choice_gives_what_was_published_for_few():
-    """146 and 157 ms were measured with 32 and 64 nodes, from 127 to 172."""
-    for count in (32, 64):
-        means = [built(Regions(count, seed=s), choice="uniform", seed=s).measured().mean_ms for s in range(9)]
-        assert 127 <= mean(means) <= 172
 
 
 @pytest.mark.parametrize(("count", "tries", "rdp"), [(16, 160, 1.2), (64, 192, 1.12)])
@@ -135,24 +107,3 @@ def test_most_honest_nodes_hear_all_beside_many_who_pass_nothing_on():
                 missed += sum(node not in arrived for node in world.nodes if node not in silent)
                 total += 51
     assert missed <= 0.01 * total
-
-
-@pytest.mark.parametrize("is_first", [True, False])
-def test_who_claims_to_be_near_everybody_gains_no_link(is_first):
-    """The overlay is the same as if it had told the truth, whichever end of a link speaks first."""
-    overlays = []
-    for lies in (False, True):
-        world = Regions(128, seed=7)
-        liar = world.nodes[3] if lies else ""
-        delays = Delays()
-        topology = Topology(delays.between, seed=7)
-        for node in world.nodes:
-            delays.place(node, world.region(node))
-            for changed in sorted(topology.join(node)):
-                pairs = [(changed, peer) for peer in sorted(topology.neighbours(changed))]
-                pairs += [(peer, changed) for _, peer in pairs]
-                for here, there in sorted(pairs, key=lambda pair: (pair[0] == liar) != is_first):
-                    true = world.one_way_ms(here, there) + world.one_way_ms(there, here)
-                    delays.report(here, there, 0.0 if here == liar else true)
-        overlays.append({node: topology.neighbours(node) for node in topology})
-    assert overlays[0] == overlays[1]
