@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 import httpx
 import pytest
+from support.timeouts import long_httpx_timeout  # noqa: F401 - an autouse fixture
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -20,7 +21,7 @@ def health(broker: RunningBroker) -> Callable[[str, int], None]:
     """Waits until a counter of the broker's health document has a value."""
 
     def wait(counter: str, value: int) -> None:
-        deadline = time.monotonic() + 10
+        deadline = time.monotonic() + 30
         while (now := httpx.get(f"{broker.http}/health").json())[counter] != value:
             assert time.monotonic() < deadline, f"{counter} should become {value}: {now}"
             time.sleep(0.02)

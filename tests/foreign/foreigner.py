@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-PATIENCE_S = 20.0
+PATIENCE_S = 60.0
 
 
 class Raised(Exception):

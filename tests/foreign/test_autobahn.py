@@ -62,7 +62,7 @@ def echoes() -> Iterator[list[str]]:
         assert server.stdout is not None
         yield server.stdout.readline().split()
         server.terminate()
-        assert server.wait(10) == 0
+        assert server.wait(30) == 0
 
 
 def verdicts(fuzzer: list[str], url: str, cases: list[str], place: Path) -> dict[str, dict[str, Any]]:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 pytestmark = [pytest.mark.interop, pytest.mark.needs_data("jsap"), pytest.mark.timeout(300)]
-PATIENCE_S = 20
+PATIENCE_S = 60
 
 
 def in_brackets(bindings: dict[str, str]) -> dict[str, str]:

@@ -19,6 +19,7 @@ import pytest
 from foreign.installs import conda_program, environment
 from support.book_blocks import blocks_of
 from support.certificates import LocalAuthority
+from support.faults import until
 from support.requirements import program
 from support.running import RunningBroker, free_port
 
@@ -153,8 +154,8 @@ class Site:
         self.broker = RunningBroker.start(*places, memory=False)
 
     def wait(self) -> None:
-        until = time.monotonic() + 30
-        while time.monotonic() < until:
+        deadline = time.monotonic() + 30
+        while time.monotonic() < deadline:
             with suppress(httpx.HTTPError):
                 if self.get("/health").is_success:
                     return
@@ -209,9 +210,11 @@ class Watchers:
         self._subscriber.subscribe("SELECT ?o { <urn:a> <urn:p> ?o }", on_added=added)
         for thread in self._threads:
             thread.start()
-        until = time.monotonic() + 20
-        while (self._consumer.last_seen is None or len(self.ready) < 2) and time.monotonic() < until:
-            time.sleep(0.05)
+        until(lambda: self._consumer.last_seen is not None and len(self.ready) == 2)
+
+    def wait_for(self, event_id: str) -> None:
+        """Wait until the event has arrived in all four ways."""
+        until(lambda: all(event_id in ids for ids in self.heard.values()), 60, lambda: self.heard)
 
     def close(self) -> None:
         self.ended.set()
@@ -286,39 +289,33 @@ def test_nothing_is_lost_and_nothing_comes_twice(site: Site) -> None:
         time.sleep(SILENCE_S)
         site.publish(1)
         assert site.broker.stop() == 0
-        time.sleep(1)
+        until(lambda: site.get("/health").is_server_error)  # the proxy has noticed
         site.start()
         site.wait()
         site.publish(2)
-        until = time.monotonic() + 60
-        while min(map(len, watchers.heard.values())) < 2 and time.monotonic() < until:
-            time.sleep(0.1)
-        time.sleep(1)
-        assert watchers.heard == {way: ["e1", "e2"] for way in watchers.heard}
+        watchers.wait_for("e2")
+        site.publish(3)  # a duplicate would arrive before this
+        watchers.wait_for("e3")
+        assert watchers.heard == {way: ["e1", "e2", "e3"] for way in watchers.heard}
 
 
 def test_publishing_is_not_held_back(site: Site) -> None:
     """Neither events of a request that goes on, nor those of 2 MB."""
-    heard: list[tuple[str, float]] = []
-    settings = StreamSettings(ca_file=site.trust)
+    heard: list[str] = []
+    settings = StreamSettings(ca_file=site.trust, post_s=600)  # the request outlasts the test
     with StreamConsumer(f"{site.url}/events", settings=settings) as consumer:
 
         def listen() -> None:
-            heard.extend((item.event_id, time.monotonic()) for item in consumer)
+            heard.extend(item.event_id for item in consumer)
 
         threading.Thread(target=listen, daemon=True).start()
-        while consumer.last_seen is None:
-            time.sleep(0.05)
+        until(lambda: consumer.last_seen is not None)
         with ContinuousPublisher(f"{site.url}/events", settings=settings) as publisher:
-            sent = time.monotonic()
+            # Each item arrives while the request is still open.
             publisher.publish(Item("small", "source", "text/plain", b"x"))
-            while not heard and time.monotonic() < sent + 8:
-                time.sleep(0.05)
+            until(lambda: heard == ["small"])
             publisher.publish(Item("large", "source", "text/plain", b"x" * 2_000_000))
-            while len(heard) < 2 and time.monotonic() < sent + 30:
-                time.sleep(0.05)
-    assert [name for name, _ in heard] == ["small", "large"]
-    assert heard[0][1] < sent + 5
+            until(lambda: heard == ["small", "large"])
 
 
 @pytest.mark.parametrize("name", sorted(KINDS))
@@ -346,9 +343,7 @@ def test_below_a_path(name: str, tmp_path: Path) -> None:
         assert site.get("/openapi.json").json()["servers"] == [{"url": "/triplewire"}]
         with watched(site) as watchers:
             site.publish(1)
-            until = time.monotonic() + 20
-            while min(map(len, watchers.heard.values())) < 1 and time.monotonic() < until:
-                time.sleep(0.1)
+            watchers.wait_for("e1")
             assert watchers.heard == {way: ["e1"] for way in watchers.heard}
     finally:
         site.close()

@@ -65,6 +65,14 @@ def values(result: dict[str, Any]) -> list[str]:
     return sorted(row["o"]["value"] for row in result["results"]["bindings"])
 
 
+def notifications_until_x(js: Foreigner, name: str) -> list[dict[str, Any]]:
+    """Collect a subscription's notifications, up to the first that adds the value "x"."""
+    notifications = [js.event(name, "notification")]
+    while values(notifications[-1]["addedResults"]) != ["x"]:
+        notifications.append(js.event(name, "notification"))
+    return notifications
+
+
 def cleared(client: Foreigner) -> Foreigner:
     client.do("update", sparql="CLEAR ALL")
     return client
@@ -141,13 +149,10 @@ def test_sepa_js_goes_on_when_its_token_runs_out(js: Foreigner) -> None:
     js.do("subscribe", name="one", sparql=QUERY, alias="one")
     js.event("one", "subscribed")
     js.event("one", "subscribed")
-    time.sleep(0.5)
     js.do("update", sparql="INSERT DATA { <a> <p> 'x' }")
-    time.sleep(0.5)
-    told = [js.event("one", "notification") for _ in range(js.seen("one", "notification"))]
-    changes = [one for one in told if one["sequence"]]
-    assert {(one["spuid"], *values(one["addedResults"])) for one in changes} == {(told[-1]["spuid"], "x")}
-    assert all(values(one["addedResults"]) == [] for one in told if not one["sequence"])
+    first, *earlier, last = notifications_until_x(js, "one")
+    assert last["spuid"] != first["spuid"]
+    assert all((one["sequence"], values(one["addedResults"])) == (0, []) for one in (first, *earlier))
 
 
 def test_sepa_js_s_subscriptions_go_on_on_one_socket(js: Foreigner, broker: SecuredBroker) -> None:
@@ -159,11 +164,8 @@ def test_sepa_js_s_subscriptions_go_on_on_one_socket(js: Foreigner, broker: Secu
     for name in ("one", "two"):
         assert js.event(name, "subscribed")["alias"] == name
     js.do("update", sparql="INSERT DATA { <a> <p> 'x' }")
-    time.sleep(0.5)
     for name in ("one", "two"):
-        told = [js.event(name, "notification") for _ in range(js.seen(name, "notification"))]
-        assert [one["sequence"] for one in told] == [0, 0, 1]
-        assert values(told[-1]["addedResults"]) == ["x"]
+        assert [one["sequence"] for one in notifications_until_x(js, name)] == [0, 0, 1]
     assert broker.running.log.count("opened from") == opened + 1
 
 

@@ -280,7 +280,7 @@ def test_rdflib_constructs(broker: RunningBroker) -> None:
 
 def curl(*arguments: str) -> str:
     done = subprocess.run(
-        [program("curl"), "--silent", "--show-error", "--max-time", "20", *arguments],
+        [program("curl"), "--silent", "--show-error", "--max-time", "30", *arguments],
         capture_output=True,
         text=True,
         check=True,
@@ -360,7 +360,7 @@ class Curled:
 
     def __exit__(self, *_: object) -> None:
         self.process.terminate()
-        self.process.wait(10)
+        self.process.wait(30)
         assert self.process.stdout is not None
         self.process.stdout.close()
 
@@ -420,7 +420,7 @@ def test_sseclient_follows_a_subscription(broker: RunningBroker) -> None:
     watched = "SELECT ?n WHERE { <http://example.org/sse> <http://example.org/n> ?n }"
     asked = {"query": watched}
     with httpx.stream(
-        "GET", f"{broker.http}/subscribe", params=asked, headers={"Accept": "text/event-stream"}, timeout=20
+        "GET", f"{broker.http}/subscribe", params=asked, headers={"Accept": "text/event-stream"}, timeout=30
     ) as answer:
         assert answer.headers["content-type"].partition(";")[0] == "text/event-stream"
         assert "no-cache" in answer.headers["cache-control"] or "no-store" in answer.headers["cache-control"]

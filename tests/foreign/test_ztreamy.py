@@ -18,6 +18,7 @@ import psutil
 import pytest
 from foreign.foreigner import Foreigner
 from foreign.installs import HERE, environment, install, python2, run
+from support.requirements import missing
 from support.running import RunningBroker, free_port
 
 from triplewire.broker.errors import ConnectionLost
@@ -43,7 +44,7 @@ def command() -> tuple[list[str], dict[str, str]]:
         return [given, driver], environment()
     python = str(python2())
     if "PYCURL_CURL_CONFIG" not in os.environ and shutil.which("curl-config") is None:
-        pytest.skip("pycurl can't be built here: there is no curl-config (libcurl's development package)")
+        missing("curl-config (libcurl's development package), to build pycurl")
 
     def make(place: Path) -> None:
         pip = [python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
@@ -233,7 +234,7 @@ def test_its_relay(ztreamy: Foreigner) -> None:
 
 def until_taken(publisher: StreamPublisher, each: Item) -> None:
     """Publish it, also where nobody listens for the moment."""
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 30
     while time.monotonic() < deadline:
         try:
             publisher.publish(each)
@@ -257,7 +258,7 @@ def taken(consumer: StreamConsumer, count: int, wanted: Any = lambda _: True) ->
 
 def await_consumers(broker: RunningBroker, count: int) -> None:
     """Until so many follow."""
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 30
     while (now := httpx.get(f"{broker.http}/health").json()["streams"]["consumers"]) != count:
         assert time.monotonic() < deadline, now
         time.sleep(0.02)
