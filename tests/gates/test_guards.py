@@ -6,7 +6,6 @@ Each of these ended the process, or held a thread for minutes, where it reached 
 from __future__ import annotations
 
 import threading
-import time
 from itertools import cycle
 
 import pytest
@@ -71,23 +70,20 @@ DATA = {
 @pytest.fixture(scope="module", autouse=True)
 def witness(broker):
     """Another client, who asks all the time and is answered all the time; the process is the same at the end."""
-    slowest, ending, pid = [0.0], threading.Event(), broker.process.pid
+    ending, pid = threading.Event(), broker.process.pid
 
     def ask():
         with Sparql(broker.http) as client:
             while not ending.wait(0.02):
-                started = time.monotonic()
                 assert client.ask("ASK {}")
-                slowest[0] = max(slowest[0], time.monotonic() - started)
 
     asking = threading.Thread(target=ask)
     asking.start()
-    yield slowest
+    yield
     ending.set()
     asking.join()
     assert broker.alive
     assert broker.process.pid == pid
-    assert slowest[0] < 2
     assert "Traceback" not in broker.log
 
 

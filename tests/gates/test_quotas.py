@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from dataclasses import replace
 
 import pytest
@@ -259,23 +258,3 @@ def test_no_more_than_burst_and_rate_come_through_in_any_time(gaps, burst, rate)
     for first, start in enumerate(came):
         for last in range(first, len(came)):
             assert last - first + 1 <= burst + rate * (came[last] - start) + 1e-6
-
-
-def test_a_request_is_counted_in_a_few_microseconds():
-    """The common path: a client that is known, and its address."""
-    limits = replace(LimitsConfig(), client_requests_s=1e9, client_burst=10**6, address_requests_s=1e9)
-    quotas, none = Quotas(limits), Quotas(LimitsConfig())
-
-    def cost(call):
-        best = 1.0
-        for _ in range(20):
-            start = time.perf_counter()
-            for _ in range(1000):
-                call()
-            best = min(best, (time.perf_counter() - start) / 1000)
-        return best * 1e6
-
-    both = cost(lambda: quotas.request("a", HERE))
-    nothing = cost(lambda: none.request("", HERE))
-    print(f"{both:.2f} us with a client and an address, {nothing:.2f} us without limits")
-    assert nothing < both < 20

@@ -8,8 +8,8 @@ from support.secured import SecuredBroker
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):
-    """A broker with few of each; twenty requests at once, then one in two seconds."""
-    settings = ("client_requests_s=0.5", "client_burst=20", "client_subscriptions=2", "client_sockets=1")
+    """A broker with few of each; twenty requests at once, then one in 1,000 seconds."""
+    settings = ("client_requests_s=0.001", "client_burst=20", "client_subscriptions=2", "client_sockets=1")
     directory = tmp_path_factory.mktemp("quotas")
     with SecuredBroker(directory, *(f"limits.{setting}" for setting in settings)) as broker:
         yield broker
@@ -21,11 +21,11 @@ def test_a_client_that_asks_too_often_is_told_when_to_come_back(secured):
     answers = [secured.http.get("/query", params={"query": "ASK {}"}, headers=reader) for _ in range(25)]
     refused = [answer for answer in answers if answer.status_code != 200]
 
-    assert 3 <= len(refused) <= 5
+    assert len(refused) == 5
     assert refused[0].status_code == 429
-    assert refused[0].headers["retry-after"] in {"1", "2"}
+    assert 1 <= int(refused[0].headers["retry-after"]) <= 1000
     assert refused[0].json()["error"] == "too_many_requests"
-    assert "0.5 requests a second (limits.client_requests_s)" in refused[0].json()["error_description"]
+    assert "0.001 requests a second (limits.client_requests_s)" in refused[0].json()["error_description"]
     assert secured.http.get("/query", params={"query": "ASK {}"}, headers=other).status_code == 200
     assert secured.http.get("/health").status_code == 200
 

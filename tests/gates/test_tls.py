@@ -5,13 +5,13 @@ from __future__ import annotations
 import signal
 import socket
 import ssl
-import time
 from urllib.parse import urlsplit
 
 import httpx
 import pytest
 from cryptography.hazmat.primitives import serialization
 from support.certificates import LocalAuthority
+from support.faults import until
 from support.running import RunningBroker
 from support.subscriber import Subscriber
 
@@ -77,7 +77,7 @@ def test_a_key_with_a_password_is_refused(authority):
 
 def test_the_plain_ports_are_there_beside_it(broker, authority):
     """All four speak to the same broker; plain paths and /secure on each."""
-    with httpx.Client(verify=authority.context()) as http:
+    with httpx.Client(verify=authority.context(), timeout=30) as http:
         for number, base in enumerate((broker.http, broker.https)):
             for prefix in ("", "/secure"):
                 text = f"INSERT DATA {{ <a> <p> '{number}{prefix}' }}"
@@ -99,7 +99,7 @@ def test_the_plain_ports_are_there_beside_it(broker, authority):
 
 def test_event_streams_and_graphs_come_over_it(broker, authority):
     """The scheme is that of the URLs that the broker makes."""
-    with httpx.Client(verify=authority.context(), base_url=broker.https) as http:
+    with httpx.Client(verify=authority.context(), base_url=broker.https, timeout=30) as http:
         made = http.post("/rdf-graph-store", content="<a> <b> <c> .", headers={"Content-Type": "text/turtle"})
         assert made.headers["location"].startswith(f"{broker.https}/rdf-graph-store/")
         assert http.get(made.headers["location"]).status_code == 200
@@ -137,7 +137,7 @@ def test_the_certificate_is_read_again_while_connections_live(broker, authority)
     """On SIGHUP; whoever is connected notices nothing, also where no name is told."""
     before = serial(broker.https, authority)
     with (
-        httpx.Client(verify=authority.context(), base_url=broker.https) as http,
+        httpx.Client(verify=authority.context(), base_url=broker.https, timeout=30) as http,
         Subscriber(broker.wss, ssl=authority.context()) as client,
     ):
         client.subscribe(QUERY)
@@ -170,14 +170,11 @@ def test_who_says_nothing_is_let_go(authority, port):
     running = RunningBroker.start(*authority.settings(), "--set", "tls.handshake_s=0.3")
     try:
         place = urlsplit(getattr(running, port))
-        with socket.create_connection((place.hostname, place.port), 5) as silent:
+        with socket.create_connection((place.hostname, place.port), 30) as silent:
             assert silent.recv(100) == b""
     finally:
         assert running.stop() == 0
 
 
 def _wait_for(broker, words):
-    deadline = time.monotonic() + 10
-    while words not in broker.log:
-        assert time.monotonic() < deadline, broker.log[-500:]
-        time.sleep(0.02)
+    until(lambda: words in broker.log, what=lambda: broker.log[-500:])

@@ -127,7 +127,7 @@ async def test_a_body_that_does_not_come(office):
     sent = []
 
     async def receive():
-        await asyncio.sleep(10)
+        await asyncio.Event().wait()
 
     async def send(event):
         sent.append(event)

@@ -81,7 +81,7 @@ async def test_too_many_at_once(office, monkeypatch):
     go = threading.Event()
     monkeypatch.setattr(office.parts.secrets, "matches", lambda *_: go.wait(30))
     waiting = [asyncio.create_task(office.token("nobody", "x", address=f"10.0.0.{n}")) for n in range(102)]
-    await asyncio.wait_for(_full(office.server._trials), 10)
+    await asyncio.wait_for(_full(office.server._trials), 30)
     response = await office.token("nobody", "x")
     assert is_error(response, 429, "too_many_requests")
     assert response.headers["retry-after"] == "1"

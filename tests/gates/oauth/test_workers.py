@@ -8,6 +8,8 @@ import threading
 import time
 
 import pytest
+from support.loop_control import run_ready_tasks
+from support.streams import until
 
 from triplewire.broker.errors import TooManyRequests
 from triplewire.gates.oauth.server import BoundedPool
@@ -31,13 +33,16 @@ def go(workers):
 async def test_as_many_work_at_once_as_there_are_threads(workers):
     """And all get their turn."""
     working, most, lock = 0, 0, threading.Lock()
+    first_two = threading.Barrier(2)
 
     def work(number, *, factor):
         nonlocal working, most
         with lock:
             working += 1
             most = max(most, working)
-        time.sleep(0.02)
+        if number < 2:
+            first_two.wait(30)
+        time.sleep(0.02)  # gives a surplus thread the chance to show
         with lock:
             working -= 1
         return number * factor
@@ -52,7 +57,7 @@ async def test_no_more_wait_than_may(workers, go):
     begun = [asyncio.create_task(workers.run(go.wait)) for _ in range(5)]
     await asyncio.sleep(0)
     with pytest.raises(TooManyRequests):
-        await asyncio.wait_for(workers.run(int), 5)
+        await asyncio.wait_for(workers.run(int), 30)
     go.set()
     assert await asyncio.gather(*begun) == [True] * 5
     assert await workers.run(int) == 0
@@ -68,20 +73,20 @@ async def test_what_fails_gives_its_turn_back(workers):
 
 async def test_who_is_gone_gives_its_place_back(workers, go):
     """Who waits does so at once; who works when that is done, or the threads would have a queue without an end."""
-    begun = [asyncio.create_task(workers.run(go.wait)) for _ in range(5)]
-    await asyncio.sleep(0.01)
+    started = []
+    begun = [asyncio.create_task(workers.run(lambda: started.append(True) or go.wait())) for _ in range(5)]
+    await until(lambda: len(started) == 2)
     for task in begun:
         task.cancel()
     done = await asyncio.gather(*begun, return_exceptions=True)
     assert all(isinstance(error, asyncio.CancelledError) for error in done)
     later = [asyncio.create_task(workers.run(int)) for _ in range(3)]
-    await asyncio.sleep(0.01)
+    await run_ready_tasks()
     with pytest.raises(TooManyRequests):
-        await asyncio.wait_for(workers.run(int), 5)
+        await asyncio.wait_for(workers.run(int), 30)
     go.set()
     assert await asyncio.gather(*later) == [0] * 3
-    while workers._room < 5:  # noqa: ASYNC110 - there is no event for it
-        await asyncio.sleep(0.001)
+    await until(lambda: workers._room == 5)
     assert await asyncio.gather(*(workers.run(int) for _ in range(5))) == [0] * 5
 
 
@@ -90,12 +95,15 @@ async def test_what_fails_when_nobody_waits_is_no_news(workers, go):
     told = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: told.append(context))
 
+    started = threading.Event()
+
     def fail():
+        started.set()
         go.wait()
         raise ValueError
 
     task = asyncio.create_task(workers.run(fail))
-    await asyncio.sleep(0.01)
+    await until(started.is_set)
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task

@@ -9,6 +9,7 @@ from urllib.parse import quote
 import httpx
 import psutil
 import pytest
+from support.faults import until
 from support.raw import Raw
 from support.sparql import Sparql
 
@@ -20,20 +21,23 @@ MANY = (
     f"SELECT * {{ {' '.join(f'VALUES ?{name} {{ {DIGITS} }}' for name in 'abcde')} VALUES ?f {{ 0 1 2 }} }}"
 )
 REQUEST = f"GET /query?query={quote(MANY)} HTTP/1.1\r\nHost: x\r\n"
+# 30 million rows: no test waits long enough for the end of this result.
+ENDLESS = MANY.removesuffix("}") + f"VALUES ?g {{ {DIGITS} }} VALUES ?h {{ {DIGITS} }} }}"
+ENDLESS_REQUEST = f"GET /query?query={quote(ENDLESS)} HTTP/1.1\r\nHost: x\r\n"
 MEGABYTE = 1024 * 1024
 
 
 @pytest.fixture(scope="module")
+def broker(broker_with):
+    """A broker whose own time limits never end a query of these tests."""
+    return broker_with("limits.query_s=600", "limits.send_s=600")
+
+
+@pytest.fixture(scope="module")
 def hasty(broker_with):
-    """A client of a broker that gives a query, and a reader, half a second."""
-    with Sparql(broker_with("limits.query_s=0.5", "limits.send_s=0.5", "scheduler.readers=1").http) as client:
+    """A client of a broker that gives a query half a second."""
+    with Sparql(broker_with("limits.query_s=0.5", "scheduler.readers=1").http) as client:
         yield client
-
-
-def read_slowly(parts):
-    """Take one after the other, with a rest between."""
-    for _ in parts:
-        time.sleep(0.001)
 
 
 def test_a_slow_reader_does_not_fill_the_memory(broker, sparql):
@@ -100,13 +104,13 @@ def test_large_graphs_go_out_as_they_come_too(sparql):
 
 @pytest.mark.parametrize("headers", ["", "Accept-Encoding: gzip\r\n", "Accept: text/csv\r\n"])
 def test_a_client_that_leaves_frees_the_reader_thread(broker, sparql, headers):
-    """Within two seconds, and the next takes its place."""
+    """The next client takes its place."""
     with Raw(broker.http) as raw:
-        raw.send(REQUEST, headers, "\r\n")
+        raw.send(ENDLESS_REQUEST, headers, "\r\n")
         assert raw.line() == b"HTTP/1.1 200 OK\r\n"
         sparql.wait_for_health(reading=1)
 
-    sparql.wait_for_health(within_s=2, reading=0)
+    sparql.wait_for_health(reading=0)
     assert sparql.ask("ASK {}")
 
 
@@ -117,13 +121,12 @@ def test_clients_that_do_not_read_do_not_keep_others_from_asking(broker, sparql)
         raw.send(REQUEST, "\r\n")
         assert raw.line() == b"HTTP/1.1 200 OK\r\n"
 
-    started = time.monotonic()
     assert sparql.ask("ASK {}")
     sparql.update("INSERT DATA { <http://ex/s> <http://ex/p> 1 }")
-    assert time.monotonic() - started < 2
+    assert sparql.health()["reading"] == 3
     for raw in waiting:
         raw.close()
-    sparql.wait_for_health(within_s=2, reading=0)
+    sparql.wait_for_health(reading=0)
 
 
 def test_a_head_has_no_body_to_wait_for(sparql):
@@ -132,15 +135,16 @@ def test_a_head_has_no_body_to_wait_for(sparql):
 
     assert (head.status_code, head.content) == (200, b"")
     assert sparql.ask("ASK {}")
-    sparql.wait_for_health(within_s=5, reading=0)
+    sparql.wait_for_health(reading=0)
 
 
-def test_a_reader_that_takes_nothing_is_cut(hasty):
+def test_a_reader_that_takes_nothing_is_cut(broker_with):
     """limits.send_s; what was sent does not look like a whole answer."""
-    with Raw(str(hasty.http.base_url)) as raw:
+    broker = broker_with("limits.query_s=600", "limits.send_s=0.5")
+    with Raw(broker.http) as raw, Sparql(broker.http) as sparql:
         raw.send(REQUEST, "\r\n")
-        hasty.wait_for_health(within_s=5, reading=1)
-        hasty.wait_for_health(within_s=5, reading=0)
+        assert raw.line() == b"HTTP/1.1 200 OK\r\n"
+        sparql.wait_for_health(reading=0)
         with pytest.raises(ConnectionResetError):
             raw.rest()
 
@@ -148,22 +152,32 @@ def test_a_reader_that_takes_nothing_is_cut(hasty):
 @pytest.mark.parametrize("version", ["1.0", "1.1"])
 def test_an_answer_that_is_cut_does_not_look_whole(hasty, version):
     """A reset: for HTTP/1.0 a plain end of the connection would be the end of the answer."""
-    with Raw(str(hasty.http.base_url)) as raw:
-        raw.send(REQUEST.replace("1.1", version), "\r\n")
-        with pytest.raises(ConnectionResetError):
-            read_slowly(iter(raw.line, b""))
+
+    def is_cut_after_the_head():
+        with Raw(str(hasty.http.base_url)) as raw:
+            raw.send(ENDLESS_REQUEST.replace("1.1", version), "\r\n")
+            if b" 504 " in raw.line():  # the limit was reached before the first row
+                return False
+            with pytest.raises(ConnectionResetError):
+                raw.rest()
+            return True
+
+    until(is_cut_after_the_head)
 
 
 def test_an_answer_that_takes_too_long_is_cut(hasty):
     """limits.query_s; chunks without an end are an error to every client."""
-    with (
-        hasty.http.stream("POST", "/query", data={"query": MANY}) as response,
-        pytest.raises((httpx.RemoteProtocolError, httpx.ReadError)),
-    ):
-        read_slowly(response.iter_raw(65536))
 
-    assert response.status_code == 200
-    hasty.wait_for_health(within_s=2, reading=0)
+    def is_cut_after_the_head():
+        with hasty.http.stream("POST", "/query", data={"query": ENDLESS}) as response:
+            if response.status_code == 504:  # the limit was reached before the first row
+                return False
+            with pytest.raises((httpx.RemoteProtocolError, httpx.ReadError)):
+                response.read()
+            return response.status_code == 200
+
+    until(is_cut_after_the_head)
+    hasty.wait_for_health(reading=0)
 
 
 def test_a_query_that_ran_too_long_is_told_so(hasty):

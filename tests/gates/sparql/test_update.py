@@ -174,10 +174,10 @@ def test_relative_iris_resolve_as_in_queries(sparql):
 def test_the_answer_carries_the_quads_when_asked(broker, asked):
     """Exactly what was added and removed, in the shape of SEPA's engine; what was so already is not there."""
     url = f"{broker.http}/update"
-    httpx.post(url, data={"update": "DROP ALL ; INSERT DATA { <urn:a> <urn:p> 1 }"})
+    httpx.post(url, data={"update": "DROP ALL ; INSERT DATA { <urn:a> <urn:p> 1 }"}, timeout=30)
     text = "DELETE DATA { <urn:a> <urn:p> 1, 5 } ; INSERT DATA { GRAPH <urn:g> { <urn:a> <urn:p> 2 } }"
     headers = {"Content-Type": "application/sparql-update", **asked.get("headers", {})}
-    found = httpx.post(url, content=text, params=asked.get("params"), headers=headers).json()
+    found = httpx.post(url, content=text, params=asked.get("params"), headers=headers, timeout=30).json()
     (added,), (removed,) = found["quads"]["added"], found["quads"]["removed"]
     assert added["graph"] == {"type": "uri", "value": "urn:g"}
     assert added["object"]["value"] == "2"
@@ -191,7 +191,9 @@ def test_the_answer_carries_their_numbers_alone(broker):
     update = "DELETE { ?s ?p ?o } INSERT { <http://ex/n> <http://ex/p> 1 , 2 } WHERE { ?s ?p ?o }"
     params = {"quads": "count"}
     counts = [
-        httpx.post(f"{broker.http}/update", params=params, data={"update": update}).json()["quads"]
+        httpx.post(f"{broker.http}/update", params=params, data={"update": update}, timeout=30).json()[
+            "quads"
+        ]
         for _ in range(2)
     ]
     assert counts == [{"added": 2, "removed": 1}, {"added": 0, "removed": 0}]
@@ -199,13 +201,15 @@ def test_the_answer_carries_their_numbers_alone(broker):
 
 def test_the_answer_has_no_quads_unasked(broker):
     """A load of a million triples is not sent back."""
-    found = httpx.post(f"{broker.http}/update", data={"update": "INSERT DATA { <urn:a> <urn:p> 3 }"}).json()
+    found = httpx.post(
+        f"{broker.http}/update", data={"update": "INSERT DATA { <urn:a> <urn:p> 3 }"}, timeout=30
+    ).json()
     assert "quads" not in found
 
 
 def keyed(broker, text, key):
     headers = {"Content-Type": UPDATE, "Idempotency-Key": key}
-    return httpx.post(f"{broker.http}/update", content=text, headers=headers)
+    return httpx.post(f"{broker.http}/update", content=text, headers=headers, timeout=30)
 
 
 def test_an_update_with_a_key_is_carried_out_once(broker, sparql):

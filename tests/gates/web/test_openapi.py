@@ -85,6 +85,6 @@ def test_one_path_for_both_takes_both():
 
 def test_the_broker_serves_it(broker):
     """At /openapi.json."""
-    found = httpx.get(f"{broker.http}/openapi.json", trust_env=False).json()
+    found = httpx.get(f"{broker.http}/openapi.json", trust_env=False, timeout=30).json()
 
     assert {"/query", "/update", "/sparql", "/rdf-graph-store", "/health"} <= set(found["paths"])
