@@ -15,7 +15,7 @@ import pytest
 from support import preloaded
 from support.archives import archived, broker_at, fill, told
 from support.histories import QUICK
-from support.spark import shared_session
+from support.spark import shared_session, write_worker_launcher
 
 pytestmark = pytest.mark.slow
 
@@ -58,10 +58,11 @@ def caught_up(data, out):
 
 
 @pytest.mark.timeout(900)
-def test_killed_in_the_middle(tmp_path, tmp_path_factory, running):
+def test_killed_in_the_middle(tmp_path, tmp_path_factory, running, monkeypatch):
     """At any moment of its writing, while the broker goes on; then it catches up, and ends when asked."""
     from triplewire.clients.historic.archive.archive import Archive
 
+    monkeypatch.setenv("PYSPARK_PYTHON", write_worker_launcher(tmp_path))
     data, out = tmp_path / "data", tmp_path / "out"
     chance = random.Random(7)
     with broker_at(data) as broker:

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import shlex
+import sys
 from typing import TYPE_CHECKING
 
+import pytest
+
 if TYPE_CHECKING:
-    import pytest
+    from pathlib import Path
+
     from pyspark.sql import SparkSession
 
 # For jobs of a few rows, Java's optimizing compiler costs more than it saves.
@@ -21,6 +26,18 @@ SMALL_JOBS = {
 _session: SparkSession | None = None
 
 
+def write_worker_launcher(folder: Path) -> str:
+    """Write a script for PYSPARK_PYTHON that starts Spark's Python workers twice as fast, and return its path.
+
+    Spark puts a zip file of PySpark's sources on PYTHONPATH, which each worker compiles again. Without it, workers import the
+    installed package. Spark gives a streaming worker a fixed ten seconds to start, which a busy machine can exceed.
+    """
+    launcher = folder / "worker-python"
+    launcher.write_text(f'#!/bin/sh\nunset PYTHONPATH\nexec {shlex.quote(sys.executable)} "$@"\n')
+    launcher.chmod(0o755)
+    return str(launcher)
+
+
 def shared_session(tmp_path_factory: pytest.TempPathFactory) -> SparkSession:
     """Return the session of this process, and start it on the first call.
 
@@ -34,12 +51,12 @@ def shared_session(tmp_path_factory: pytest.TempPathFactory) -> SparkSession:
         folder = tmp_path_factory.mktemp("spark")
         settings = {
             **SMALL_JOBS,
-            # This session lives long enough for the optimizing compiler to pay off.
-            "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=4",
             "spark.local.dir": str(folder),
             "spark.sql.warehouse.dir": str(folder / "tables"),
             "spark.sql.adaptive.coalescePartitions.enabled": "false",
             "spark.sql.maxPlanStringLength": "1000000",  # some tests read plans
         }
-        _session = spark_session("local[2]", "tests", settings, is_short=True)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("PYSPARK_PYTHON", write_worker_launcher(folder))
+            _session = spark_session("local[2]", "tests", settings, is_short=True)
     return _session
