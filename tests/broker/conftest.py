@@ -13,7 +13,16 @@ from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import Subscriptions
 
 
-@pytest.fixture(params=["memory", "journal", "disk", "memory-process", "disk-process", "endpoint"])
+@pytest.fixture(
+    params=[
+        "memory",
+        "journal",
+        pytest.param("disk", marks=pytest.mark.slow),
+        "memory-process",
+        pytest.param("disk-process", marks=pytest.mark.slow),
+        "endpoint",
+    ]
+)
 def any_store(request, tmp_path):
     """A store of each kind, with a few triples in three graphs."""
     if request.param == "endpoint":
@@ -45,7 +54,7 @@ def stub():
 @pytest.fixture
 def stub_store(stub):
     """A store behind it."""
-    one = remote(f"{stub.url}/q?key=1", f"{stub.url}/u", endpoint_timeout_s=5.0)
+    one = remote(f"{stub.url}/q?key=1", f"{stub.url}/u", endpoint_timeout_s=30.0)
     yield one
     one.close()
 

@@ -62,7 +62,7 @@ class Collector:
     def named(self, name: str) -> list[Any]:
         return [span for span in self.spans if span.name == name]
 
-    def wait(self, count: int, name: str = "update", within_s: float = 15.0) -> list[Any]:
+    def wait(self, count: int, name: str = "update", within_s: float = 60.0) -> list[Any]:
         """As many spans of this name, when they have come."""
         deadline = time.monotonic() + within_s
         while len(self.named(name)) < count:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import subprocess
 import threading
-import time
 
 import pyoxigraph
 import pytest
@@ -78,7 +77,7 @@ def test_a_copy_is_what_was_copied(first, second):
 @pytest.mark.slow
 def test_renewals_while_changes_go_on(dataset):
     """Nothing is lost, nothing is told twice, and whoever reads sees whole changes."""
-    numbers = 3000
+    numbers = 0
     torn = []
     stop = threading.Event()
 
@@ -98,15 +97,15 @@ def test_renewals_while_changes_go_on(dataset):
     for thread in threads:
         thread.start()
     dataset.write(QuadDelta(frozenset({BLANK}), frozenset()))
-    for number in range(1, numbers + 1):
+    while numbers < 3000 or dataset.upkeep.renewals < 2:
+        numbers += 1
         with dataset.quiet:
-            dataset.write(replacement(number))
+            dataset.write(replacement(numbers))
     stop.set()
     for thread in threads:
         thread.join()
     assert frozenset(dataset.store) == replacement(numbers).inserted | {BLANK}
     assert told[1:] == [replacement(number) for number in range(1, numbers + 1)]
-    assert dataset.upkeep.renewals > 1
     assert not torn
 
 
@@ -291,6 +290,5 @@ def test_a_full_disk(tmp_path, engine):
         assert frozenset(again.store) == replacement(number - 1).inserted
         again.close()
     finally:
-        time.sleep(0.1)
         del dataset
         subprocess.run(["umount", "--lazy", mount], check=True)

@@ -7,6 +7,7 @@ import shutil
 import threading
 import time
 from pathlib import Path
+from unittest.mock import Mock, patch
 
 import pyoxigraph
 import pytest
@@ -76,13 +77,11 @@ def test_it_waits_for_the_record_on_its_way(journal, monkeypatch):
     for end in (journal.settle, journal.undo_last):
         journal.append(replacement(2), "", 0)
         write_delta(store, replacement(2))
-        timer = threading.Timer(0.05, end)
-        timer.start()
-        began = time.monotonic()
-        manifest = checkpoint(journal, store, CONFIG, 0).manifest
-        assert time.monotonic() - began >= 0.04
+        sleep = Mock(side_effect=lambda _, end=end: end())
+        with patch.object(snapshot_writer, "time", Mock(wraps=time, sleep=sleep)):
+            manifest = checkpoint(journal, store, CONFIG, 0).manifest
+        sleep.assert_called_once()
         assert manifest.until == journal.last_sequence
-        timer.join()
     record(journal, [replacement(3)], store)
     monkeypatch.setattr(snapshot_writer, "_SETTLE_S", 0.01)
     journal.append(replacement(4), "", 0)

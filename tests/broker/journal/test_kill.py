@@ -53,7 +53,7 @@ def killed(directory, seconds):
         [sys.executable, "-c", f"import sys; sys.path += {paths!r}\n{CHILD}", str(directory)],
         stdout=subprocess.PIPE,
     )
-    first = child.stdout.readline()
+    first = b"".join(child.stdout.readline() for _ in range(51))  # progress even on a busy machine
     timer = threading.Timer(seconds, child.kill)
     timer.start()
     rest, _ = child.communicate()

@@ -126,7 +126,7 @@ def test_a_short_answer_that_breaks_off(stub, stub_store, way):
 def test_an_endpoint_that_never_answers(stub):
     """Is given up after store.endpoint_timeout_s."""
     release = threading.Event()
-    stub.server.RequestHandlerClass.handle_any = lambda _: release.wait(5)
+    stub.server.RequestHandlerClass.handle_any = lambda _: release.wait(60)
     stub.server.RequestHandlerClass.do_POST = stub.server.RequestHandlerClass.handle_any
     store = remote(stub.url, stub.url, endpoint_timeout_s=0.2)
     with pytest.raises(EndpointError, match="Timeout"):

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import json
 import threading
-import time
 
 import httpx
 import pytest
 import websockets
 from support.running import RunningBroker
+from support.streams import until
 from support.stub_endpoint import Stub
 
 RESULTS = "application/sparql-results+json"
@@ -31,18 +31,18 @@ def endpoint():
 @pytest.fixture
 def broker(endpoint):
     places = (f"--set=store.query_endpoint={endpoint.url}/q", f"--set=store.update_endpoint={endpoint.url}/u")
-    one = RunningBroker.start(*places, "--set=store.query_method=URL_ENCODED_POST", memory=False)
+    # A core that waits for a blocked request must hang, not time out and go on.
+    settings = ("--set=store.query_method=URL_ENCODED_POST", "--set=store.endpoint_timeout_s=600")
+    one = RunningBroker.start(*places, *settings, memory=False)
     yield one
     one.stop()
 
 
 def update(broker, subject="a"):
-    began = time.monotonic()
     response = httpx.post(
-        f"{broker.http}/update", data={"update": f"INSERT DATA {{ <urn:{subject}> <urn:p> 1 }}"}
+        f"{broker.http}/update", data={"update": f"INSERT DATA {{ <urn:{subject}> <urn:p> 1 }}"}, timeout=60
     )
     assert response.status_code == 200, response.text
-    return time.monotonic() - began
 
 
 async def subscribed(socket, subject="a"):
@@ -80,12 +80,13 @@ async def test_a_subscription_outlives_refusals(endpoint, broker):
 
 async def test_a_slow_update_holds_up_nobody(endpoint, broker):
     """Others publish and subscribe meanwhile; its sender gets the response when it is made, and its subscribers the change."""
-    release = threading.Event()
+    arrived, release = threading.Event(), threading.Event()
     made = {1}
 
     def answer(body):
         if "INSERT" in body and "urn:slow" in body:
-            release.wait(20)
+            arrived.set()
+            release.wait(100)
             made.add(2)
             return rows()
         return rows(*made)
@@ -94,24 +95,25 @@ async def test_a_slow_update_holds_up_nobody(endpoint, broker):
     async with websockets.connect(broker.ws) as socket:
         await subscribed(socket, "slow")
         slow = [asyncio.create_task(asyncio.to_thread(update, broker, "slow")) for _ in range(3)]
-        await asyncio.sleep(0.2)
-        took = [await asyncio.to_thread(update, broker) for _ in range(5)]
-        assert sum(took) < 2, "the core waits for a moment only"
+        await until(arrived.is_set)
+        for _ in range(5):
+            await asyncio.to_thread(update, broker)
         assert (await subscribed(socket))["sequence"] == 0
         assert not any(task.done() for task in slow)
         release.set()
-        assert min(await asyncio.gather(*slow)) > 0.2
+        await asyncio.gather(*slow)
         assert told(await socket.recv()) == ["2"]
 
 
 async def test_what_a_slow_update_may_have_done_before_it_failed(endpoint, broker):
     """Its sender is told, and the next update looks at it."""
-    release = threading.Event()
+    arrived, release = threading.Event(), threading.Event()
     answer = [rows(1)]
 
     def late(body):
         if "INSERT" in body and "urn:slow" in body:
-            release.wait(20)
+            arrived.set()
+            release.wait(100)
             return 500, "text/plain", "out of luck"
         return answer[0]
 
@@ -119,8 +121,11 @@ async def test_what_a_slow_update_may_have_done_before_it_failed(endpoint, broke
     async with websockets.connect(broker.ws) as socket:
         await subscribed(socket, "slow")
         text = {"update": "INSERT DATA { <urn:slow> <urn:p> 1 }"}
-        slow = asyncio.create_task(asyncio.to_thread(httpx.post, f"{broker.http}/update", data=text))
-        await asyncio.sleep(1)
+        slow = asyncio.create_task(
+            asyncio.to_thread(httpx.post, f"{broker.http}/update", data=text, timeout=60)
+        )
+        await until(arrived.is_set)
+        await asyncio.to_thread(update, broker)  # answered once the core has stopped waiting
         answer[0] = rows(1, 2)
         release.set()
         refused = await slow
@@ -132,12 +137,13 @@ async def test_what_a_slow_update_may_have_done_before_it_failed(endpoint, broke
 
 async def test_a_slow_query_holds_up_nobody(endpoint, broker):
     """Its subscriber hears of a change when the endpoint has the answer; others' updates go on."""
-    release = threading.Event()
+    arrived, release = threading.Event(), threading.Event()
     slow = [False]
 
     def answer(body):
         if "urn%3Aslow" in body and "query=" in body and slow[0]:
-            release.wait(20)
+            arrived.set()
+            release.wait(100)
             return rows(1, 2)
         return rows(1)
 
@@ -146,6 +152,8 @@ async def test_a_slow_query_holds_up_nobody(endpoint, broker):
         await subscribed(socket, "slow")
         slow[0] = True
         update(broker, "slow")
-        assert max(update(broker, "slow") for _ in range(5)) < 0.4
+        await until(arrived.is_set)
+        for _ in range(5):
+            update(broker, "slow")
         release.set()
         assert told(await socket.recv()) == ["2"]

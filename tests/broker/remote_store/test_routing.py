@@ -188,7 +188,7 @@ def test_too_many_solutions_are_not_looked_at(connect):
 
 def test_what_a_failed_update_may_have_changed_is_looked_at_with_the_next(stub):
     """It may have been carried out after all; beyond the limit everything is looked at."""
-    store, core = remote_core(f"{stub.url}/q", f"{stub.url}/u", endpoint_unsettled=2, endpoint_timeout_s=5.0)
+    store, core = remote_core(f"{stub.url}/q", f"{stub.url}/u", endpoint_unsettled=2)
     for name in "abc":
         held(core, f"SELECT ?x {{ <urn:{name}> <urn:p> ?x }}")
     rows, asked = stub.answer, counted(store)
@@ -214,9 +214,7 @@ def test_what_a_failed_update_may_have_changed_is_looked_at_with_the_next(stub):
 
 def test_a_question_that_fails_leaves_what_the_text_tells(stub):
     """The update itself will tell what is wrong."""
-    store, core = remote_core(
-        f"{stub.url}/q", f"{stub.url}/u", endpoint_evaluations=0, endpoint_timeout_s=5.0
-    )
+    store, core = remote_core(f"{stub.url}/q", f"{stub.url}/u", endpoint_evaluations=0)
     held(core, "SELECT ?x { <urn:a> <urn:p> ?x }")
     first = json.loads(stub.answer[2])
     asked = counted(store)

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import time
-import timeit
 
 import pytest
 from support.authorities import ISSUER, World
@@ -201,15 +199,6 @@ async def test_no_token_is_kept(world):
     shown = repr(world.guarded._known) + repr(access)
     assert all(part not in shown for part in token.split("."))
     assert access.rights == ALL
-
-
-async def test_a_look_up_costs_little(world):
-    """It is made at every request: 1.2 us where this was written; ten times that is a mistake."""
-    token = issue(world)
-    await world.guarded.access(token)
-    raw = token.encode()
-    look_up = timeit.Timer(lambda: world.guarded.known(raw.decode()), timer=time.thread_time)
-    assert min(look_up.repeat(number=2000, repeat=5)) / 2000 < 12e-6
 
 
 def test_somebodys_tokens_must_be_good(world):

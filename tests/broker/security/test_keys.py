@@ -7,7 +7,6 @@ import os
 import subprocess
 import sys
 import threading
-import time
 
 import pytest
 from support.authorities import Clock
@@ -239,10 +238,10 @@ def test_brokers_that_start_at_once_share_one_key(tmp_path):
     assert said == {path.stem.partition("-")[2]}
 
 
-def test_signing_and_checking_on_two_threads(tmp_path):
+def test_signing_and_checking_on_two_threads(tmp_path, clock):
     """While keys come and go no token's key is missed, and no new key is lost."""
-    keys = Keys(tmp_path, SecurityConfig(algorithm="ES256", key_s=0.02, token_s=0.5))
-    missed, done = [], threading.Event()
+    keys = keys_in(tmp_path, clock, key_s=100.0, token_s=300.0)
+    missed, done, checked = [], threading.Event(), threading.Event()
 
     def checks():
         while not done.is_set():
@@ -250,12 +249,15 @@ def test_signing_and_checking_on_two_threads(tmp_path):
             kid = keys.current.kid
             if keys.find(kid) is None:
                 missed.append(kid)
+            checked.set()
 
-    checking = threading.Thread(target=checks)
+    checking = threading.Thread(target=checks, daemon=True)
     checking.start()
     seen = []
-    ends = time.monotonic() + 1.5
-    while time.monotonic() < ends:
+    for _ in range(60):
+        checked.clear()
+        assert checked.wait(30)  # no key expires in the middle of a check
+        clock.now += 101
         key = keys.current
         if not seen or seen[-1] is not key:
             seen.append(key)

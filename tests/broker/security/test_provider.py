@@ -71,11 +71,12 @@ def judge(clock):
 
 async def test_a_token_of_the_provider(provider):
     """By discovery, its key, and what it says."""
-    claims = await Provider(SecurityConfig(provider=provider.issuer)).judge(
+    before = int(time.time())
+    claims = await Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)).judge(
         Jws.parse(provider.token("query openid"))
     )
     assert (claims.issuer, claims.client, claims.scopes) == (provider.issuer, "app", {Scope.QUERY})
-    assert abs(claims.issued_at - time.time()) < 10
+    assert before <= claims.issued_at <= time.time()
     assert claims.jti
 
 
@@ -89,7 +90,12 @@ async def test_the_whole_authority(provider, tmp_path):
     world = World(tmp_path / "security")
     world.clock.now = time.time()
     ours = Permissions(path)
-    guarded = Guarded(world.tokens, ours, world.revoked, Provider(SecurityConfig(provider=provider.issuer)))
+    guarded = Guarded(
+        world.tokens,
+        ours,
+        world.revoked,
+        Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)),
+    )
     token = provider.token("query subscribe")
     access = await guarded.access(token)
     assert (access.client, access.scopes) == ("app", {Scope.QUERY})
@@ -107,14 +113,14 @@ async def test_the_whole_authority(provider, tmp_path):
 async def test_a_provider_that_knows_nothing_of_our_scopes(provider):
     """The permissions decide alone."""
     token = provider.token("openid profile")
-    judge = Provider(SecurityConfig(provider=provider.issuer))
+    judge = Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0))
     assert (await judge.judge(Jws.parse(token))).scopes is None
 
 
 async def test_a_rotation_of_its_key(provider):
     """Tokens of the new key are good after a fetch, those of the old one no more."""
     keys_clock = Clock()
-    config = SecurityConfig(provider=provider.issuer)
+    config = SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)
     judge = Provider(config, keys=ProviderKeys(config, keys_clock))
     old = provider.token()
     await judge.judge(Jws.parse(old))
@@ -167,7 +173,10 @@ async def test_a_stranger_s_issuer(provider, tmp_path):
     """It is judged as a token of ours, and is none; nothing is fetched for it."""
     world = World(tmp_path)
     guarded = Guarded(
-        world.tokens, world.permissions, world.revoked, Provider(SecurityConfig(provider=provider.issuer))
+        world.tokens,
+        world.permissions,
+        world.revoked,
+        Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)),
     )
     asked = provider.asked(JWKS)
     payload = json.dumps(world.claims(iss="https://evil.example")).encode()
@@ -379,6 +388,8 @@ async def test_nothing_of_a_token_is_logged(provider, caplog):
     """Not even while its key is fetched."""
     token = provider.token()
     with caplog.at_level(logging.DEBUG):
-        await Provider(SecurityConfig(provider=provider.issuer)).judge(Jws.parse(token))
+        await Provider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)).judge(
+            Jws.parse(token)
+        )
     assert caplog.text
     assert all(part not in caplog.text for part in token.split("."))

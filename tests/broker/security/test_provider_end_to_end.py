@@ -17,7 +17,7 @@ def settings(*pairs):
 
 def status_of(broker, token, path="/query", **form):
     headers = {"Authorization": f"Bearer {token}"} if token else {}
-    return httpx.post(f"{broker.http}{path}", data=form or ASK, headers=headers).status_code
+    return httpx.post(f"{broker.http}{path}", data=form or ASK, headers=headers, timeout=60).status_code
 
 
 @pytest.fixture
@@ -48,7 +48,7 @@ def test_a_second_broker_is_a_provider(tmp_path, port):
         )
     )
     try:
-        with httpx.Client(base_url=issuer, verify=authority.context()) as http:
+        with httpx.Client(timeout=60, base_url=issuer, verify=authority.context()) as http:
             register = {"register": {"client_identity": "c", "grant_types": ["client_credentials"]}}
             credentials = http.post("/oauth/register", json=register).json()["credentials"]
             token = http.post(

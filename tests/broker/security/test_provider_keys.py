@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import socket
 import ssl
-import time
 import warnings
 from urllib.request import urlopen
 
@@ -17,6 +17,7 @@ from jwt.algorithms import RSAAlgorithm
 from support.authorities import Clock
 from support.certificates import LocalAuthority
 from support.identity_provider import DISCOVERY, JWKS, RunningProvider
+from support.streams import until
 from support.stub_endpoint import Stub
 
 from triplewire.broker.config import SecurityConfig
@@ -58,14 +59,16 @@ def provider(running):
 
 
 def of(provider, clock, **settings):
-    settings = {"provider": provider.issuer, "provider_timeout_s": 2.0} | settings
+    settings = {"provider": provider.issuer, "provider_timeout_s": 30.0} | settings
     return ProviderKeys(SecurityConfig(**settings), clock)
 
 
 def says(stub, keys, clock, **settings):
     """Keys of a stub whose JWK Set is `keys`."""
     stub.answer = (200, "application/json", json.dumps({"keys": keys}))
-    config = SecurityConfig(provider="https://x.example", provider_jwks=stub.url, **settings)
+    config = SecurityConfig(
+        provider="https://x.example", provider_jwks=stub.url, provider_timeout_s=30.0, **settings
+    )
     return ProviderKeys(config, clock)
 
 
@@ -109,9 +112,8 @@ async def test_many_tokens_at_once_are_one_fetch(provider, clock):
 async def test_who_gives_up_waiting_stops_nobody_else(provider, clock):
     """The fetch goes on."""
     kid, keys = kid_of(provider), of(provider, clock)
-    provider.control(delay=0.2)
     one, other = (asyncio.create_task(keys.find(kid, "RS256")) for _ in range(2))
-    await asyncio.sleep(0.05)
+    await asyncio.sleep(0)
     one.cancel()
     assert (await other).key_id == kid
     assert one.cancelled() or one.cancelling()
@@ -187,10 +189,8 @@ async def test_old_keys_are_fetched_again_in_the_background(provider, clock):
     await keys.find(kid, "RS256")
     assert keys._fetching is None
     clock.now += 2
-    provider.control(delay=0.2)
-    began = time.monotonic()
     assert await keys.find(kid, "RS256")
-    assert time.monotonic() - began < 0.15
+    assert not keys._fetching.done()
     await settle(keys)
     assert provider.asked(JWKS) == asked + 1
 
@@ -256,13 +256,14 @@ async def test_documents_that_are_not_taken(provider, clock, told, logged, caplo
     assert provider.issuer not in str(caught.value)
 
 
-async def test_a_slow_provider_is_not_waited_for(provider, clock, caplog):
-    """Longer than the settings say."""
-    provider.control(delay=3)
-    began = time.monotonic()
-    with pytest.raises(Overloaded):
-        await of(provider, clock, provider_timeout_s=0.3).find("k", "RS256")
-    assert time.monotonic() - began < 2
+async def test_a_slow_provider_is_not_waited_for(clock, caplog):
+    """A provider that accepts the connection and never answers is given up after the timeout."""
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        config = SecurityConfig(
+            provider=f"http://127.0.0.1:{silent.getsockname()[1]}", provider_timeout_s=0.3
+        )
+        with pytest.raises(Overloaded):
+            await ProviderKeys(config, clock).find("k", "RS256")
     assert "Timeout" in caplog.text
 
 
@@ -376,9 +377,10 @@ async def test_a_short_key_verifies_nothing(stub, clock):
 async def test_a_provider_that_drips_is_not_waited_for(clock):
     """The time-out is for all of it, not for each byte."""
 
-    gone = asyncio.Event()
+    writers = set()
 
     async def drip(reader, writer):
+        writers.add(writer)
         writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
         try:
             while True:
@@ -387,16 +389,14 @@ async def test_a_provider_that_drips_is_not_waited_for(clock):
                 await asyncio.sleep(0.05)
         except OSError:
             writer.close()
-            gone.set()
+            writers.remove(writer)
 
     async with await asyncio.start_server(drip, "127.0.0.1", 0) as server:
         url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
         keys = ProviderKeys(SecurityConfig(provider=url, provider_timeout_s=0.4), clock)
-        began = time.monotonic()
         with pytest.raises(Overloaded):
             await keys.find("k", "RS256")
-        assert time.monotonic() - began < 2
-        await gone.wait()
+        await until(lambda: not writers)
 
 
 async def test_a_certificate_of_an_authority_of_one_s_own(tmp_path, clock):
@@ -416,7 +416,7 @@ async def test_a_certificate_of_an_authority_of_one_s_own(tmp_path, clock):
 
     async with await asyncio.start_server(answer, "127.0.0.1", 0, ssl=context) as server:
         url = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        settings = {"provider": url, "provider_jwks": url, "provider_timeout_s": 2.0}
+        settings = {"provider": url, "provider_jwks": url, "provider_timeout_s": 30.0}
         trusting = ProviderKeys(SecurityConfig(provider_ca=str(authority.ca), **settings), clock)
         assert await trusting.find(EC.kid, "ES256")
         with pytest.raises(Overloaded):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 
 import pytest
@@ -16,6 +15,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from joserfc.jwk import JWKRegistry
 from jwt.utils import base64url_decode
+from support.requirements import program
 
 from triplewire.broker.security.keys import SigningKey, _thumbprint
 
@@ -90,11 +90,14 @@ def test_a_key_is_never_shown():
     assert "PRIVATE" not in shown
 
 
-@pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl")
 def test_openssl_reads_the_file():
     """It is an ordinary PEM file."""
     pem = SigningKey.make("RS256", 0).pem()
     done = subprocess.run(
-        ["openssl", "pkey", "-noout", "-text"], input=pem, capture_output=True, check=True, timeout=30
+        [program("openssl"), "pkey", "-noout", "-text"],
+        input=pem,
+        capture_output=True,
+        check=True,
+        timeout=30,
     )
     assert b"2048 bit" in done.stdout

@@ -41,8 +41,8 @@ async def test_syncing_outlives_any_error(caplog):
     """Each is logged once."""
     store, looked = Store(), asyncio.Event()
     async with background(store, 0.02, looked.set):
-        assert await asyncio.to_thread(store.synced.wait, 5)
-        await asyncio.wait_for(looked.wait(), 5)
+        assert await asyncio.to_thread(store.synced.wait, 30)
+        await asyncio.wait_for(looked.wait(), 30)
     assert len(caplog.records) == 4
 
 
@@ -52,7 +52,7 @@ def test_a_thread_outlives_its_work(caplog):
     workers = Workers(1, "test")
     workers.submit(lambda: 1 // 0)
     workers.submit(done.set)
-    assert done.wait(5)
+    assert done.wait(30)
     workers.stop()
     assert "ZeroDivisionError" in caplog.text
 

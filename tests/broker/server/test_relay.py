@@ -77,7 +77,7 @@ async def followed(url, **options):
 async def met(url, *gots):
     """Publish until all have an item, and forget what they have."""
     async with AsyncStreamPublisher(url) as publisher:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             while not all(gots):
                 await publisher.publish(item("hello"))
                 await asyncio.sleep(0.05)
@@ -109,7 +109,7 @@ async def test_relays_have_one_stream(relay_of):
 async def test_what_a_relay_tells(relay_of):
     """Its state, every figure in it with Prometheus' own manners, and where it is."""
     one, two = await relay_of("r1"), await relay_of("r2")
-    async with followed(news(two)) as got, httpx.AsyncClient() as client:
+    async with followed(news(two)) as got, httpx.AsyncClient(timeout=60) as client:
         await met(news(one), got)
         health = (await client.get(f"{pages(two)}/health")).json()
         assert health["status"] == "ok"
@@ -139,7 +139,7 @@ async def test_a_relay_tells_that_it_can_not_keep_its_stream(relay_of, monkeypat
     """Which, and why; and a figure."""
     monkeypatch.setattr(History, "trouble", "the disk is full")
     relay = await relay_of("r1")
-    async with httpx.AsyncClient() as client:
+    async with httpx.AsyncClient(timeout=60) as client:
         told = (await client.get(f"{pages(relay)}/health")).json()["streams"]
         assert (told["conflicts"], told["not_kept"], told["of"]["news"]["not_kept"]) == (
             0,
@@ -155,7 +155,7 @@ async def test_who_may_see_that_where_somebody_has_to_say_who_they_are(relay_of)
     relay = await relay_of(
         "r1", "security.enabled=true", "security.provider=http://127.0.0.1:9", "security.provider_timeout_s=1"
     )
-    async with httpx.AsyncClient() as client:
+    async with httpx.AsyncClient(timeout=60) as client:
         assert (await client.get(f"{pages(relay)}/health")).json() == {"status": "ok"}
         refused = await client.get(f"{pages(relay)}/metrics")
         assert (refused.status_code, refused.json()["status_code"]) == (401, 401)
@@ -181,7 +181,7 @@ async def test_a_stream_that_is_kept_is_there_after_a_restart(tracked, tmp_path)
         async with relaying.running(config) as relay:
             async with AsyncStreamPublisher(news(relay)) as publisher:
                 await publisher.publish(item(text))
-            async with httpx.AsyncClient() as client:
+            async with httpx.AsyncClient(timeout=60) as client:
                 asked = {"past-events-limit": "9", "non-blocking": "1"}
                 kept = await client.get(f"{news(relay)}/long-polling", params=asked)
     assert b"before" in kept.content
@@ -221,7 +221,7 @@ async def test_what_is_said_at_the_start(relay_of, tracked):
     ]
 
 
-@pytest.mark.parametrize("kept_s", [30.0, 0.2])
+@pytest.mark.parametrize("kept_s", [600.0, 0.2])
 @pytest.mark.slow
 async def test_a_consumer_that_comes_back_misses_nothing_in_silence(relay_of, kept_s):
     """Though nobody followed there meanwhile; what is not kept any more by then is told as a gap."""
@@ -235,7 +235,7 @@ async def test_a_consumer_that_comes_back_misses_nothing_in_silence(relay_of, ke
             await met(news(one), here, there)
             await publisher.publish(item("a0"))
             await until(lambda: there == ["a0"])
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             while await members(two):  # noqa: ASYNC110 - of another process, as it were
                 await asyncio.sleep(0.05)
         for number in range(1, 21):
@@ -245,7 +245,7 @@ async def test_a_consumer_that_comes_back_misses_nothing_in_silence(relay_of, ke
         last_seen = await newest(two)
         async with followed(news(two), last_seen=last_seen, on_gap=gaps.append) as again:
             if kept_s > 1:
-                await until(lambda: len(again) == 20, 20)
+                await until(lambda: len(again) == 20, 60)
             count = 20
             while not again or again[-1][0] != "b":  # at the next item, once the relay is back
                 await publisher.publish(item(f"b{count}"))
@@ -260,13 +260,13 @@ async def test_a_consumer_that_comes_back_misses_nothing_in_silence(relay_of, ke
 
 async def members(relay):
     """How many streams it is in."""
-    async with httpx.AsyncClient() as client:
+    async with httpx.AsyncClient(timeout=60) as client:
         return (await client.get(f"{pages(relay)}/health")).json()["relay"]["members"]
 
 
 async def newest(relay):
     """The id of the newest item that it keeps."""
-    async with httpx.AsyncClient() as client:
+    async with httpx.AsyncClient(timeout=60) as client:
         asked = {"past-events-limit": "1", "non-blocking": "1"}
         kept = (await client.get(f"{news(relay)}/long-polling", params=asked)).text
     return kept.split("Event-Id: ")[1].split("\r\n")[0]

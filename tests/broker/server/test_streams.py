@@ -27,7 +27,7 @@ async def streams_of():
 async def test_they_are_there_until_the_block_ends(streams_of):
     """With their directory and their figures."""
     streams = streams_of(events=StreamConfig(title="What happens"))
-    async with streams.served(None) as (place, over_tls, links), httpx.AsyncClient() as client:
+    async with streams.served(None) as (place, over_tls, links), httpx.AsyncClient(timeout=60) as client:
         assert over_tls == links == ""
         listed = await client.get(f"http://{place}/streams")
         (only,) = listed.json()["dcat:dataset"]
@@ -42,7 +42,7 @@ async def test_they_are_there_until_the_block_ends(streams_of):
         assert (told["count"], told["taken"], told["consumers"], told["shed"]) == (1, 1, 0, 0)
         assert told["of"]["events"]["kept"] == 1
         assert (told["workers"], told["replaced"], told["selections"]) == (0, 0, 0)
-    async with httpx.AsyncClient() as client:
+    async with httpx.AsyncClient(timeout=60) as client:
         with pytest.raises(httpx.ConnectError):
             await client.get(f"http://{place}/streams")
     assert streams.health()["count"] == 0

@@ -231,7 +231,7 @@ def test_lone_surrogates_are_refused(memory, request_):
 # --- on disk ----------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("engine", ["memory", "disk"])
+@pytest.mark.parametrize("engine", ["memory", pytest.param("disk", marks=pytest.mark.slow)])
 def test_what_was_written_is_there_again(tmp_path, engine):
     """After a close and without one; the folder is made; relative names need not be."""
     folder = tmp_path / "deep" / "data"

@@ -62,7 +62,7 @@ def test_a_broker_that_logs_json(workers):
     broker = RunningBroker.start(*settings)
     try:
         update = {"update": "INSERT DATA { <a:a> <a:b> 1 }"}
-        httpx.post(f"{broker.http}/update", data=update).raise_for_status()
+        httpx.post(f"{broker.http}/update", data=update, timeout=60).raise_for_status()
         lines = [json.loads(each) for each in broker.log.splitlines()]
     finally:
         broker.stop()
@@ -74,9 +74,9 @@ def test_text_is_as_it_was():
     """Time, level, logger and message; a request's line comes a moment later, but before the next other one."""
     broker = RunningBroker.start()
     try:
-        with httpx.Client(base_url=broker.http) as http:
+        with httpx.Client(timeout=60, base_url=broker.http) as http:
             http.post("/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}).raise_for_status()
-            until(lambda: " INFO triplewire.gates.sparql update ok " in broker.log, 5)
+            until(lambda: " INFO triplewire.gates.sparql update ok " in broker.log)
             http.post("/update", data={"update": "INSERT DATA { <a:a> <a:b> 2, 3 }"}).raise_for_status()
             assert http.post("/update", data={"update": "wrong"}).status_code == 400
         *_, done, refused = broker.log.splitlines()

@@ -25,7 +25,7 @@ class Kept(SpanExporter):
         self.fails = fails
 
     def export(self, spans):
-        self.open.wait(5)
+        self.open.wait(60)
         if self.fails == "raises":
             raise OSError("no collector")
         self.spans += spans
@@ -54,7 +54,7 @@ def since(before):
 
 def config(**settings):
     return TracingConfig(
-        **({"endpoint": "http://127.0.0.1:9", "interval_s": 0.01, "timeout_s": 1.0} | settings)
+        **({"endpoint": "http://127.0.0.1:9", "interval_s": 0.01, "timeout_s": 30.0} | settings)
     )
 
 

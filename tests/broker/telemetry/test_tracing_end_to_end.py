@@ -26,7 +26,7 @@ def traced(collector, *arguments, **options):
 
 def update(broker, text="INSERT DATA { <a:a> <a:b> 1 }", **headers):
     headers = {name.replace("_", "-"): value for name, value in headers.items()}
-    return httpx.post(f"{broker.http}/update", data={"update": text}, headers=headers)
+    return httpx.post(f"{broker.http}/update", data={"update": text}, headers=headers, timeout=60)
 
 
 @pytest.fixture(scope="module")
@@ -114,11 +114,13 @@ def test_what_was_refused_says_why(broker, collector):
 def test_queries_are_not_traced_and_both_paths_of_updates_are(broker, collector):
     """/sparql serves both; a graph that is put is a write as well."""
     sparql = f"{broker.http}/sparql"
-    httpx.post(sparql, data={"query": "ASK {}"}).raise_for_status()
-    httpx.post(sparql, data={"update": "INSERT DATA { <a:a> <a:b> 7 }"}).raise_for_status()
+    httpx.post(sparql, data={"query": "ASK {}"}, timeout=60).raise_for_status()
+    httpx.post(sparql, data={"update": "INSERT DATA { <a:a> <a:b> 7 }"}, timeout=60).raise_for_status()
     collector.wait(1)
     store = f"{broker.http}/rdf-graph-store?graph=http://g"
-    httpx.put(store, content="<a:a> <a:b> 1 .", headers={"Content-Type": "text/turtle"}).raise_for_status()
+    httpx.put(
+        store, content="<a:a> <a:b> 1 .", headers={"Content-Type": "text/turtle"}, timeout=60
+    ).raise_for_status()
     assert len(collector.wait(2)) == 2
 
 
@@ -152,7 +154,7 @@ def test_what_a_follower_forwards_is_of_one_trace(broker, collector):
 
 def test_only_a_part_is_sampled_and_what_waits_leaves_at_the_end(collector):
     """With sample = 0 only what others sample; the last spans are sent when the broker ends."""
-    quiet = traced(collector, settings=["tracing.sample=0", "tracing.interval_s=60"])
+    quiet = traced(collector, settings=["tracing.sample=0", "tracing.interval_s=600"])
     for _ in range(5):
         update(quiet).raise_for_status()
     update(quiet, traceparent=SAMPLED).raise_for_status()

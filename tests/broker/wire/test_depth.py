@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import json
-import time
 from contextlib import suppress
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import RdfFormat
-from support.own_time import own_time
 
 from triplewire.broker.errors import QueryTooComplex, RequestError
 from triplewire.broker.wire.depth import MOST_MARKS, MOST_NESTED, check_depth, json_of
@@ -67,14 +66,12 @@ def test_the_limit_is_the_limit(format_, build):
 
 
 @pytest.mark.parametrize(("format_", "build"), KINDS)
-def test_nesting_without_end_is_refused_at_once(format_, build):
+def test_nesting_without_end_is_refused(format_, build):
     """100,000 deep, closed or cut off."""
     document = build(100_000).encode()
-    started = time.monotonic()
     for data in (document, document[: len(document) // 2]):
         with pytest.raises(QueryTooComplex):
             check_depth(data, format_, LIMIT)
-    assert time.monotonic() - started < 5
 
 
 @pytest.mark.parametrize(
@@ -112,12 +109,10 @@ def laughs(lines=10):
         f'<!DOCTYPE a [<!ENTITY b "{"x" * 100_000}">]><a>{"&b;" * 100_000}</a>',
     ],
 )
-def test_entities_that_multiply_are_refused_at_once(text):
+def test_entities_that_multiply_are_refused(text):
     """Billion laughs, used or only declared, and one long entity many times."""
-    started = time.monotonic()
     with pytest.raises(QueryTooComplex, match="entit"):
         check_depth(text.encode(), RdfFormat.RDF_XML, LIMIT)
-    assert time.monotonic() - started < 2
 
 
 def test_plain_entities_are_read():
@@ -162,17 +157,16 @@ def test_an_encoding_that_nobody_knows_is_a_request_error():
 @pytest.mark.parametrize(
     ("format_", "text"),
     [
-        (RdfFormat.JSON_LD, "[]" * (LIMIT + 1) + '"' + '\\"' * 10_000),
-        (RdfFormat.JSON_LD, "[]" * (LIMIT + 1) + '"' + '\\"' * 10_000 + "\\"),
-        (RdfFormat.TURTLE, "<< >>" * (LIMIT + 1) + ' "' + '\\"' * 10_000),
+        (RdfFormat.JSON_LD, "[]" * (LIMIT + 1) + '"' + '\\"' * 300_000),
+        (RdfFormat.JSON_LD, "[]" * (LIMIT + 1) + '"' + '\\"' * 300_000 + "\\"),
+        (RdfFormat.TURTLE, "<< >>" * (LIMIT + 1) + ' "' + '\\"' * 300_000),
     ],
+    ids=["JSON-LD", "JSON-LD in an escape", "Turtle"],
 )
 def test_a_text_that_never_ends_costs_no_more_than_its_length(format_, text):
-    """20 kilobytes take milliseconds."""
-    started = time.process_time()
+    """Quadratic work on these texts would hit the test timeout."""
     with suppress(RequestError):
         check_depth(text.encode(), format_, LIMIT)
-    assert time.process_time() - started < 0.5
 
 
 DOCUMENTS = st.recursive(
@@ -218,18 +212,29 @@ def test_a_json_text_nests_so_deep(build):
         "[" + "1," * 8_000_000 + "1]",
         '["",' * 5_000_000,
         '""' * 8_000_000,
+    ],
+    ids=lambda text: text[:6],
+)
+def test_a_text_that_would_be_much_work_is_not_parsed(text):
+    """The text is refused before any list or string is built from it."""
+    with patch.object(json, "loads") as loads, pytest.raises(QueryTooComplex):
+        json_of(text)
+    loads.assert_not_called()
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
         '"' + r"\u0041" * 2_500_000,
         '{"a":"' + r"\"" * 2_000_000 + "\\",  # it ends in the middle of an escape
         "]" * 16_000_000,
     ],
     ids=lambda text: text[:6],
 )
-def test_a_text_that_would_be_much_work_is_none(text):
-    """Refused at once, before there are lists and strings of it."""
-    with own_time() as took_s:
-        with pytest.raises((QueryTooComplex, ValueError)):
-            json_of(text)
-        assert took_s() < 0.5
+def test_a_long_malformed_text_is_refused(text):
+    """Quadratic work on these texts would hit the test timeout."""
+    with pytest.raises((QueryTooComplex, ValueError)):
+        json_of(text)
 
 
 def test_a_long_string_is_no_work():

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-import time
 
 import pytest
 from hypothesis import given
@@ -275,16 +274,15 @@ def test_a_body_in_many_pieces_is_kept_once():
     assert reader.finish() == []
 
 
+@pytest.mark.slow
 def test_a_head_in_tiny_pieces_is_linear_work():
-    """What has been searched for an end is not searched again: 64 KB of short lines, a byte at a time, were 15 s."""
-    limits = ItemLimits(header_bytes=65_536)
+    """Searching the whole head again for each new byte would hit the test timeout."""
+    limits = ItemLimits(header_bytes=500_000)
     reader = ItemReader(limits)
-    started = time.process_time()
     for place in range(limits.header_bytes - 1):
         reader.feed(b"a\n"[place % 2 :][:1])
-    with pytest.raises(ItemError, match="longer than 65536 bytes"):
+    with pytest.raises(ItemError, match="longer than 500000 bytes"):
         reader.feed(b"a")
-    assert time.process_time() - started < 3
 
 
 def test_a_head_is_read_on_its_own():

@@ -1,0 +1,54 @@
+"""The cost of operations that run for every request, subscription or write."""
+
+from __future__ import annotations
+
+import time
+from itertools import count
+
+import pytest
+from support import authorities, readers
+
+from triplewire.broker.model import QuadDelta, Query
+from triplewire.broker.rights import Scope
+from triplewire.spu.analysis import analyse
+
+
+def report(name, operation, repeats):
+    """Print the mean processor time of `operation`, after one call that warms its caches."""
+    operation()
+    started = time.thread_time()
+    for _ in range(repeats):
+        operation()
+    print(f"\n{name}: {(time.thread_time() - started) / repeats * 1e6:.1f} us")
+
+
+@pytest.mark.parametrize(
+    ("name", "pattern"), [("known shape", "?m :to <urn:user:{}>"), ("new shape", "?m :to{} <urn:user>")]
+)
+def test_analysis(name, pattern):
+    numbers = count()
+
+    def analyse_next():
+        text = f"SELECT ?m ?t {{ {pattern.format(next(numbers))} ; :text ?t OPTIONAL {{ ?m :at ?d }} }}"
+        analyse(Query(text), None, {"": "http://example.org/"})
+
+    report(f"analysis of a query of a {name}", analyse_next, 500)
+
+
+async def test_token_lookup(tmp_path):
+    world = authorities.World(tmp_path)
+    token = world.tokens.issue("a", frozenset({Scope.QUERY}), 60).token
+    await world.guarded.access(token)
+    encoded = token.encode()  # each request brings a new string, whose hash is not cached
+    report("lookup of a known token", lambda: world.guarded.known(encoded.decode()), 10_000)
+
+
+@pytest.mark.parametrize("size", [1, 20_000])
+def test_queueing_a_write_for_a_reader(size):
+    world = readers.World(None, [readers.quad(f"n{n}", str(n)) for n in range(size)])
+    delta = QuadDelta(frozenset([readers.quad("a", "1")]), frozenset())
+    try:
+        world.answer("ASK {}")
+        report(f"queueing a write for a reader of {size} quads", lambda: world.pool.told(delta), 1000)
+    finally:
+        world.pool.close()
