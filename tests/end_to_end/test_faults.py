@@ -76,6 +76,7 @@ def test_a_full_disk(tmp_path, stopping, engine, fsync):
             while asking.insert(number, 100_000):
                 there.add(number)
                 number += 1
+                assert number < 500, "more was acknowledged than the disk can hold"
             assert there
             for _ in range(3):
                 refused = asking.update(
