@@ -8,7 +8,7 @@ import httpx
 import pytest
 from playwright.sync_api import expect
 from support.npm import installed
-from support.pages import SHEET, ask, follow, opened, said, show, write
+from support.pages import SHEET, ask, follow, opened, said, show, wait_for_animations, write
 from support.secured import SecuredBroker
 
 pytestmark = pytest.mark.slow
@@ -44,7 +44,7 @@ def barriers(page, axe):
 
 def change(broker, text):
     """Send an update past the page."""
-    httpx.post(f"{broker.http}/update", data={"update": f"{PREFIXES} {text}"}).raise_for_status()
+    httpx.post(f"{broker.http}/update", data={"update": f"{PREFIXES} {text}"}, timeout=30).raise_for_status()
 
 
 def observations():
@@ -158,7 +158,7 @@ def use_streams(page, broker):
             }
             for n in range(sent, sent + count)
         ]
-        httpx.post(f"{broker.streams}/events/publish", json=items).raise_for_status()
+        httpx.post(f"{broker.streams}/events/publish", json=items, timeout=30).raise_for_status()
         sent += count
     expect(page.locator("#panel-streams .grid tbody tr:not(.gap)")).to_have_count(sent)
     drawn(page, "streams", 4)
@@ -204,8 +204,7 @@ def test_no_tab_has_a_serious_barrier(browser, fresh_broker, axe, theme):
             page.mouse.move(0, 0)
             clip = {"x": 0, "y": 0, "width": 1200, "height": 900} if tab == "Operations" else None
             page.screenshot(path=SCREENSHOTS / f"{tab.lower()}-{theme}.png", full_page=True, clip=clip)
-            # A color on its way is no color to be measured
-            page.wait_for_timeout(2300 if tab in {"Follow", "JSAP"} else 0)
+            wait_for_animations(page)
             found[tab] = barriers(page, axe)
         assert not any(found.values()), found
 

@@ -42,7 +42,7 @@ def test_the_sample_is_watched_and_moves(browser, fresh_broker):
         show(page, "Data")
         page.get_by_role("button", name="Remove the sample").click()
         expect(page.get_by_role("button", name="Load a sample")).to_be_visible()
-        assert httpx.get(f"{fresh_broker.http}/health").json()["dataset"]["quads"] == 0
+        assert httpx.get(f"{fresh_broker.http}/health", timeout=30).json()["dataset"]["quads"] == 0
 
 
 @pytest.mark.parametrize("target", ["main", "#update .cm-content, #update"])
@@ -77,7 +77,9 @@ def test_a_file_can_have_named_graphs(browser, fresh_broker):
             ["default", "http://example.org/g", "http://example.org/h", "urn:n"]
         )
     counted = "SELECT ?g (COUNT(*) AS ?n) { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } } GROUP BY ?g"
-    found = httpx.get(f"{fresh_broker.http}/query", params={"query": counted}, headers={"Accept": "text/csv"})
+    found = httpx.get(
+        f"{fresh_broker.http}/query", params={"query": counted}, headers={"Accept": "text/csv"}, timeout=30
+    )
     assert sorted(found.text.split()[1:]) == [
         ",3",
         "http://example.org/g,1",
@@ -130,7 +132,7 @@ def test_a_table_becomes_observations(browser, fresh_broker):
 def test_named_graphs_are_looked_at_too(browser, fresh_broker):
     """One at a time; what is watched is of that graph."""
     text = "INSERT DATA { GRAPH <urn:g> { <urn:a> a <urn:Inner> ; <urn:p> 1 } }"
-    httpx.post(f"{fresh_broker.http}/update", data={"update": text}).raise_for_status()
+    httpx.post(f"{fresh_broker.http}/update", data={"update": text}, timeout=30).raise_for_status()
     with opened(browser, fresh_broker.http) as page:
         page.get_by_label("Graph", exact=True).select_option("urn:g")
         page.get_by_role("button", name="Watch <urn:Inner>").click()
@@ -144,7 +146,7 @@ def test_a_thing_stays_current_while_it_is_open(browser, fresh_broker):
         update = (
             f"PREFIX ex: <http://example.org/> PREFIX rdfs: <http://www.w3.org/2000/01/rdf-schema#> {text}"
         )
-        httpx.post(f"{fresh_broker.http}/update", data={"update": update}).raise_for_status()
+        httpx.post(f"{fresh_broker.http}/update", data={"update": update}, timeout=30).raise_for_status()
 
     change(
         """INSERT DATA { ex:r1 a ex:Room ; rdfs:label "Kitchen" ; ex:in ex:house .

@@ -17,7 +17,7 @@ PREFIX owl: <http://www.w3.org/2002/07/owl#> INSERT DATA {
 @pytest.fixture
 def page(browser, fresh_broker):
     """On Query, where machines of an unknown vocabulary are."""
-    httpx.post(f"{fresh_broker.http}/update", data={"update": MACHINES}).raise_for_status()
+    httpx.post(f"{fresh_broker.http}/update", data={"update": MACHINES}, timeout=30).raise_for_status()
     with opened(browser, fresh_broker.http, "query", expected=("Failed to load resource",)) as page:
         yield page
 

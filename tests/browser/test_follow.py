@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+from contextlib import ExitStack
 
 import httpx
 import pytest
 from playwright.sync_api import expect
-from support.pages import SHEET, ask, cells, follow, opened, said, update, write
+from support.faults import until
+from support.pages import SHEET, ask, cells, follow, lasting_highlights, opened, said, update, write
 from support.running import RunningBroker
 
 pytestmark = pytest.mark.slow
@@ -17,7 +19,10 @@ XSD = "http://www.w3.org/2001/XMLSchema#"
 def change(broker, text):
     """Send an update past the page."""
     httpx.post(
-        f"{broker.http}/update", content=text, headers={"Content-Type": "application/sparql-update"}
+        f"{broker.http}/update",
+        content=text,
+        headers={"Content-Type": "application/sparql-update"},
+        timeout=30,
     ).raise_for_status()
 
 
@@ -28,13 +33,15 @@ def test_an_update_in_one_tab_glows_in_another(browser, broker):
         expect(other.locator(f"{SHEET} .why")).to_have_text(
             "Followed by: one pattern, no query needed; shared by all that differ in <urn:glow>."
         )
-        update(one, "INSERT DATA { <urn:glow> <urn:p> 21.5 }")
-        expect(one.locator("#updated")).to_have_text("Done: 1 added, 0 removed, 1 notified")
-        expect(other.locator("tr.added")).to_contain_text("21.5")
-        expect(other.locator("#live")).to_contain_text("1 row added")
+        with lasting_highlights(other):
+            update(one, "INSERT DATA { <urn:glow> <urn:p> 21.5 }")
+            expect(one.locator("#updated")).to_have_text("Done: 1 added, 0 removed, 1 notified")
+            expect(other.locator("tr.added")).to_contain_text("21.5")
+            expect(other.locator("#live")).to_contain_text("1 row added")
         expect(other.locator("tr.added")).to_have_count(0)
-        update(one, "DELETE DATA { <urn:glow> <urn:p> 21.5 } ; INSERT DATA { <urn:glow> <urn:p> 22.5 }")
-        expect(other.locator("tr.removed")).to_contain_text("21.5")
+        with lasting_highlights(other):
+            update(one, "DELETE DATA { <urn:glow> <urn:p> 21.5 } ; INSERT DATA { <urn:glow> <urn:p> 22.5 }")
+            expect(other.locator("tr.removed")).to_contain_text("21.5")
         expect(other.locator("tr.removed")).to_have_count(0)
         expect(cells(other)).to_have_text(["22.5"])
         expect(other.locator(f"{SHEET} .size")).to_have_text("1 row")
@@ -104,8 +111,8 @@ def test_an_edited_query_is_followed_by_the_same_keys(browser, broker):
         expect(cells(page)).to_have_text(["3", "2"])
         page.get_by_role("button", name="Stop", exact=True).click()
         expect(said(page)).to_have_text("stopped")
+        until(lambda: httpx.get(f"{broker.http}/health", timeout=30).json()["subscriptions"] == 0)
         change(broker, "INSERT DATA { <urn:after> <urn:p> 4 }")
-        page.wait_for_timeout(300)
         expect(cells(page)).to_have_text(["3", "2"])
 
 
@@ -156,15 +163,18 @@ def test_a_restart_of_the_broker_loses_nothing(browser, tmp_path):
                 f"DELETE WHERE {{ <urn:a> <urn:back> ?o }} ; INSERT DATA {{ <urn:a> <urn:back> {number} }}",
             )
         expect(page.locator(f"{SHEET} .log li")).to_have_count(3)
+        expect(page.locator("tr.added, tr.removed")).to_have_count(0)
         running.stop()
         expect(said(page)).to_contain_text("trying again")
         # Another client is faster than the page
         between = RunningBroker.start("--data", str(tmp_path), memory=False)
         change(between, "DELETE WHERE { <urn:a> <urn:back> ?o } ; INSERT DATA { <urn:b> <urn:back> 7 , 8 }")
         between.stop()
-        again = RunningBroker.start("--data", str(tmp_path), "--set", f"http.port={port}", memory=False)
-        try:
-            expect(said(page)).to_have_text("following", timeout=20_000)
+        with ExitStack() as stack:
+            stack.enter_context(lasting_highlights(page))
+            again = RunningBroker.start("--data", str(tmp_path), "--set", f"http.port={port}", memory=False)
+            stack.callback(again.stop)
+            expect(said(page)).to_have_text("following")
             expect(page.locator("tr.removed")).to_contain_text("2")
             expect(page.locator("tr.added")).to_have_count(2)
             expect(page.locator(f"{SHEET} .log li")).to_have_count(4)
@@ -172,5 +182,3 @@ def test_a_restart_of_the_broker_loses_nothing(browser, tmp_path):
             expect(page.locator(f"{SHEET} .chart circle")).to_have_count(5)
             change(again, "INSERT DATA { <urn:b> <urn:back> 9 }")
             expect(page.locator(f"{SHEET} .size")).to_have_text("3 rows")
-        finally:
-            again.stop()

@@ -6,7 +6,7 @@ import json
 
 import pytest
 from playwright.sync_api import expect
-from support.pages import opened
+from support.pages import lasting_highlights, opened
 
 pytestmark = pytest.mark.slow
 PROFILE = {
@@ -58,10 +58,11 @@ def test_forms_send_and_follow(page):
     form = page.get_by_role("form", name="Update SET")
     expect(form.get_by_label("room")).to_have_value("ex:kitchen")
     form.get_by_label("note").fill('"warm" } ; DROP ALL #')
-    form.get_by_role("button", name="Send").click()
-    expect(form.locator("output")).to_have_text("Done: 2 added, 0 removed, 1 notified")
-    added = page.locator("#panel-jsap tr.added td")
-    expect(added).to_have_text(["ex:kitchen", "21.5", '"\\"warm\\" } ; DROP ALL #"@en'])
+    with lasting_highlights(page):
+        form.get_by_role("button", name="Send").click()
+        expect(form.locator("output")).to_have_text("Done: 2 added, 0 removed, 1 notified")
+        added = page.locator("#panel-jsap tr.added td")
+        expect(added).to_have_text(["ex:kitchen", "21.5", '"\\"warm\\" } ; DROP ALL #"@en'])
     query.get_by_role("button", name="Ask").click()
     expect(answer.locator("output").first).to_contain_text("1 row,")
 

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.slow
 
 def change(broker, text):
     """Send an update past the page."""
-    httpx.post(f"{broker.http}/update", data={"update": text}).raise_for_status()
+    httpx.post(f"{broker.http}/update", data={"update": text}, timeout=30).raise_for_status()
 
 
 def sheets(page):

@@ -133,7 +133,7 @@ def test_a_wrong_secret_is_told_and_forgotten(page, closed):
 def test_a_subscription_lives_on_with_the_next_token(browser, tmp_path):
     """When the token runs out the page says so; with another the subscription hears what it missed."""
     with (
-        SecuredBroker(tmp_path, "security.token_s=4", "security.renew_s=30") as closed,
+        SecuredBroker(tmp_path, "security.token_s=10", "security.renew_s=600") as closed,
         opened(browser, closed.running.https, expected=REFUSED, ignore_https_errors=True) as page,
     ):
         show(page, "Login")
@@ -142,7 +142,7 @@ def test_a_subscription_lives_on_with_the_next_token(browser, tmp_path):
         page.get_by_role("button", name="Log in").click()
         show(page, "Query")
         follow(page, "SELECT ?o { <urn:lapse> <urn:p> ?o }")
-        expect(page.locator("#panel-login")).to_be_visible(timeout=20_000)
+        expect(page.locator("#panel-login")).to_be_visible()
         assert closed.update("INSERT DATA { <urn:lapse> <urn:p> 'missed' }").status_code == 200
         expect(page.locator("#login-state")).to_have_text("The token has run out: log in again.")
         page.get_by_label("Token", exact=True).fill(closed.token("all"))

@@ -84,10 +84,10 @@ def test_a_map_is_live(browser, broker):
 
     def change(latitude):
         text = f"DELETE WHERE {{ <urn:bus> <urn:lat> ?o }} ; INSERT DATA {{ <urn:bus> <urn:lat> {latitude} }}"
-        httpx.post(f"{broker.http}/update", data={"update": text}).raise_for_status()
+        httpx.post(f"{broker.http}/update", data={"update": text}, timeout=30).raise_for_status()
 
     stop = "INSERT DATA { <urn:stop> <urn:lat> 10 ; <urn:long> 10 . <urn:bus> <urn:long> 10 }"
-    httpx.post(f"{broker.http}/update", data={"update": stop}).raise_for_status()
+    httpx.post(f"{broker.http}/update", data={"update": stop}, timeout=30).raise_for_status()
     change(10.001)
     with opened(browser, broker.http, "query") as page:
         follow(page, "SELECT * { ?thing <urn:lat> ?lat ; <urn:long> ?long }")

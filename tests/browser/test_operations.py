@@ -10,6 +10,7 @@ from pathlib import Path
 import httpx
 import pytest
 from playwright.sync_api import expect
+from support.faults import until
 from support.pages import follow, opened, show
 from support.running import RunningBroker
 from websockets.exceptions import ConnectionClosed
@@ -26,7 +27,7 @@ def test_the_figures_are_the_brokers(browser, fresh_broker):
         follow(page, "SELECT * { ?s <urn:operations> ?o }")
         for number in range(5):
             update = f"INSERT DATA {{ <urn:s> <urn:operations> {number} }}"
-            httpx.post(f"{fresh_broker.http}/update", data={"update": update}).raise_for_status()
+            httpx.post(f"{fresh_broker.http}/update", data={"update": update}, timeout=30).raise_for_status()
         show(page, "Operations")
         cards = page.locator(".cards div")
         expect(cards.filter(has_text="Subscriptions").first).to_have_text("Subscriptions1")
@@ -44,11 +45,15 @@ def test_rates_are_of_what_happens_now(browser, fresh_broker):
         rate = page.locator(".cards dd").first
         expect(rate).to_have_text("0 /s")
         expect(page.locator("#quantiles")).to_contain_text("p50 \u2013")
-        for number in range(20):
-            update = f"INSERT DATA {{ <urn:s> <urn:p> {number} }}"
-            httpx.post(f"{fresh_broker.http}/update", data={"update": update}).raise_for_status()
-        expect(rate).to_have_text(re.compile(r"^[1-9][0-9.]* /s$"))
-        expect(page.locator("#quantiles")).to_have_text(re.compile(r"p50 [0-9.]+ ms, p99 [0-9.]+ m?s"))
+
+        def shown_after_update():
+            update = {"update": "INSERT DATA { [] <urn:p> 1 }"}
+            httpx.post(f"{fresh_broker.http}/update", data=update, timeout=30).raise_for_status()
+            quantiles = page.locator("#quantiles").text_content()
+            has_rate = re.fullmatch(r"[0-9.]*[1-9][0-9.]* /s", rate.text_content())
+            return has_rate and re.search(r"p50 [0-9.]+ m?s, p99 [0-9.]+ m?s", quantiles)
+
+        until(shown_after_update)
 
 
 def read_all(socket):
@@ -77,7 +82,9 @@ def test_the_one_slow_client_among_twenty_is_seen_and_ended(browser, fresh_broke
             reader.start()
         for number in range(24):
             update = f"INSERT DATA {{ <urn:s> <urn:large> '{str(number) * 400_000}' }}"
-            httpx.post(f"{fresh_broker.http}/update", content=update, headers=SPARQL).raise_for_status()
+            httpx.post(
+                f"{fresh_broker.http}/update", content=update, headers=SPARQL, timeout=30
+            ).raise_for_status()
         with opened(browser, fresh_broker.http, "operations") as page:
             rows = page.locator("#connections tr")
             expect(rows).to_have_count(20)
@@ -100,7 +107,9 @@ def test_what_failed_is_told_with_its_cause(browser, fresh_broker):
     with opened(browser, fresh_broker.http, "operations") as page:
         expect(page.locator("#verdict")).to_have_text("Nothing is wrong")
         for _ in range(3):
-            refused = httpx.post(f"{fresh_broker.http}/update", data={"update": "INSERT DATA { oops }"})
+            refused = httpx.post(
+                f"{fresh_broker.http}/update", data={"update": "INSERT DATA { oops }"}, timeout=30
+            )
             assert refused.status_code == 400
         expect(page.locator("#errors li")).to_have_count(1)
         expect(page.locator("#errors li")).to_contain_text("POST /update from 127.0.0.1: 400 parsing failed")
@@ -115,8 +124,8 @@ def test_what_is_wrong_stands_first(browser, tmp_path):
         with opened(browser, follower.http, "operations") as page:
             expect(page.locator("#verdict")).to_have_text("Nothing is wrong")
             leader.stop()
-            expect(page.locator(".alerts")).to_contain_text("This broker has lost its leader", timeout=20_000)
-            expect(page.locator(".alerts li").first).to_contain_text("leader:", timeout=20_000)
+            expect(page.locator(".alerts")).to_contain_text("This broker has lost its leader")
+            expect(page.locator(".alerts li").first).to_contain_text("leader:")
             expect(page.locator("#verdict")).to_have_text("1 thing is wrong")
     finally:
         follower.stop()

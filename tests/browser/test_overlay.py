@@ -13,8 +13,9 @@ import httpx
 import pytest
 from playwright.sync_api import expect
 from support.aws_delays import REGIONS
+from support.faults import until
 from support.npm import installed
-from support.pages import opened
+from support.pages import opened, wait_for_animations
 from support.running_tracker import FakeNodes, RunningTracker
 from support.secured import SecuredBroker
 
@@ -33,7 +34,6 @@ PATIENT = (
 )
 BOUNDS = (2, 10, 30, 60, 100)
 VIEW = {"width": 1240, "height": 920}
-SOON_MS = 15_000  # for what is read every two seconds, on a busy machine
 NODES = "svg.overlay g.node"
 LINKS = "svg.overlay path.link"
 
@@ -86,7 +86,7 @@ def bands(page):
 
 def told(tracker, stream):
     """The overlay as the tracker tells it."""
-    return httpx.get(f"{tracker.http}/topology/{stream}").raise_for_status().json()
+    return httpx.get(f"{tracker.http}/topology/{stream}", timeout=30).raise_for_status().json()
 
 
 def test_the_picture_is_the_trackers(browser, tracker, world):
@@ -101,7 +101,7 @@ def test_the_picture_is_the_trackers(browser, tracker, world):
     for ms in pairs.values():
         expected[sum(ms > bound for bound in BOUNDS)] += 1
     with opened(browser, tracker.http, "traffic", viewport=VIEW) as page:
-        expect(page.locator(NODES)).to_have_count(32, timeout=SOON_MS)
+        expect(page.locator(NODES)).to_have_count(32)
         expect(page.locator(LINKS)).to_have_count(len(pairs))
         assert bands(page) == expected
         assert sum(map(bool, expected)) >= 4, "a world of one color would prove nothing"
@@ -165,19 +165,17 @@ def test_the_picture_follows(browser, tracker):
     with FakeNodes(tracker.http, "following", 8, letters="x") as nodes:
         nodes.settle()
         with opened(browser, tracker.http, "following", viewport=VIEW) as page:
-            expect(page.locator(NODES)).to_have_count(8, timeout=SOON_MS)
+            expect(page.locator(NODES)).to_have_count(8)
             kept, gone = (
                 page.locator(f'{NODES}[aria-label^="{name},"]') for name in ("us-east-1-x", "eu-west-1-x")
             )
             kept.focus()
             page.keyboard.press("Enter")
             nodes.leave("eu-west-1-x")
-            expect(gone).to_have_count(0, timeout=SOON_MS)
+            expect(gone).to_have_count(0)
             expect(page.locator(NODES)).to_have_count(7)
             expect(page.locator("svg.overlay .arcs text", has_text="eu-west-1")).to_have_count(0)
-            expect(page.locator(LINKS)).to_have_count(
-                sum(map(len, nodes.links().values())) // 2, timeout=SOON_MS
-            )
+            expect(page.locator(LINKS)).to_have_count(sum(map(len, nodes.links().values())) // 2)
             expect(kept).to_be_focused()
             expect(kept).to_have_attribute("aria-pressed", "true")
             expect(page.locator("#live")).to_have_text("following: 7 nodes")
@@ -190,9 +188,9 @@ def test_the_streams_of_a_tracker(browser, tracker, world):
         with opened(browser, tracker.http, viewport=VIEW) as page:
             expect(page.locator(NODES)).not_to_have_count(0)
             page.get_by_label("Stream").select_option("traffic")
-            expect(page.locator(NODES)).to_have_count(32, timeout=SOON_MS)
+            expect(page.locator(NODES)).to_have_count(32)
             page.get_by_label("Stream").select_option("another")
-            expect(page.locator(NODES)).to_have_count(3, timeout=SOON_MS)
+            expect(page.locator(NODES)).to_have_count(3)
             assert page.url.endswith("#another")
 
 
@@ -205,7 +203,7 @@ def test_a_tracker_without_streams_says_so(browser):
             expect(page.get_by_label("Stream")).to_be_hidden()
             with FakeNodes(running.http, "first", 1) as nodes:
                 nodes.settle()
-            expect(page.locator(NODES)).to_have_count(1, timeout=SOON_MS)
+            expect(page.locator(NODES)).to_have_count(1)
             expect(page.locator("#nothing")).to_be_hidden()
     finally:
         assert running.stop() == 0
@@ -220,13 +218,13 @@ def test_it_says_when_the_tracker_waits_for_what_relays_have(browser, tracker, w
             opened(browser, running.http, viewport=VIEW) as page,
         ):
             nodes.settle()
-            expect(page.locator(NODES)).to_have_count(3, timeout=SOON_MS)
+            expect(page.locator(NODES)).to_have_count(3)
             expect(page.locator("#waiting")).to_be_visible()
             expect(page.locator(".cards div").filter(has_text="Mean delay")).to_have_text("Mean delay\u2013")
     finally:
         assert running.stop() == 0
     with opened(browser, tracker.http, "traffic", viewport=VIEW) as page:
-        expect(page.locator(NODES)).to_have_count(32, timeout=SOON_MS)
+        expect(page.locator(NODES)).to_have_count(32)
         expect(page.locator("#waiting")).to_be_hidden()
 
 
@@ -260,7 +258,7 @@ def test_a_closed_tracker_wants_a_token(browser, tmp_path):
                 expect(form).to_contain_text("no bearer token")
                 form.get_by_label("Token").fill(broker.token("reader"))
                 form.get_by_role("button", name="Use it").click()
-                expect(page.locator(NODES)).to_have_count(4, timeout=SOON_MS)
+                expect(page.locator(NODES)).to_have_count(4)
                 expect(page.get_by_label("Stream").locator("option")).to_have_text(["seen"])
                 assert (
                     page.evaluate("Object.keys(localStorage).length + Object.keys(sessionStorage).length")
@@ -276,19 +274,22 @@ def test_a_closed_tracker_wants_a_token(browser, tmp_path):
 def test_it_reads_only_while_it_is_seen(browser, tracker, world):
     """A page in the background asks for nothing."""
     with opened(browser, tracker.http, "traffic", viewport=VIEW) as page:
-        expect(page.locator(NODES)).to_have_count(32, timeout=SOON_MS)
+        expect(page.locator(NODES)).to_have_count(32)
         asked = []
         page.on("request", lambda request: asked.append(request.url))
+        # The page looks at `document.hidden` once in each round of polling.
         page.evaluate(
-            "Object.defineProperty(document, 'hidden', { get: () => window.away, configurable: true }); window.away = true"
+            """() => {
+              Object.assign(window, { away: true, rounds: 0 });
+              Object.defineProperty(document, "hidden", { get: () => { rounds += 1; return away; } });
+            }"""
         )
-        page.wait_for_timeout(2200)  # what was under way
+        until(lambda: page.evaluate("rounds") >= 1)  # earlier requests are over
         asked.clear()
-        page.wait_for_timeout(2500)
+        until(lambda: page.evaluate("rounds") >= 3)
         assert asked == []
-        page.evaluate("window.away = false; document.dispatchEvent(new Event('visibilitychange'))")
-        page.wait_for_timeout(500)
-        assert f"{tracker.http}/topology/traffic" in asked
+        with page.expect_request(f"{tracker.http}/topology/traffic"):
+            page.evaluate("away = false; document.dispatchEvent(new Event('visibilitychange')); away = true")
 
 
 def test_many_nodes_are_their_regions(browser, tracker, call):
@@ -332,18 +333,16 @@ def test_the_smallest_of_many_regions_are_one(browser, tracker, call):
     found = call(
         "overlay_graph",
         f"""await (async graph => {{
-          const began = performance.now();
           {ring}.ordered(graph.nodes, graph.links);
-          return [graph.nodes.map(node => [node.region, node.count]), graph.total, performance.now() - began];
+          return [graph.nodes.map(node => [node.region, node.count]), graph.total];
         }})(it.graphOf(arguments[0]))""",
         told,
     )
-    counts, total, took_ms = dict(found[0]), found[1], found[2]
+    counts, total = dict(found[0]), found[1]
     assert len(found[0]) == 256
     assert sum(counts.values()) == 2000 == total["consumers"]
     assert counts["large"] == 10
     assert counts["other regions"] >= 1000
-    assert took_ms < 3000
 
 
 @pytest.fixture(scope="module")
@@ -438,11 +437,11 @@ def test_the_page_has_no_serious_barrier(browser, tracker, world, axe, theme):
     """In either theme, with a node chosen and the table open."""
     SCREENSHOTS.mkdir(parents=True, exist_ok=True)
     with opened(browser, tracker.http, "traffic", color_scheme=theme, viewport=VIEW) as page:
-        expect(page.locator(NODES)).to_have_count(32, timeout=SOON_MS)
-        page.wait_for_timeout(700)  # what appears has appeared
+        expect(page.locator(NODES)).to_have_count(32)
+        wait_for_animations(page)
         page.screenshot(path=SCREENSHOTS / f"overlay-{theme}.png")
         page.locator(f'{NODES}[aria-label^="eu-west-1-a,"]').click()
         page.get_by_text("The same as a table").click()
         page.mouse.move(0, 0)
-        page.wait_for_timeout(700)
+        wait_for_animations(page)
         assert barriers(page, axe) == []

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import csv
 import json
-import time
 from pathlib import Path
 
 import httpx
 import pytest
 from playwright.sync_api import expect
+from support.faults import until
 from support.pages import SHEET, ask, cells, opened, said, show, update, write
 
 
@@ -205,7 +205,4 @@ def test_a_query_that_takes_long_is_stopped(page, broker):
     stop.click()
     expect(said(page)).to_have_text("stopped")
     expect(stop).to_be_hidden()
-    deadline = time.monotonic() + 10
-    while httpx.get(f"{broker.http}/health").json()["reading"]:
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
+    until(lambda: not httpx.get(f"{broker.http}/health", timeout=30).json()["reading"])

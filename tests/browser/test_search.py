@@ -13,7 +13,7 @@ NUMBERS = " ".join(map(str, range(40)))
 
 def change(broker, text):
     """Send an update past the page."""
-    httpx.post(f"{broker.http}/update", data={"update": text}).raise_for_status()
+    httpx.post(f"{broker.http}/update", data={"update": text}, timeout=30).raise_for_status()
 
 
 def test_rows_are_found_by_what_is_seen_of_them(browser, broker):

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from playwright.sync_api import expect
-from support.pages import SHEET, cells, opened, said, write
+from support.pages import SHEET, cells, lasting_highlights, opened, said, write
 
 pytestmark = pytest.mark.slow
 SCREENSHOTS = Path(__file__).parents[2] / "build" / "screenshots"
@@ -48,8 +48,9 @@ def test_an_engineer_sees_who_is_too_warm(browser, fresh_broker):
         bring(
             other, "later.csv", readings("2026-05-01T12:00:00Z,kitchen,31", "2026-05-01T12:00:00Z,cellar,13")
         )
-        other.get_by_role("button", name="Load 2 rows").click()
-        expect(page.locator("tr.added")).to_contain_text("31")
+        with lasting_highlights(page):
+            other.get_by_role("button", name="Load 2 rows").click()
+            expect(page.locator("tr.added")).to_contain_text("31")
         expect(page.locator(f"{SHEET} .size")).to_have_text("6 rows")
         expect(cells(page).nth(1)).to_contain_text("ex:kitchen")
         taken(page, "engineer")

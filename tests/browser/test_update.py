@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from playwright.sync_api import expect
-from support.pages import opened, update
+from support.pages import opened, until_handled, update
 
 pytestmark = pytest.mark.slow
 
@@ -34,10 +34,9 @@ def test_an_update_that_takes_long_is_sent_once(browser, broker):
         expect(page.locator("#updated")).to_have_text("sending \u2026")
         button.click(force=True)
         page.locator("#update .cm-content").press("Control+Enter")
-        page.wait_for_timeout(200)
-        assert len(sent) == 1
+        until_handled(page, lambda: sent)
         sent[0].continue_()
         expect(page.locator("#updated")).to_have_text("Done: 1 added, 0 removed, 0 notified")
+        assert len(sent) == 1
         button.click()
-        page.wait_for_timeout(200)
-        assert len(sent) == 2
+        until_handled(page, lambda: len(sent) == 2)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import shutil
 import subprocess
 from pathlib import Path
@@ -16,15 +17,18 @@ def installed(name: str, source: Path, *files: str) -> Path:
     npm = program("npm")
     folder = BUILD / name
     folder.mkdir(parents=True, exist_ok=True)
-    for file in ("package.json", "package-lock.json", *files):
-        shutil.copyfile(source / file, folder / file)
-    done = subprocess.run(
-        [npm, "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"],
-        cwd=folder,
-        capture_output=True,
-        text=True,
-        timeout=100,
-        check=False,  # its words are in the assertion
-    )
-    assert done.returncode == 0, done.stderr
+    packages = (source / "package-lock.json").read_bytes()
+    stamp = folder / "node_modules" / ".installed-from"
+    # Test workers share the folder, and `npm ci` begins by deleting node_modules.
+    with (BUILD / f"{name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        for file in ("package.json", "package-lock.json", *files):
+            shutil.copyfile(source / file, folder / file)
+        if not stamp.exists() or stamp.read_bytes() != packages:
+            command = [npm, "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"]
+            done = subprocess.run(
+                command, cwd=folder, capture_output=True, text=True, timeout=300, check=False
+            )
+            assert done.returncode == 0, done.stderr
+            stamp.write_bytes(packages)
     return folder

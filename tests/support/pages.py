@@ -2,11 +2,37 @@
 
 from __future__ import annotations
 
+import shutil
 from contextlib import contextmanager
 
-from playwright.sync_api import expect
+from playwright.sync_api import expect, sync_playwright
+
+from .faults import until
+from .requirements import missing
 
 SHEET = ".sheet:not([hidden])"  # the query that is shown, with its answer
+CHROMIUM_FLAGS = [
+    "--no-sandbox",
+    "--disable-gpu",
+    "--disable-quic",
+    "--no-first-run",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+]
+
+# The default of 5 s is too short for a busy machine.
+expect.set_options(timeout=30_000)
+
+
+@contextmanager
+def chromium():
+    """Launch a headless Chromium."""
+    path = shutil.which("chromium") or shutil.which("chromium-browser") or missing("the program chromium")
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=path, args=CHROMIUM_FLAGS)
+        yield browser
+        browser.close()
 
 
 @contextmanager
@@ -29,6 +55,26 @@ def opened(browser, url, tab="", *, expected=(), **settings):
         context.close()
     wrong = [one for one in problems if not one.startswith(tuple(expected))]
     assert not wrong
+
+
+@contextmanager
+def lasting_highlights(page):
+    """Stop the page's monotonic clock, so that added and removed rows stay highlighted until the block ends."""
+    page.evaluate("() => { const now = performance.now(); performance.now = () => now; }")
+    yield
+    page.evaluate("delete performance.now")
+
+
+def wait_for_animations(page):
+    """Wait until no row is highlighted and no animation runs, so that colors are final."""
+    # A stream's latest items keep their class until the next ones arrive.
+    expect(page.locator("tr:is(.added, .removed):not(#panel-streams tr):visible")).to_have_count(0)
+    until(lambda: page.evaluate("document.getAnimations().every(one => one.playState !== 'running')"))
+
+
+def until_handled(page, condition):
+    """Wait for what Playwright's event handlers bring about; they run only during calls to the page."""
+    until(lambda: page.evaluate("null") or condition())
 
 
 def write(page, place, text):

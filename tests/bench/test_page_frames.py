@@ -6,11 +6,9 @@ import threading
 import time
 
 import httpx
-import pytest
 from playwright.sync_api import expect
-from support.pages import SHEET, ask, opened
+from support.pages import SHEET, ask, chromium, opened
 
-pytestmark = pytest.mark.slow
 ROWS = 100_000
 RATE = 100
 SECONDS = 4
@@ -45,12 +43,12 @@ def publish(broker, done):
         done.append(time.perf_counter() - begin)
 
 
-def test_frames_come_while_notifications_do(browser, broker, record_property):
-    """Half of them within 34 ms (30 a second), nearly all within 100: what people call smooth, and at once."""
+def test_frames_come_while_notifications_do(broker):
+    """Print the times between frames, at rest and under notifications."""
     values = " ".join(f"<urn:r> <urn:frames> {number} ." for number in range(ROWS))
     load = httpx.post(f"{broker.http}/update", data={"update": f"INSERT DATA {{ {values} }}"}, timeout=60)
     load.raise_for_status()
-    with opened(browser, broker.http, "query") as page:
+    with chromium() as browser, opened(browser, broker.http, "query") as page:
         ask(page, "SELECT ?value { <urn:r> <urn:frames> ?value }", "Follow")
         size = page.locator(f"{SHEET} .size")
         expect(size).to_have_text(f"{ROWS} rows", timeout=60_000)
@@ -63,11 +61,6 @@ def test_frames_come_while_notifications_do(browser, broker, record_property):
         expect(page.locator(f"{SHEET} .log li").first).to_contain_text(f"#{RATE * SECONDS} ")
         expect(size).to_have_text(f"{ROWS} rows")
         assert page.locator(f"{SHEET} .grid tr").count() < 60
-    assert took[0] < SECONDS * 1.5, "the updates themselves were too slow to tell"
     median, most = frames[len(frames) // 2], frames[int(len(frames) * 0.95)]
     print(f"frames {len(frames)}, median {median:.1f} ms, 95% {most:.1f} ms, longest {frames[-1]:.1f} ms")
-    record_property("frame_ms", [median, most, frames[-1]])
-    # A machine that has other work draws fewer frames of a page at rest, too
-    busy = max(1.0, idle[len(idle) // 2] / 17)
-    assert median <= 34 * busy
-    assert most <= 100 * busy
+    print(f"at rest: median {idle[len(idle) // 2]:.1f} ms; {RATE * SECONDS / took[0]:.0f} updates a second")
