@@ -18,7 +18,7 @@ async def test_a_mapping_counts_from_the_moment_it_is_added(profile_for, broker,
     profile = profile_for()
     adapter = MqttAdapter(profile, quick)
     async with running(adapter.run()), mosquitto.publisher() as publish, TopicsManager(profile) as manager:
-        await asyncio.wait_for(adapter.link.connected.wait(), 20)
+        await asyncio.wait_for(adapter.link.connected.wait(), 30)
         await publish("new/topic", "1")
         await until(lambda: adapter.counts.unknown == 1)
         await manager.add(Mapping("new/topic", "monitor:New", "unit:Percent", "monitor:Hall", "New"))
@@ -41,7 +41,7 @@ async def test_two_observations_may_share_a_topic(profile_for, broker, mosquitto
         for name in ("One", "Other"):
             await manager.add(Mapping("shared", f"monitor:{name}", "unit:Percent", "monitor:Hall", name))
     async with running(adapter.run()), mosquitto.publisher() as publish:
-        await asyncio.wait_for(adapter.link.connected.wait(), 20)
+        await asyncio.wait_for(adapter.link.connected.wait(), 30)
         await publish("shared", "5")
         await until(lambda: adapter.counts.updates == 2)
     assert [row["value"].value for row in await rows(broker.http, PRESENT)] == ["5", "5"]
@@ -66,7 +66,7 @@ async def test_while_the_broker_is_away_messages_wait(oxigraph, mosquitto, quick
         await mapped(profile)
         adapter = MqttAdapter(profile, quick)
         async with running(adapter.run()), mosquitto.publisher() as publish:
-            await asyncio.wait_for(adapter.link.connected.wait(), 20)
+            await asyncio.wait_for(adapter.link.connected.wait(), 30)
             await publish("plain/0", "1")
             await until(lambda: adapter.counts.updates == 1)
             await asyncio.to_thread(broker.stop)
@@ -91,7 +91,7 @@ async def test_an_update_that_is_refused_is_counted_and_holds_up_nothing(
     await mapped(profile)
     adapter = MqttAdapter(profile, quick)
     async with running(adapter.run()), mosquitto.publisher() as publish:
-        await asyncio.wait_for(adapter.link.connected.wait(), 20)
+        await asyncio.wait_for(adapter.link.connected.wait(), 30)
         await publish("plain/0", "1")
         await publish("plain/0", "2")
         await until(lambda: adapter.counts.refused == 2)

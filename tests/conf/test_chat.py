@@ -9,7 +9,7 @@ from pyoxigraph import NamedNode
 from support.applications import chat_profile, until, until_async
 
 from triplewire.clients import AsyncConsumer, AsyncProducer, AsyncSparqlClient, ConnectionLost
-from triplewire.conf.chat.all_to_all import Totals, all_to_all
+from triplewire.conf.chat.all_to_all import Tally, Totals, all_to_all
 from triplewire.conf.chat.client import Client
 from triplewire.conf.chat.messages import Listener, Message
 
@@ -201,20 +201,30 @@ async def test_without_a_broker_there_is_no_chat(broker, quick):
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(240)
-async def test_ten_clients_write_to_each_other(fresh_broker):
-    """Ten messages from each of ten users to each of the nine others: 900, and four events for each."""
-    totals = await all_to_all(chat_profile(fresh_broker), 10, 10)
-    assert totals == Totals(sent=900, received=900, delivered=900, removed=900, known=900, events=3600)
+@pytest.mark.parametrize("messages", [2, pytest.param(10, marks=pytest.mark.soak)])
+async def test_ten_clients_write_to_each_other(fresh_broker, messages):
+    """Each of ten users writes to the nine others, and each message causes four events."""
+    totals = await all_to_all(chat_profile(fresh_broker), 10, messages)
+    count = 10 * 9 * messages
+    assert totals == Totals(
+        sent=count, received=count, delivered=count, removed=count, known=count, events=4 * count
+    )
     assert await stored(fresh_broker) == 0
 
 
-async def test_what_is_missing_is_told(fresh_broker, quick):
+async def test_what_is_missing_is_told(fresh_broker, quick, monkeypatch):
     """A REMOVE that removes nothing: messages are received, and never removed."""
     profile = chat_profile(
         fresh_broker, **{"updates.REMOVE.sparql": "DELETE DATA { <urn:a> <urn:b> ?message }"}
     )
-    totals = await all_to_all(profile, 2, 2, patience_s=0.5, settings=quick)
+    comes_to = Tally.comes_to
+
+    async def comes_to_after_delivery(tally, condition, patience_s):
+        await until(lambda: tally.totals.received == tally.totals.delivered == 4)
+        return await comes_to(tally, condition, patience_s)
+
+    monkeypatch.setattr(Tally, "comes_to", comes_to_after_delivery)
+    totals = await all_to_all(profile, 2, 2, patience_s=0.1, settings=quick)
     assert (totals.sent, totals.received, totals.delivered) == (4, 4, 4)
     assert (totals.removed, totals.known) == (0, 0)
     assert not totals.is_complete(4)

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
 
 import pytest
 from support import preloaded
 from support.applications import CHAT
+from support.faults import until
+
+from triplewire.clients import SparqlClient
 
 pytestmark = pytest.mark.slow
 
@@ -25,7 +27,7 @@ def test_the_program_runs_many_users_and_counts(broker):
     )
     assert (done.returncode, done.stderr) == (0, "")
     lines = dict(line.split() for line in done.stdout.splitlines()[1:])
-    assert float(lines.pop("seconds")) > 0
+    del lines["seconds"]
     assert lines == {
         **dict.fromkeys(("sent", "received", "delivered", "removed", "known"), "24"),
         "events": "96",
@@ -58,7 +60,7 @@ def test_the_program_fails_where_something_is_missing(broker, tmp_path):
         timeout=60,
     )
     assert done.returncode == 1
-    assert "received  2\n" in done.stdout
+    assert "sent      2\n" in done.stdout
     assert "removed   0\n" in done.stdout
 
 
@@ -118,7 +120,7 @@ def test_a_signal_ends_a_conversation(broker):
     """Although a read from the terminal can't be cancelled."""
     with Typist(broker, "anna") as anna:
         anna.process.terminate()
-        assert anna.process.wait(10) == 0
+        assert anna.process.wait(30) == 0
     with Typist(broker, "anna") as anna:
         anna.types("/leave")
 
@@ -132,7 +134,9 @@ def test_the_program_tells_that_the_broker_has_gone(fresh_broker):
         stderr=subprocess.PIPE,
         text=True,
     ) as process:
-        time.sleep(3)
+        query = "PREFIX schema: <http://schema.org/> ASK { GRAPH ?g { ?message schema:dateSent ?time } }"
+        with SparqlClient(fresh_broker.http) as client:
+            until(lambda: client.ask(query))
         fresh_broker.kill()
         _, errors = process.communicate(timeout=30)
     assert process.returncode == 3

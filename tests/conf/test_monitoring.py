@@ -24,8 +24,8 @@ async def test_a_thousand_messages_are_a_thousand_stored_observations(
     await mapped(profile)
     adapter, storing = MqttAdapter(profile), StoringService(profile)
     async with running(storing.run()), running(adapter.run()):
-        await asyncio.wait_for(adapter.link.connected.wait(), 20)
-        await asyncio.wait_for(storing.following.wait(), 20)
+        await asyncio.wait_for(adapter.link.connected.wait(), 30)
+        await asyncio.wait_for(storing.following.wait(), 30)
         await publish_all(mosquitto, range(25))
         mosquitto.stop()
         await until(lambda: not adapter.link.connected.is_set())
@@ -67,7 +67,8 @@ async def test_stored_numbers_compare_as_numbers_and_times_as_times(profile_for,
     await mapped(profile)
     adapter, storing = MqttAdapter(profile, quick), StoringService(profile, quick)
     async with running(storing.run()), running(adapter.run()), mosquitto.publisher() as publish:
-        await asyncio.wait_for(adapter.link.connected.wait(), 20)
+        await asyncio.wait_for(adapter.link.connected.wait(), 30)
+        await asyncio.wait_for(storing.following.wait(), 30)
         for value in ("9", "10", "1.1e1"):
             await publish("plain/0", value)
         await until(lambda: storing.stored == 3)

@@ -7,6 +7,7 @@ import subprocess
 import sys
 from contextlib import contextmanager
 
+import httpx
 import pytest
 from support import preloaded
 from support.applications import MONITORING, until, until_async
@@ -55,6 +56,7 @@ async def test_all_in_one_process(options, mosquitto, broker, oxigraph, tmp_path
     with started(tmp_path, "all", *at_broker, *elsewhere) as (out, err):
         async with mosquitto.publisher() as publish:
             await until_async(lambda: _subscribed(mosquitto), expected=True)
+            await until(lambda: _count_subscriptions(broker) == 3)
             await publish("office/room-1/temperature", "21.5")
             await publish("office/room-2/temperature", "22.5 °C")
             await publish("greenhouse/weather", '{"air": {"temperature": 18.2, "humidity": 61}}')
@@ -81,7 +83,7 @@ async def test_all_in_one_process(options, mosquitto, broker, oxigraph, tmp_path
     assert len(await rows(broker.http, PRESENT)) == 7
 
 
-async def test_each_agent_on_its_own(options, mosquitto, oxigraph, tmp_path):
+async def test_each_agent_on_its_own(options, mosquitto, broker, oxigraph, tmp_path):
     """Four processes that know of each other by events alone."""
     at_broker, elsewhere = options
     with (
@@ -91,12 +93,12 @@ async def test_each_agent_on_its_own(options, mosquitto, oxigraph, tmp_path):
     ):
         assert await runs("topics", *at_broker) == (0, "7 mappings\n", "")
         await until_async(lambda: _subscribed(mosquitto), expected=True)
+        await until(lambda: _count_subscriptions(broker) == 3)
         async with mosquitto.publisher() as publish:
             for value in ("21.5", "21.5", "22"):
                 await publish("office/room-1/temperature", value)
             await until_async(lambda: _count(oxigraph.url, STORED), 3)
             await until(lambda: values.read_text().count("\n") >= 1)
-            await asyncio.sleep(0.5)  # the answers to the last updates are on their way back to the agents
     assert "3 messages, 3 updates" in adapter.read_text()
     assert "3 stored" in store.read_text()
 
@@ -144,6 +146,11 @@ async def test_a_wrong_profile_is_told_by_its_path(tmp_path):
 
 async def _count(url: str, query: str) -> int:
     return len(await rows(url, query))
+
+
+def _count_subscriptions(broker) -> int:
+    """Count the agents that are ready: the adapter, values and store have one subscription each."""
+    return httpx.get(f"{broker.http}/health", timeout=30).json()["subscriptions"]
 
 
 async def _subscribed(mosquitto) -> bool:

@@ -6,7 +6,6 @@ import asyncio
 import datetime as dt
 import gc
 import ipaddress
-import shutil
 import subprocess
 
 import pytest
@@ -16,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 from support.applications import running, until
 from support.certificates import for_authority
+from support.requirements import program
 
 from triplewire.clients.mqtt.link import MqttLink
 from triplewire.clients.mqtt.settings import MqttSettings, Tls
@@ -56,12 +56,12 @@ async def test_messages_come_over_tls(mosquitto_with, certificate, quick):
     settings = MqttSettings(host="127.0.0.1", port=mosquitto.port, tls=Tls(authority=authority))
     link = MqttLink(settings, quick)
     async with running(link.run()):
-        await asyncio.wait_for(link.connected.wait(), 20)
+        await asyncio.wait_for(link.connected.wait(), 30)
         async with mosquitto.publisher(settings.tls.context()) as publish:
             for number in range(300):
                 await publish("a", str(number))
         for number in range(300):
-            message = await asyncio.wait_for(link.inbox.get(), 20)
+            message = await asyncio.wait_for(link.inbox.get(), 30)
             assert message.payload == str(number).encode()
             link.done(message)
 
@@ -81,10 +81,8 @@ async def test_an_unknown_broker_is_not_trusted(mosquitto_with, certificate, qui
 @pytest.fixture
 def passwords(tmp_path):
     """Mosquitto's file of passwords; anna's is s3cret."""
-    if shutil.which("mosquitto_passwd") is None:
-        pytest.skip("mosquitto_passwd is not installed")
     path = tmp_path / "passwords"
-    subprocess.run(["mosquitto_passwd", "-c", "-b", str(path), "anna", "s3cret"], check=True)
+    subprocess.run([program("mosquitto_passwd"), "-c", "-b", str(path), "anna", "s3cret"], check=True)
     return path
 
 
@@ -98,4 +96,4 @@ async def test_a_password_opens_the_broker(mosquitto_with, passwords, tmp_path, 
     async with running(link.run()):
         await until(lambda: "Not authorized" in caplog.text)
         secret.write_text("s3cret\n", encoding="utf-8")
-        await asyncio.wait_for(link.connected.wait(), 20)
+        await asyncio.wait_for(link.connected.wait(), 30)

@@ -32,9 +32,9 @@ def test_sixteen_relays_in_one_command():
                 assert re.fullmatch(
                     rf"item {number} +at half of the relays after .* ms, at all after .*\n", line
                 )
-            nodes = httpx.get(f"{url.group(1)}topology/news").json()["nodes"]
+            nodes = httpx.get(f"{url.group(1)}topology/news", timeout=30).json()["nodes"]
             assert {len(node["neighbours"]) for node in nodes.values()} == {4}
-            assert "<html" in httpx.get(url.group(1)).text
+            assert "<html" in httpx.get(url.group(1), timeout=30).text
         finally:
             process.send_signal(signal.SIGINT)
             _, errors = process.communicate(timeout=30)

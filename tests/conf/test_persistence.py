@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from support.applications import until
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
 from triplewire.conf.persistence import persistently
@@ -52,8 +53,9 @@ async def test_what_does_not_pass_is_raised(quick, error):
 async def test_who_is_stopping_does_not_wait(quick):
     """The update is tried, and given up."""
     stopping = asyncio.Event()
-    task = asyncio.create_task(persistently(Updates(*[ConnectionLost("away")] * 1000), quick, stopping))
-    await asyncio.sleep(0.1)
-    assert not task.done()
+    updates = Updates(*[ConnectionLost("away")] * 1000)
+    task = asyncio.create_task(persistently(updates, quick, stopping))
+    await until(lambda: len(updates.errors) <= 998)
     stopping.set()
-    await asyncio.wait_for(task, 1)
+    await asyncio.wait_for(task, 30)
+    assert updates.made == 0

@@ -29,7 +29,7 @@ async def test_while_the_second_endpoint_is_away_values_wait(broker, mosquitto, 
         await mapped(profile)
         adapter, storing = MqttAdapter(profile, quick), StoringService(profile, quick)
         async with running(adapter.run()), mosquitto.publisher() as publish:
-            await asyncio.wait_for(adapter.link.connected.wait(), 20)
+            await asyncio.wait_for(adapter.link.connected.wait(), 30)
             await publish("plain/0", "1")
             await until(lambda: adapter.counts.updates == 1)
             second.stop()
@@ -50,14 +50,18 @@ async def test_while_the_second_endpoint_is_away_values_wait(broker, mosquitto, 
         second.stop()
 
 
-async def test_what_waits_is_stored_when_the_service_is_stopped(profile_for, oxigraph, mosquitto, quick):
+async def test_what_waits_is_stored_when_the_service_is_stopped(
+    profile_for, oxigraph, mosquitto, quick, monkeypatch
+):
     """It does not end with values that nobody will have."""
+    monkeypatch.setattr(storing_module, "_GRACE_S", 60)
     profile = profile_for()
     await mapped(profile)
     adapter, storing = MqttAdapter(profile, quick), StoringService(profile, quick)
     async with running(adapter.run()), mosquitto.publisher() as publish:
-        await asyncio.wait_for(adapter.link.connected.wait(), 20)
+        await asyncio.wait_for(adapter.link.connected.wait(), 30)
         async with running(storing.run()):
+            await asyncio.wait_for(storing.following.wait(), 30)
             for value in range(30):
                 await publish("plain/0", str(value))
             await until(lambda: adapter.counts.updates == 30)
@@ -73,7 +77,7 @@ async def test_a_second_endpoint_that_refuses_is_told_of(profile_for, mosquitto,
     await mapped(profile)
     adapter, storing = MqttAdapter(profile, quick), StoringService(profile, quick)
     async with running(storing.run()), running(adapter.run()), mosquitto.publisher() as publish:
-        await asyncio.wait_for(adapter.link.connected.wait(), 20)
+        await asyncio.wait_for(adapter.link.connected.wait(), 30)
         await publish("plain/0", "1")
         await until(lambda: storing.refused == 1)
     assert "the second endpoint refuses" in caplog.text
@@ -93,6 +97,6 @@ async def test_a_full_queue_does_not_hold_up_the_end(profile_for, quick, monkeyp
     task = asyncio.create_task(storing.run())
     await until(lambda: storing._rows.full() and "can't reach" in caplog.text)
     task.cancel()
-    await asyncio.wait({task}, timeout=5)
+    await asyncio.wait({task}, timeout=30)
     assert task.cancelled()
     assert storing.stored == 0

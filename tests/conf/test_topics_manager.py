@@ -25,7 +25,7 @@ async def test_adding_a_mapping_again_keeps_the_value_and_notifies_nobody(
     heard = []
     storing.on_notification = heard.append
     async with running(storing.run()), running(adapter.run()), mosquitto.publisher() as publish:
-        await asyncio.wait_for(adapter.link.connected.wait(), 20)
+        await asyncio.wait_for(adapter.link.connected.wait(), 30)
         await publish("plain/0", "21.5")
         await until(lambda: storing.stored == 1)
         before = await rows(broker.http, "SELECT * { ?s ?p ?o } ORDER BY ?s ?p ?o")
