@@ -10,6 +10,7 @@ from urllib.parse import parse_qs
 
 import httpx
 import pytest
+from support.applications import until
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.clients.auth.credentials import Credentials, CredentialsFile
@@ -30,12 +31,15 @@ class TokenServer:
         self.away = False
         self.policy = "new"
         self.delay_s = 0.0
+        self.may_answer = threading.Event()
+        self.may_answer.set()
         self.revoked = []
 
     def __call__(self, request):
         path = request.url.path
         self.asked.append(path.rpartition("/")[2])
         time.sleep(self.delay_s)
+        assert self.may_answer.wait(30)
         if self.away:
             raise httpx.ConnectError("nobody there")
         if path.endswith("register"):
@@ -152,7 +156,7 @@ def test_many_threads_make_one_request(ann, server):
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(10)
+        thread.join(30)
 
     assert found == ["t0ken-1"] * 20
     assert server.asked == ["register", "token"]
@@ -160,17 +164,14 @@ def test_many_threads_make_one_request(ann, server):
 
 async def test_many_tasks_make_one_request(ann, server):
     """Together with threads; the loop goes on meanwhile, and who is cancelled harms nobody."""
-    server.delay_s = 0.05
+    server.may_answer.clear()
     credentials = ann()
     impatient = asyncio.create_task(credentials.token_async())
     tasks = [asyncio.create_task(credentials.token_async()) for _ in range(20)]
     thread = asyncio.create_task(asyncio.to_thread(credentials.token))
-    await asyncio.sleep(0.01)
+    await until(lambda: server.asked)  # the loop runs while the request is blocked
     impatient.cancel()
-
-    began = time.monotonic()
-    await asyncio.sleep(0)
-    assert time.monotonic() - began < 0.04
+    server.may_answer.set()
     found = {token.text for token in await asyncio.gather(*tasks, thread)}
 
     assert found == {"t0ken-1"}

@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 from support import preloaded
+from support.faults import until
 from support.running_relay import RunningRelay
 from support.running_tracker import RunningTracker
 
@@ -18,15 +19,8 @@ from triplewire.clients.streams import Item, StreamConsumer, StreamPublisher, St
 
 pytestmark = pytest.mark.slow
 
-QUICK = StreamSettings(backoff_first_s=0.05, backoff_longest_s=0.5, tracker_s=2.0)
+QUICK = StreamSettings(backoff_first_s=0.05, backoff_longest_s=0.5, tracker_s=30)
 PUBLISHERS = ("left", "right")
-
-
-def until(reached, timeout_s=30.0):
-    deadline = time.monotonic() + timeout_s
-    while not reached():
-        assert time.monotonic() < deadline, "it was not reached in time"
-        time.sleep(0.01)
 
 
 class Publishing:
@@ -57,7 +51,7 @@ class Publishing:
     def stop(self):
         self._stopped.set()
         for thread in self._threads:
-            thread.join(20)
+            thread.join(30)
 
 
 class Followed:
@@ -73,7 +67,7 @@ class Followed:
 
     def close(self):
         self._consumer.close()
-        self._thread.join(10)
+        self._thread.join(30)
 
     def of(self, name):
         """The numbers of this publisher's items, as they came."""
@@ -122,7 +116,8 @@ def test_relays_and_the_tracker_die_and_nothing_is_lost(tracker, relays_of):
             seen = dict(publishing.numbers)
             until(lambda: all(one.of(name)[-1] > seen[name] for one in followed for name in PUBLISHERS))
             tracker.process.kill()
-            time.sleep(1.0)
+            goal = {name: number + 20 for name, number in publishing.numbers.items()}
+            until(lambda: all(publishing.numbers[name] >= goal[name] for name in PUBLISHERS))
             publishing.stop()
             until(
                 lambda: all(
@@ -188,5 +183,5 @@ def test_the_command_line_goes_where_the_tracker_sends_it(tracker, relays_of):
 
 
 def _nodes(url):
-    answer = httpx.get(url)
+    answer = httpx.get(url, timeout=30)
     return answer.json().get("nodes", {}) if answer.status_code == 200 else {}

@@ -27,8 +27,8 @@ def test_it_can_be_given_functions(fake, profile, heard):
         consumer.subscribe()
         fake.update(SEVEN)
 
-        assert heard.get(timeout=5) == []
-        assert heard.get(timeout=5) == values(7)
+        assert heard.get(timeout=30) == []
+        assert heard.get(timeout=30) == values(7)
 
 
 def test_its_methods_can_be_overridden(fake, profile, heard):
@@ -42,7 +42,7 @@ def test_its_methods_can_be_overridden(fake, profile, heard):
         consumer.subscribe()
         fake.update(SEVEN)
 
-        assert heard.get(timeout=5) == (consumer, values(7))
+        assert heard.get(timeout=30) == (consumer, values(7))
 
 
 def test_the_last_subscribe_counts(fake, profile, heard):
@@ -50,11 +50,11 @@ def test_the_last_subscribe_counts(fake, profile, heard):
     with Consumer(profile, "VALUES", on_added=heard.put, on_unsubscribe=heard.put) as consumer:
         first = consumer.subscribe()
         consumer.subscribe(sensor="ex:two")
-        assert heard.get(timeout=5) == first.spuid
+        assert heard.get(timeout=30) == first.spuid
         fake.update(SEVEN)
         fake.update(EIGHT)
 
-        assert heard.get(timeout=5) == values(8)
+        assert heard.get(timeout=30) == values(8)
         assert fake.subscriptions == 1
 
 
@@ -102,7 +102,7 @@ async def test_it_does_the_same_under_asyncio(fake, profile):
     async with Mine(profile, "VALUES", on_first_results=heard.put_nowait) as consumer:
         live = await consumer.subscribe(sensor="ex:two")
         await asyncio.to_thread(fake.update, EIGHT)
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             assert await heard.get() == []
             assert await heard.get() == values(8)
         assert live.answer == values(8)

@@ -42,8 +42,8 @@ def test_it_follows_by_id_and_by_text(client, fake):
     client.update("MEASURE", value=7)
     client.update("MEASURE", sensor="ex:two", value=8)
 
-    assert heard.get(timeout=5) == ("text", [{"v": Literal(7)}])
-    assert heard.get(timeout=5) == ("id", [{"value": Literal(8)}])
+    assert heard.get(timeout=30) == ("text", [{"v": Literal(7)}])
+    assert heard.get(timeout=30) == ("id", [{"value": Literal(8)}])
     assert len(fake._sockets) == 1
 
 
@@ -80,7 +80,7 @@ async def test_it_does_the_same_under_asyncio(profile, fake):
     async with AsyncGenericClient(profile) as client:
         live = await client.subscribe("VALUES", alias="mine", on_added=heard.put)
         await client.update("MEASURE", value=7)
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             assert await heard.get() == [{"value": Literal(7)}]
         assert await client.query("VALUES") == Bindings(("value",), ((Literal(7),),))
         await client.unsubscribe(live)
@@ -92,5 +92,5 @@ def test_it_hears_of_lost_connections(client, fake):
     heard = queue.Queue()
     client.subscribe("VALUES", on_disconnect=heard.put, on_reconnect=heard.put)
     fake.drop()
-    assert isinstance(heard.get(timeout=5), ConnectionLost)
-    assert heard.get(timeout=5) is None
+    assert isinstance(heard.get(timeout=30), ConnectionLost)
+    assert heard.get(timeout=30) is None

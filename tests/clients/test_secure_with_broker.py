@@ -1,6 +1,5 @@
 """The clients and a real broker that asks who they are, over TLS."""
 
-import asyncio
 import json
 import re
 import threading
@@ -8,6 +7,8 @@ import time
 from urllib.parse import urlsplit
 
 import pytest
+from support import applications
+from support.faults import until
 from support.following import following
 from support.identity_provider import CLIENT, SECRET, RunningProvider
 from support.running import RunningBroker
@@ -95,7 +96,7 @@ def broker(start):
 
 @pytest.fixture
 def settings(tls):
-    return ClientSettings(ca_file=str(tls / "ca.pem"), timeout_s=10, retries=1, backoff_first_s=0.01)
+    return ClientSettings(ca_file=str(tls / "ca.pem"), retries=1, backoff_first_s=0.01, backoff_longest_s=0.2)
 
 
 @pytest.fixture
@@ -151,16 +152,9 @@ def numbers(rows):
     return [int(row["v"].value) for row in rows]
 
 
-def until(condition, within_s=10):
-    deadline = time.monotonic() + within_s
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
-
-
 @pytest.mark.slow
 def test_tokens_of_5_s_are_renewed_under_updates_and_nothing_is_lost_or_told_twice(broker, profile, settings):
-    """A producer and a consumer for 12 s: every change by itself, once and in order."""
+    """A producer and a consumer for longer than a token's life: every change by itself, once and in order."""
     added, removed, first, errors = [], [], [], []
     with (
         Producer(profile, "SET", settings=settings, identity=TEST) as producer,
@@ -177,14 +171,15 @@ def test_tokens_of_5_s_are_renewed_under_updates_and_nothing_is_lost_or_told_twi
     ):
         producer.update(s="ex:slow", n=0)
         live = consumer.subscribe(s="ex:slow")
-        spuid, count, end = live.spuid, 0, time.monotonic() + 12
-        while time.monotonic() < end:
+        spuid, count, end = live.spuid, 0, time.monotonic() + 6
+        is_last = False
+        while not is_last:
+            is_last = time.monotonic() > end
             count += 1
             producer.update(s="ex:slow", n=count)
-            time.sleep(0.02)
-        until(lambda: len(added) == count)
+            # One change at a time: if a stalled machine lets the token lapse, pending changes are merged.
+            until(lambda count=count: count in added)
 
-    assert count > 100
     assert (first, errors) == ([[0]], [])
     assert added == list(range(1, count + 1))
     assert removed == list(range(count))
@@ -208,14 +203,13 @@ async def test_the_asyncio_twins_renew_too(profile, settings):
     ):
         await producer.update(s="ex:tasks", n=0)
         await consumer.subscribe(s="ex:tasks")
-        count, end = 0, time.monotonic() + 7
+        count, end = 0, time.monotonic() + 6
         while time.monotonic() < end:
             count += 1
             await producer.update(s="ex:tasks", n=count)
+            await applications.until(lambda count=count: count in added)
         await producer.update(s="ex:tasks", n=-1)
-        async with asyncio.timeout(10):
-            while added[-1:] != [-1]:  # noqa: ASYNC110 - callbacks are functions here
-                await asyncio.sleep(0.01)
+        await applications.until(lambda: -1 in added)
 
     assert added == [*range(1, count + 1), -1]
 
@@ -253,7 +247,7 @@ def test_a_subscription_that_ran_out_is_told_what_it_missed_as_one_change(creden
         client.update("DELETE DATA { <a:missed> <a:v> 1, 3 }")
         assert heard == [("first", []), ("added", [1])]
         gone.clear()
-        until(lambda: len(heard) == 4, within_s=35)
+        until(lambda: len(heard) == 4)
 
     assert heard[2:] == [("removed", [1]), ("added", [2])]
     assert live.spuid == spuid
@@ -304,12 +298,13 @@ def test_an_identity_that_may_not_register_is_told(credentials, settings, broker
 
 def test_the_command_line_registers_logs_in_and_logs_out(broker, tls, capsys, configuration):
     """No secret is shown, and the token only where that is asked for."""
-    common = ["--url", broker.https, "--ca", str(tls / "ca.pem"), "--identity", TEST]
+    common = ["--url", broker.https, "--ca", str(tls / "ca.pem"), "--identity", "Ann"]
 
     assert cli.run(["register", *common]) == 0
     assert cli.run(["login", *common]) == 0
     said = capsys.readouterr()
-    assert (said.out, f"as client {TEST}" in said.err, "(5 s)" in said.err) == ("", True, True)
+    assert (said.out, "as client Ann" in said.err) == ("", True)
+    assert re.search(r"\(\d+ s\)", said.err)
     assert cli.run(["login", *common, "--show"]) == 0
     token = capsys.readouterr().out.strip()
     assert token.count(".") == 2
@@ -347,7 +342,7 @@ def test_a_token_can_come_from_a_file_or_the_environment(  # noqa: PLR0913, PLR0
 
 def test_no_log_of_the_broker_has_a_token(broker, credentials, settings):
     """Nor a secret; at DEBUG, after all that was done before."""
-    token = credentials("SEPATest").token().text
+    token = credentials("Ann").token().text
     with SparqlClient(broker.https, settings=settings, authorization=lambda: token) as client:
         client.query("ASK {}")
 

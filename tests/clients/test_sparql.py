@@ -1,5 +1,4 @@
 import socket
-from dataclasses import replace
 
 import pytest
 from pyoxigraph import Literal, NamedNode, Triple
@@ -179,9 +178,9 @@ def test_a_broker_that_never_answers_is_told():
 def test_a_broker_that_hangs_up_is_told():
     """A query has been asked twice by then."""
     with socket.create_server(("127.0.0.1", 0)) as server:
-        server.settimeout(5)
+        server.settimeout(30)
         url = f"http://127.0.0.1:{server.getsockname()[1]}"
-        with SparqlClient(url, settings=replace(QUICK, timeout_s=5)) as client:
+        with SparqlClient(url) as client:
             hang_up_twice = hanging_up(server)
             with pytest.raises(ConnectionLost, match="broke"):
                 client.ask("ASK {}")

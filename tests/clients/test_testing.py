@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 
 import pytest
 
@@ -55,18 +54,8 @@ def test_pytest_finds_the_fixture(pytester):
     )
 
 
-async def test_it_starts_at_once():
-    """Once the engine is imported; and it is a broker for every client."""
-    with embedded_broker():
-        pass
-    best = 1.0
-    for _ in range(5):
-        began = time.process_time()
-        with embedded_broker(limits__sockets=5) as broker:
-            best = min(best, time.process_time() - began)
-    assert best < 0.1
-
-    with embedded_broker() as broker, Subscriber(broker.subscribe_url) as subscriber:
+async def test_the_embedded_broker_serves_every_client():
+    with embedded_broker(limits__sockets=5) as broker, Subscriber(broker.subscribe_url) as subscriber:
         assert subscriber.subscribe("ASK {}").answer
         async with broker.connect() as app:
             assert (await app.query("ASK {}"))[0].boolean

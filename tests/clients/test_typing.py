@@ -20,7 +20,7 @@ with connect("building.jsap", outbx="a") as app:
 """
 
 
-def checked(path):
+def checked(folder):
     """What mypy says in its strict mode."""
     command = [
         sys.executable,
@@ -29,12 +29,12 @@ def checked(path):
         "--strict",
         "--config-file=",
         "--explicit-package-bases",
-        str(path),
+        *sorted(path.name for path in folder.glob("*.py")),
     ]
     environment = os.environ | {"MYPYPATH": str(ROOT / "build" / "typing")}
     return subprocess.run(
         [*command, "--cache-dir", str(ROOT / ".mypy_cache" / "applications")],
-        capture_output=True, text=True, env=environment, cwd=path.parent, check=False,
+        capture_output=True, text=True, env=environment, cwd=folder, check=False,
     ).stdout  # fmt: skip
 
 
@@ -45,7 +45,8 @@ def test_the_tutorial_is_well_typed(tmp_path):
     for block in blocks_of((ROOT / "docs" / "building.md").read_text(encoding="utf-8")):
         if block.title in {"rules.py", "alarms.py", "sensor.py"}:
             (tmp_path / block.title).write_text(block.text, encoding="utf-8")
-            assert "Success" in checked(tmp_path / block.title)
     (tmp_path / "wrong.py").write_text(WRONG)
-    said = checked(tmp_path / "wrong.py")
+    said = checked(tmp_path)
+    assert "in 1 file (checked 4 source files)" in said, said
+    assert "wrong.py:" in said
     assert all(name in said for name in ("outbx", '"key"', "modifed")), said

@@ -98,7 +98,7 @@ class FakeStream:
                 follower.over.set()
             self._followers.clear()
 
-    def until(self, reached, timeout_s: float = 10) -> None:
+    def until(self, reached, timeout_s: float = 30) -> None:
         """Wait until something is so."""
         deadline = time.monotonic() + timeout_s
         while not reached():

@@ -16,7 +16,7 @@ def stream():
 def quick():
     """Settings with which nothing is waited for."""
     return StreamSettings(
-        timeout_s=5, backoff_first_s=0.001, backoff_longest_s=0.01, retry_after_max_s=0.01, buffering_s=0.001
+        timeout_s=30, backoff_first_s=0.001, backoff_longest_s=0.01, retry_after_max_s=0.01, buffering_s=0.001
     )
 
 

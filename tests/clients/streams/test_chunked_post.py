@@ -2,6 +2,7 @@ import asyncio
 from contextlib import asynccontextmanager, suppress
 
 import pytest
+from support.applications import until
 
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost
 from triplewire.clients.streams import StreamSettings
@@ -48,10 +49,10 @@ async def test_head_and_chunks_are_sent_as_they_come():
 
     async with posting(work) as post:
         await post.send(b"one")
-        await asyncio.sleep(0.01)
+        await until(lambda: len(heard) == 2)
         assert heard[1:] == [b"3\r\none\r\n"]
         await post.send(b"0123456789abcdefg")
-        reply = await post.finish(5)
+        reply = await post.finish(30)
 
     head = heard[0].split(b"\r\n")
     assert head[0] == b"POST /events/publish-cont?a=b HTTP/1.1"
@@ -77,7 +78,7 @@ async def test_an_answer_before_the_end_stops_the_sending():
     async with posting(work) as post:
         with pytest.raises(Answered):
             await sending(post)
-        assert (await post.finish(5)).status == 401
+        assert (await post.finish(30)).status == 401
 
 
 async def test_a_connection_that_breaks_is_a_loss():
@@ -88,7 +89,7 @@ async def test_a_connection_that_breaks_is_a_loss():
 
     async with posting(work) as post:
         with pytest.raises(ConnectionLost):
-            await post.finish(5)
+            await post.finish(30)
 
 
 async def test_no_answer_in_time_is_a_loss():
@@ -113,7 +114,7 @@ async def test_what_is_no_http_is_told(said):
 
     async with posting(work) as post:
         with pytest.raises(BrokerMisbehaved, match="did not speak HTTP"):
-            await post.finish(5)
+            await post.finish(30)
 
 
 async def test_an_answer_without_a_length_ends_with_the_connection():
@@ -124,7 +125,7 @@ async def test_an_answer_without_a_length_ends_with_the_connection():
         writer.write(b"HTTP/1.0 200 OK\r\n\r\nwell")
 
     async with posting(work) as post:
-        reply = await post.finish(5)
+        reply = await post.finish(30)
     assert (reply.status, reply.body) == (200, b"well")
 
 
@@ -139,7 +140,7 @@ async def test_an_endless_answer_is_cut():
             await writer.drain()
 
     async with posting(work) as post:
-        reply = await post.finish(5)
+        reply = await post.finish(30)
     assert reply.status == 500
     assert len(reply.body) <= 64 * 1024
 

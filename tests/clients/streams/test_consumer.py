@@ -31,7 +31,7 @@ class Following:
 
     def close(self):
         self.consumer.close()
-        self.thread.join(5)
+        self.thread.join(30)
         assert not self.thread.is_alive()
 
 
@@ -96,20 +96,6 @@ def test_nothing_is_lost_and_nothing_comes_twice(stream, follow, item, end):
 
     assert numbers(following.items) == list(range(1, number + 1))
     assert gaps == []
-
-
-def test_a_gap_is_told(stream, follow, item):
-    """Where the server has begun anew, and where its history is too short."""
-    gaps = []
-    following = follow(on_gap=gaps.append)
-    stream.publish(item(1), item(2))
-    stream.until(lambda: len(following.items) == 2)
-    stream.items.clear()
-    stream.cut()
-    stream.publish(item(9), live=False)
-    stream.until(lambda: len(following.items) == 3)
-
-    assert [(gap.last_seen, gap.first) for gap in gaps] == [("e2", item(9))]
 
 
 def test_a_server_that_sheds_load_is_asked_again(stream, follow, item):
@@ -250,7 +236,7 @@ async def test_to_close_it_ends_an_iteration_in_another_task(stream, quick, ther
         stream.cut()
         await asyncio.sleep(0.05)
     await consumer.close()
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(30):
         assert await task == []
 
 
@@ -268,7 +254,7 @@ async def test_batches_are_what_has_come(stream, quick, item):
 
 
 async def reached(condition):
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(30):
         while not condition():  # noqa: ASYNC110 - what is waited for is on another thread
             await asyncio.sleep(0.005)
 

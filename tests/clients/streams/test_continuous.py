@@ -3,6 +3,7 @@ import dataclasses
 import threading
 
 import pytest
+from support.applications import until
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.clients.protocol.authorization import Token
@@ -19,7 +20,7 @@ async def test_what_is_published_goes_in_one_post(stream, quick, item):
         for number in range(1, 51):
             await publisher.publish(item(number))
         assert publisher.unanswered == 50
-        await publisher.flush(10)
+        await publisher.flush(30)
         assert publisher.unanswered == 0
 
     assert stream.posts == [[item(number) for number in range(1, 51)]]
@@ -34,7 +35,7 @@ async def test_a_post_ends_by_time_and_by_number(stream, quick, item):
     settings = dataclasses.replace(quick, post_items=10, post_s=0.05)
     async with AsyncContinuousPublisher(stream.url, settings=settings) as publisher:
         await publisher.publish(*map(item, range(25)))
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(30):
             while publisher.unanswered:  # noqa: ASYNC110 - there is nothing to be told by
                 await asyncio.sleep(0.005)
 
@@ -47,7 +48,7 @@ async def test_a_post_without_an_answer_is_sent_again_as_a_whole(stream, quick, 
     stream.cuts_posts = 2
     async with AsyncContinuousPublisher(stream.url, settings=quick) as publisher:
         await publisher.publish(item(1), item(2))
-        await publisher.flush(10)
+        await publisher.flush(30)
 
     assert stream.posts == [[item(1), item(2)]] * 3
     assert list(stream.items) == [item(1), item(2)]
@@ -58,7 +59,7 @@ async def test_a_server_that_sheds_load_is_tried_again(stream, quick, item):
     stream.replies.extend([(503, {"Retry-After": "0"}, b""), (500, {}, b""), (429, {}, b"")])
     async with AsyncContinuousPublisher(stream.url, settings=quick) as publisher:
         await publisher.publish(item(1))
-        await publisher.flush(10)
+        await publisher.flush(30)
 
     assert posted(stream) == [item(1)]
     assert len(stream.requests) == 4
@@ -69,7 +70,7 @@ async def test_a_refusal_ends_it(stream, quick, item):
     stream.replies.append((403, {}, b"not you"))
     publisher = AsyncContinuousPublisher(stream.url, settings=quick)
     await publisher.publish(item(1))
-    for work in (publisher.flush(10), publisher.publish(item(2)), publisher.close()):
+    for work in (publisher.flush(30), publisher.publish(item(2)), publisher.close()):
         with pytest.raises(BrokerRefused, match="not you"):
             await work
 
@@ -88,7 +89,7 @@ async def test_a_refused_token_is_followed_by_another(stream, quick, item):
     stream.replies.append((401, {}, b""))
     async with AsyncContinuousPublisher(stream.url, settings=quick, authorization=Source()) as publisher:
         await publisher.publish(item(1))
-        await publisher.flush(10)
+        await publisher.flush(30)
 
     assert [headers["authorization"] for *_, headers in stream.requests] == ["Bearer old", "Bearer new"]
     assert posted(stream) == [item(1)]
@@ -101,6 +102,7 @@ async def test_publishing_waits_while_too_much_waits(quick, item):
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(publisher.publish(*map(item, range(20))), 0.1)
     assert publisher.unanswered <= 3 + 3, "what waits, and what was taken for the POST that fails"
+    await until(lambda: publisher._lost)
     with pytest.raises(ConnectionLost, match="items were not taken in time: can't reach"):
         await publisher.close(0.05)
 
@@ -110,7 +112,7 @@ async def test_nobody_there_is_waited_for(stream, quick, item):
     publisher = AsyncContinuousPublisher(stream.url, settings=quick)
     right, publisher._url = publisher._url, "http://127.0.0.1:1/events/publish-cont"
     await publisher.publish(item(1))
-    await asyncio.sleep(0.02)
+    await until(lambda: publisher._lost)
     publisher._url = right
     await publisher.close()
     assert posted(stream) == [item(1)]
@@ -131,7 +133,7 @@ def test_blocking_code_has_it_too(stream, quick, item):
             thread.start()
         for thread in threads:
             thread.join()
-        publisher.flush(10)
+        publisher.flush(30)
         assert publisher.unanswered == 0
         publisher.publish(item(8))
 

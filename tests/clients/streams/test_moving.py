@@ -3,31 +3,26 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
 import subprocess
 import threading
 import time
 from contextlib import suppress
+from dataclasses import replace
 
 import httpx
 import pytest
 from support.fake_stream import FakeStream
 from support.fake_tracker import FakeTracker
+from support.faults import until
 from support.lone_stream import LoneStream
+from support.requirements import program
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import Item, encode_item
 from triplewire.clients.streams import AsyncStreamConsumer, StreamConsumer, StreamPublisher, StreamSettings
 
-QUICK = StreamSettings(backoff_first_s=0.01, backoff_longest_s=0.1, tracker_s=1.0, retry_after_max_s=0.1)
-
-
-def until(reached, timeout_s=20.0):
-    deadline = time.monotonic() + timeout_s
-    while not reached():
-        assert time.monotonic() < deadline, "it was not reached in time"
-        time.sleep(0.005)
+QUICK = StreamSettings(backoff_first_s=0.01, backoff_longest_s=0.1, tracker_s=30, retry_after_max_s=0.1)
 
 
 class Overlay:
@@ -36,7 +31,7 @@ class Overlay:
     def __init__(self, relays):
         self.relays = list(relays)
         self.published = 0
-        self._http = httpx.Client()
+        self._http = httpx.Client(timeout=30)
 
     def __enter__(self):
         return self
@@ -116,7 +111,7 @@ class Followed:
             until(lambda: self._stop is not None or not self._thread.is_alive())
             with suppress(RuntimeError):  # it may have ended by now
                 self._loop.call_soon_threadsafe(self._stop.set)
-        self._thread.join(10)
+        self._thread.join(30)
         assert not self._thread.is_alive()
 
     def __enter__(self):
@@ -201,15 +196,22 @@ def test_items_that_a_dead_relay_alone_had(kind):
         assert followed.gaps == []
 
 
+def deliver_first_item(stream, followed):
+    """Send the item e1 until the consumer has it, even if its first attempts to connect time out."""
+    item = Item("e1", "s", "text/plain")
+    stream.until(lambda: stream.followers)
+    stream.publish(item)
+    until(lambda: followed.items or stream.send(encode_item(item)))
+
+
 @pytest.mark.parametrize("silence", ["closed", "silent", "busy"])
 def test_a_tracker_that_does_not_answer(kind, silence):
     """The relay that it had is followed on, whether the tracker refuses connections, hangs, or has none to offer."""
+    settings = replace(QUICK, tracker_s=0.5) if silence == "silent" else QUICK
     with FakeStream() as stream:
         base = stream.url.removesuffix("/events")
-        with FakeTracker({"r1": base}) as tracker, Followed(kind, tracker.url) as followed:
-            stream.until(lambda: stream.followers)
-            stream.publish(Item("e1", "s", "text/plain"))
-            until(lambda: followed.items)
+        with FakeTracker({"r1": base}) as tracker, Followed(kind, tracker.url, settings=settings) as followed:
+            deliver_first_item(stream, followed)
             if silence == "closed":
                 tracker.close()
             elif silence == "silent":
@@ -250,12 +252,12 @@ def test_a_stream_that_is_silent_for_longer_than_a_tracker_may_be(kind):
     settings = StreamSettings(backoff_first_s=0.01, backoff_longest_s=0.1, tracker_s=0.3)
     with FakeStream() as stream, FakeTracker({"r1": stream.url.removesuffix("/events")}) as tracker:
         with Followed(kind, tracker.url, settings=settings) as followed:
-            stream.until(lambda: stream.followers)
+            deliver_first_item(stream, followed)
+            before = len(followed.lost), len(stream.requests)
             time.sleep(1.0)
-            stream.publish(Item("e1", "s", "text/plain"))
-            until(lambda: followed.items)
-        assert followed.lost == []
-        assert len(stream.requests) == 1
+            stream.publish(Item("e2", "s", "text/plain"))
+            until(lambda: "e2" in followed.ids)
+        assert (len(followed.lost), len(stream.requests)) == before
 
 
 def test_relays_that_were_slow_once(kind):
@@ -324,13 +326,14 @@ def test_the_token_goes_where_it_may(kind):
                 assert tracker.tokens[-1] == "Bearer secret"
 
 
-@pytest.mark.skipif(shutil.which("curl") is None, reason="there is no curl")
 def test_curl_goes_where_it_is_sent():
     """As any client that follows redirects; with the overlap where it asks for one."""
     with LoneStream() as one, FakeTracker({"one": one.base}) as tracker, Overlay([one]) as overlay:
         overlay.publish(3)
         url = f"{tracker.url}/long-polling?last-seen=left-2&overlap=60&region=eu"
-        said = subprocess.run(["curl", "-s", "-L", url], capture_output=True, timeout=20, check=True).stdout
+        said = subprocess.run(
+            [program("curl"), "-s", "-L", url], capture_output=True, timeout=30, check=True
+        ).stdout
     assert [item.event_id for item in ItemReader().feed(said)] == overlay_ids(3)
 
 

@@ -8,6 +8,7 @@ from triplewire.clients.streams import new_item
 
 def test_each_has_an_id_of_its_own_and_the_time():
     """With milliseconds and an offset."""
+    before = dt.datetime.now(dt.UTC)
     one, two = (new_item("s", "text/turtle", b"", event_type="T", headers=[("X-A", "b")]) for _ in "ab")
 
     assert one.event_id != two.event_id
@@ -18,7 +19,7 @@ def test_each_has_an_id_of_its_own_and_the_time():
         (("X-A", "b"),),
     )
     stamp = dt.datetime.fromisoformat(one.timestamp)
-    assert abs((dt.datetime.now(dt.UTC) - stamp).total_seconds()) < 60
+    assert before - dt.timedelta(milliseconds=1) <= stamp <= dt.datetime.now(dt.UTC)
     assert len(one.timestamp.partition(".")[2]) == len("000+00:00")
 
 

@@ -15,7 +15,7 @@ def target():
 
 
 async def reached(condition):
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(30):
         while not condition():  # noqa: ASYNC110 - what is waited for is on another thread
             await asyncio.sleep(0.005)
 

@@ -80,7 +80,7 @@ async def test_it_is_the_same_under_asyncio(url, settings, credentials):
 
     async with AsyncContinuousPublisher(url, settings=settings, authorization=mixed) as publisher:
         await publisher.publish(second)
-        await publisher.flush(10)
+        await publisher.flush(30)
     options = {"settings": settings, "authorization": good, "last_seen": first.event_id}
     async with AsyncStreamConsumer(url, **options) as consumer:
         assert [item.event_id for item in await anext(consumer.batches())] == [second.event_id]

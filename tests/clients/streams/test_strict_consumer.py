@@ -191,7 +191,7 @@ class Serving:
         return self
 
     def __exit__(self, *_):
-        self._thread.join(10)
+        self._thread.join(30)
         self._socket.close()
 
 

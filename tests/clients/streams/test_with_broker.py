@@ -118,9 +118,9 @@ async def test_under_asyncio_a_continuous_publisher_is_followed(url, item):
         async with AsyncContinuousPublisher(url, settings=QUICK) as publisher:
             for number in range(200):
                 await publisher.publish(item(number))
-            await publisher.flush(10)
+            await publisher.flush(30)
             assert publisher.unanswered == 0
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(30):
             given = await following
     assert ids(given) == [item(number).event_id for number in range(200)]
 
@@ -198,10 +198,13 @@ async def test_a_relay_goes_from_one_stream_to_another(url, item):
     try:
         async with AsyncStreamConsumer(copy, settings=QUICK) as follower, AsyncStreamPublisher(url) as first:
             came = asyncio.create_task(anext(follower.batches()))
-            await asyncio.sleep(0.3)
-            await first.publish(item(1))
-            async with asyncio.timeout(10):
-                assert ids(await came) == [item(1).event_id]
+            published = []
+            async with asyncio.timeout(30):
+                while not came.done():  # items published before both consumers are connected do not arrive
+                    published.append(item(len(published)))
+                    await first.publish(published[-1])
+                    await asyncio.wait({came}, timeout=0.05)
+            assert ids(came.result())[0] in ids(published)
     finally:
         await consumer.close()
         await task
@@ -258,7 +261,7 @@ def test_a_broker_that_comes_back_is_followed_on(item):
                 strict.reached(lambda: given[-1].event_id == item(7).event_id)
         finally:
             consumer.close()
-            thread.join(10)
+            thread.join(30)
             second.stop()
     finally:
         consumer.close()
@@ -292,7 +295,7 @@ def test_workers_that_are_killed_lose_nothing(item):
                 number
             ) in count():  # until all are there: an item that nobody has seen is no place to go on from
                 publisher.publish(item(number))
-                publisher.flush(10)
+                publisher.flush(30)
                 if all(given) and strict.items:
                     break
                 time.sleep(0.02)
@@ -304,7 +307,7 @@ def test_workers_that_are_killed_lose_nothing(item):
                 if later in {number + 100, number + 200}:
                     workers.pop().kill()
                 time.sleep(0.002)
-            publisher.flush(20)
+            publisher.flush(30)
             last = item(later).event_id
             strict.reached(
                 lambda: all(items[-1].event_id == last for items in (*given, strict.items)), timeout_s=20
@@ -313,7 +316,7 @@ def test_workers_that_are_killed_lose_nothing(item):
         for consumer in consumers:
             consumer.close()
         for thread in threads:
-            thread.join(10)
+            thread.join(30)
         broker.stop()
 
     for begin, items in zip(first, (*given, strict.items), strict=True):
