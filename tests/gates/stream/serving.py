@@ -45,7 +45,7 @@ class Client:
 
     async def head(self):
         """The status; the headers are in `headers`, in lower case."""
-        head = (await asyncio.wait_for(self.reader.readuntil(b"\r\n\r\n"), 5)).decode()
+        head = (await asyncio.wait_for(self.reader.readuntil(b"\r\n\r\n"), 30)).decode()
         first, *lines = head.split("\r\n")[:-2]
         self.status = int(first.split()[1])
         self.headers = {}
@@ -59,12 +59,12 @@ class Client:
 
     async def body(self):
         """The whole body of a response that has a length."""
-        return await asyncio.wait_for(self.reader.readexactly(int(self.headers["content-length"])), 5)
+        return await asyncio.wait_for(self.reader.readexactly(int(self.headers["content-length"])), 30)
 
     async def chunk(self):
         """The next chunk as it was sent; b"" for the last."""
-        size = int(await asyncio.wait_for(self.reader.readline(), 5), 16)
-        data = await asyncio.wait_for(self.reader.readexactly(size), 5)
+        size = int(await asyncio.wait_for(self.reader.readline(), 30), 16)
+        data = await asyncio.wait_for(self.reader.readexactly(size), 30)
         assert await self.reader.readexactly(2) == b"\r\n"
         return data
 
@@ -172,10 +172,3 @@ def on_uvloop(test):
         uvloop.run(test(*arguments, **named))
 
     return run
-
-
-async def until(condition, timeout_s=5):
-    """Wait for something that will be so."""
-    async with asyncio.timeout(timeout_s):
-        while not condition():  # noqa: ASYNC110 - whatever it is
-            await asyncio.sleep(0.005)

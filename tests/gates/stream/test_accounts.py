@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
+from support.streams import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import ShuttingDown, TooManyRequests
@@ -19,9 +20,10 @@ from triplewire.broker.wire.items import encode_item
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import AskedAccounts, Hold, Ledger, OwnAccounts
 from triplewire.gates.stream.channel import Gave, Received, Requested, Take
+from triplewire.gates.stream.port.publishing import ByteAccount
 
 from .fanout.test_token_expiry import Judge
-from .serving import item, serving, until
+from .serving import item, serving
 from .workers.test_workers import working
 
 HERE = "127.0.0.1"
@@ -117,18 +119,26 @@ def test_whatever_way_a_connection_ends_it_is_given_back(ends):
 
 async def test_requests_a_second():
     """Of a client and of an address; a consumer is told 503, a publisher 429, and when it may come again."""
-    limits = {"client_requests_s": 1.0, "client_burst": 2, "address_requests_s": 100.0, "address_burst": 100}
+    limits = {
+        "client_requests_s": 0.001,
+        "client_burst": 2,
+        "address_requests_s": 100.0,
+        "address_burst": 100,
+    }
     body = encode_item(item(1))
     async with serving(limits=limits, authority=Judge(good=Access("c"))) as port:
         for _ in range(2):
             assert (await status_of(port, "/events/long-polling?non-blocking=1", TOKEN))[0] == 200
-        assert await status_of(port, "/events/stream", TOKEN) == (503, "1")
+        status, wait_s = await status_of(port, "/events/stream", TOKEN)
+        assert status == 503
+        assert 1 <= int(wait_s) <= 1000
         post = ("/events/publish", TOKEN, f"Content-Type: {MEDIA}")
         publisher = await port.request("POST", *post, body=body)
-        assert (publisher.status, publisher.headers["retry-after"]) == (429, "1")
+        assert publisher.status == 429
+        assert 1 <= int(publisher.headers["retry-after"]) <= 1000
         assert "limits.client_requests_s" in (await publisher.error())["error_description"]
         assert not len(port.stream.history)
-    limits = {"address_requests_s": 1.0, "address_burst": 1}
+    limits = {"address_requests_s": 0.001, "address_burst": 1}
     async with serving(limits=limits, authority=Judge(good=Access("c"))) as port:
         assert (await status_of(port, "/events/stream"))[0] == 401
         assert (await status_of(port, "/events/stream"))[0] == 503, "guesses at tokens count"
@@ -137,33 +147,36 @@ async def test_requests_a_second():
 async def test_bytes_a_second():
     """What was published is paid off before the next request is taken."""
     big = encode_item(item("big", b"x" * 30_000))
-    async with serving(limits={"address_bytes_s": 10_000.0}) as port:
+    async with serving(limits={"address_bytes_s": 100.0}) as port:
         post = ("/events/publish", f"Content-Type: {MEDIA}")
         assert (await status_of(port, *post, method="POST", body=big))[0] == 200
         status, wait_s = await status_of(port, *post, method="POST", body=encode_item(item("small")))
         assert status == 429
-        assert 1 <= int(wait_s) <= 3
+        assert 1 <= int(wait_s) <= 310
         assert len(port.stream.history) == 1
 
 
 @pytest.mark.slow
-async def test_a_publisher_that_goes_on_and_on_is_slowed_down():
+async def test_a_publisher_that_goes_on_and_on_is_slowed_down(monkeypatch):
     """It is not read until it has paid, and loses nothing."""
+    charged, charge = [], ByteAccount.came
+    monkeypatch.setattr(
+        ByteAccount, "came", lambda account, size: charged.append(size) or charge(account, size)
+    )
     async with serving(limits={"address_bytes_s": 150_000.0}) as port:
         client = await port.connect()
         headers = ("Content-Type: application/ztreamy-stream", "Transfer-Encoding: chunked")
         await client.ask("POST", "/events/publish-cont", *headers)
-        began = time.monotonic()
         for number in range(16):
             data = encode_item(item(number, b"x" * 30_000))
             client.writer.write(b"%x\r\n%b\r\n" % (len(data), data))
             await client.writer.drain()
         client.writer.write(b"0\r\n\r\n")
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(30):
             head = await client.reader.readuntil(b"\r\n\r\n")
         assert b" 200 " in head
         assert len(port.stream.history) == 16
-        assert time.monotonic() - began >= 1.0, "480 kB at 150 kB/s, of which a second's may come at once"
+        assert sum(charged) > 15 * 30_000
 
 
 async def test_workers_share_the_accounts_of_the_main_process():
@@ -191,8 +204,8 @@ async def test_workers_share_the_accounts_of_the_main_process():
 
 async def test_workers_and_publishers():
     """Requests and bytes of both count together; a socket too many of an address is refused by any worker."""
-    limits = {"address_bytes_s": 10_000.0, "address_sockets": 4}
-    async with working(limits=limits) as port:
+    limits = {"address_bytes_s": 100.0, "address_sockets": 4}
+    async with working(limits=limits, gate={"header_timeout_s": 600}) as port:
         assert await port.post([item(1, b"x" * 40_000)]) == 200
         quotas = port.server._quotas
         await until(lambda: quotas._addresses.account(HERE).bytes > time.monotonic() + 1)
@@ -201,7 +214,7 @@ async def test_workers_and_publishers():
         silent = [await port.connect() for _ in range(4)]
         await until(lambda: quotas._addresses.account(HERE).sockets == 4)
         over = await port.connect()
-        assert await asyncio.wait_for(over.reader.read(), 5) == b"", "cut, though it says nothing"
+        assert await asyncio.wait_for(over.reader.read(), 30) == b"", "cut, though it says nothing"
         for client in silent:
             await client.close()
         await until(lambda: quotas._addresses.account(HERE).sockets == 0)

@@ -6,6 +6,7 @@ import asyncio
 import socket
 
 import pytest
+from support.streams import until
 
 from triplewire.broker.errors import (
     BrokerError,
@@ -29,7 +30,7 @@ from triplewire.gates.stream.channel import (
 )
 from triplewire.gates.stream.entry import Entry
 
-from .serving import item, until
+from .serving import item
 
 MESSAGES = [
     BatchSent("e", 3),
@@ -110,7 +111,7 @@ async def test_the_other_end_that_does_not_read_is_noticed():
     assert channel.unread_since is not None
     assert channel.unread_bytes > 0
     there.setblocking(False)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(30):
         while channel.unread_since is not None:
             try:
                 there.recv(1 << 20)

@@ -7,9 +7,11 @@ import contextlib
 import socket
 import struct
 
+from support.streams import until
+
 from triplewire.gates.stream.responses import hang_up
 
-from .serving import on_uvloop, until
+from .serving import on_uvloop
 
 
 class Ending(asyncio.Protocol):
@@ -47,11 +49,11 @@ async def last_words():
         client.sendall(b"unread" * 1000)
         ending.transport.write(b"bye")
         hang_up(ending.transport)
-        client.settimeout(5)
+        client.settimeout(30)
         assert await asyncio.to_thread(client.recv, 10) == b"bye"
         assert await asyncio.to_thread(client.recv, 10) == b""
         client.close()
-        await asyncio.wait_for(ending.lost, 5)
+        await asyncio.wait_for(ending.lost, 30)
 
 
 async def gone_already():
@@ -59,7 +61,7 @@ async def gone_already():
         client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         client.close()
         hang_up(ending.transport)  # before the loop has looked
-        await asyncio.wait_for(ending.lost, 5)
+        await asyncio.wait_for(ending.lost, 30)
 
 
 async def test_the_last_words_arrive():

@@ -67,7 +67,7 @@ async def test_other_forms_begin_earlier():
             url = f"ws://127.0.0.1:{port.number}/events/{access}?{SEEN}"
             async with connect(url, subprotocols=["ztreamy-stream"], proxy=None) as socket:
                 assert socket.response.headers[OVERLAP] == "10.000"
-                found = ItemReader(FOLLOWED).feed(await asyncio.wait_for(socket.recv(), 5))
+                found = ItemReader(FOLLOWED).feed(await asyncio.wait_for(socket.recv(), 30))
                 assert [each.event_id for each in found] == ["1", "2", "3", "4", "5"]
         poll = await port.request("GET", f"/events/long-polling?{SEEN}", "Accept: application/json")
         assert [each["Event-Id"] for each in json.loads(await poll.body())] == ["1", "2", "3", "4", "5"]

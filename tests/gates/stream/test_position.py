@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import threading
-import time
 from urllib.parse import unquote
 
 import httpx
 import pytest
+from support.faults import until
 from support.lone_stream import LoneStream
 
 from triplewire.clients.streams import Item, StreamConsumer, StreamPublisher
@@ -28,7 +28,7 @@ def publish(stream, *names):
 def opened(stream, access="stream", accept="application/x-ldjson"):
     """The head of a response, and its first bytes where there are some at once; then the connection is cut."""
     with httpx.stream(
-        "GET", f"{stream.url}/{access}", headers={"Accept": accept, "Accept-Encoding": "identity"}
+        "GET", f"{stream.url}/{access}", headers={"Accept": accept, "Accept-Encoding": "identity"}, timeout=30
     ) as response:
         first = next(response.iter_raw()) if accept == "text/event-stream" else b""
         return response.headers["Triplewire-Position"], first.decode()
@@ -37,7 +37,10 @@ def opened(stream, access="stream", accept="application/x-ldjson"):
 def came_after(stream, seen, **headers):
     params = {} if headers else {"last-seen": seen}
     answer = httpx.get(
-        f"{stream.url}/long-polling", params=params, headers={"Accept": "application/json", **headers}
+        f"{stream.url}/long-polling",
+        params=params,
+        headers={"Accept": "application/json", **headers},
+        timeout=30,
     )
     return [item["Event-Id"] for item in answer.json()]
 
@@ -69,7 +72,7 @@ def test_a_browser_has_it_without_reading_headers(stream):
 def test_an_empty_poll_says_where_the_next_one_begins(stream):
     """A proxy may end it, and the client asks again."""
     publish(stream, "polled before")
-    answer = httpx.get(f"{stream.url}/long-polling?non-blocking=1")
+    answer = httpx.get(f"{stream.url}/long-polling?non-blocking=1", timeout=30)
     publish(stream, "between two polls")
     assert came_after(stream, unquote(answer.headers["Triplewire-Position"])) == ["between two polls"]
 
@@ -81,9 +84,7 @@ def test_our_consumer_goes_on_there(stream, tmp_path):
     with StreamConsumer(stream.url, state=state) as first:
         thread = threading.Thread(target=list, args=(first,))
         thread.start()
-        until = time.monotonic() + 10
-        while first.last_seen is None and time.monotonic() < until:
-            time.sleep(0.01)
+        until(lambda: first.last_seen is not None)
     thread.join()
     publish(stream, "in the gap")
     with StreamConsumer(stream.url, state=state) as second:

@@ -179,7 +179,7 @@ async def test_who_follows_a_stream_that_has_lost_the_others_is_sent_away(worker
                 refused = await port.request(method, f"/events/{path}")
                 assert (refused.status, refused.headers["content-length"]) == (503, "0")
         there = True
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             while (await port.request("HEAD", "/events/stream")).status != 200:  # noqa: ASYNC110 - it is asked
                 await asyncio.sleep(0.01)
         for path in paths:

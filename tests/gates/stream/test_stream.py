@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from support.loop_control import advance_loop_clock, run_ready_tasks
 from support.stepped import Reader, SteppedLoop, ids, item, stream_of
 
 from triplewire.broker.config import StreamConfig
@@ -415,15 +416,14 @@ def test_a_stream_that_keeps_nothing(loop, tmp_path):
 async def test_on_a_real_event_loop():
     """Batches come by themselves, a window apart."""
     running = asyncio.get_running_loop()
-    stream = open_stream("events", StreamConfig(window_s=0.2, window_most_s=0.2), running)
+    stream = open_stream("events", StreamConfig(window_s=60, window_most_s=60), running)
     reader = Reader(stream, running)
     await stream.publish([item("e1")], "us")
-    await asyncio.sleep(0.001)
+    await run_ready_tasks()
     for event_id in ("e2", "e3", "e4"):
         await stream.publish([item(event_id)], "us")
-    second = asyncio.Event()
-    stream.listen(lambda _: second.set())
-    await asyncio.wait_for(second.wait(), 5)
+    await run_ready_tasks()
+    assert reader.heard == ["e1"]
+    await advance_loop_clock(60)
     assert [ids(batch) for batch in reader.batches] == [["e1"], ["e2", "e3", "e4"]]
-    assert reader.times[2] - reader.times[1] >= 0.19
     stream.close()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import random
 import socket
 import sys
 
@@ -68,7 +68,7 @@ def test_sockets_are_written_to_past_their_transports():
         audience.add(consumers[-1])
     fine, narrow, broken = consumers
     pairs[2][1].close()
-    data = os.urandom(1000)
+    data = random.Random(1).randbytes(1000)
     while narrow not in audience.slow:
         assert audience.write(data, 10_000) == []
         assert pairs[0][1].recv(2000) == data

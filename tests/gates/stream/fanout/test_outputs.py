@@ -8,11 +8,13 @@ import random
 from dataclasses import replace
 
 import pytest
+from support.loop_control import advance_loop_clock
+from support.streams import until
 
 from triplewire.gates.stream.fanout import fanout as outputs
 from triplewire.gates.stream.fanout.deflate import alone
 
-from ..serving import on_uvloop, serving, until
+from ..serving import on_uvloop, serving
 
 BODY = b"0123456789abcdef" * 4096  # 64 KiB, more than a socket takes of many
 
@@ -136,17 +138,18 @@ async def test_who_asks_for_what_goes_meanwhile_is_sent_away(path, header):
         assert await again.ids(60) == [str(number) for number in range(70, 130)]
 
 
-@on_uvloop
 async def test_an_item_that_is_not_kept_at_all_is_no_hole():
     """It leaves with its batch; who comes before that is given it then."""
-    settings = {"history_bytes": 1_000, "window_s": 0.2, "window_most_s": 0.2}
+    settings = {"history_bytes": 1_000, "window_s": 60, "window_most_s": 60}
     async with serving(settings) as port:
         await port.publish("e1")
         await until(lambda: port.stream.sent == 1)
         await port.publish("large", body=b"x" * 2_000)
         consumer = await port.follow("/events/stream?last-seen=e1")
+        await advance_loop_clock(60)
         assert await consumer.ids(1) == ["large"]
         await port.publish("e3")
+        await advance_loop_clock(60)
         assert await consumer.ids(1) == ["e3"]
 
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import time
 
+from support.streams import until
+
 from triplewire.broker.errors import Overloaded, Unauthorized
 from triplewire.broker.rights import OPEN, Access, Rights, Scope
 from triplewire.gates.stream.port.readers import TokenExpiry
 
-from ..serving import serving, until
+from ..serving import serving
 
 
 class Judge:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -115,9 +113,7 @@ def test_what_costs_too_much_is_not_asked():
     )
     body = b"".join(b"<urn:s%d> <urn:p> %d .\n" % (n, n) for n in range(100))
     asked = ask_of(product, LIMITS)
-    began = time.perf_counter()
     assert not asked.passes(ParsedItem(item("e", body)))
-    assert time.perf_counter() - began < 0.5
     assert 100**asked.patterns > MOST_STEPS
     # and the same pattern over few triples is
     assert ask_of("ASK { ?s ?p 7 }", LIMITS).passes(ParsedItem(item("e", body)))

@@ -12,6 +12,7 @@ import time
 from pathlib import Path
 
 import pytest
+from support.faults import until
 from support.stepped import ids, item
 
 from triplewire.broker.config import StreamConfig
@@ -46,13 +47,6 @@ def opened(path, clock=time.time, **settings):
 def add(history, *numbers):
     for number in numbers:
         history.add([Entry(number, item(f"e{number}"), history.clock())])
-
-
-def wait_until(condition):
-    end = time.monotonic() + 5
-    while not condition():
-        assert time.monotonic() < end, "it takes too long"
-        time.sleep(0.005)
 
 
 @pytest.fixture
@@ -116,8 +110,8 @@ def test_the_file_is_rewritten_when_it_is_twice_as_large(path):
 
     for _ in range(3):
         add(history, *range(history.last + 1, history.last + 1001))
-        wait_until(is_small)
-    wait_until(lambda: history._rewriting is None)
+        until(is_small)
+    until(lambda: history._rewriting is None)
     last = history.last
     history.close()
     again = opened(path, history_items=100)
@@ -168,16 +162,16 @@ def test_after_a_sync_that_failed_nothing_is_taken(path, monkeypatch, caplog):
     with monkeypatch.context() as patched:
         patched.setattr(history_file.os, "fsync", broken)
         add(history, 1)
-        wait_until(lambda: history.trouble)
+        until(lambda: history.trouble)
         for _ in range(3):
             with pytest.raises(StoreError, match="Input/output error"):
                 add(history, 2)
-            wait_until(lambda: history._rewriting is None)
+            until(lambda: history._rewriting is None)
         history.add([Entry(2, command_item(TEST_CONNECTION, "t"), 1.0)])
         inode = path.stat().st_ino
     with pytest.raises(StoreError, match="Input/output error"):
         add(history, 3)
-    wait_until(lambda: not history.trouble)
+    until(lambda: not history.trouble)
     assert path.stat().st_ino != inode
     add(history, 3)
     assert ids(history) == ["e1", "e3"]
@@ -198,10 +192,10 @@ def test_a_rewriting_that_fails_harms_nobody(path, monkeypatch, caplog):
     with monkeypatch.context() as patched:
         patched.setattr(history_file, "_write_draft", full)
         add(history, *range(1, 1001))
-        wait_until(lambda: "No space left on device" in caplog.text and history._rewriting is None)
+        until(lambda: "No space left on device" in caplog.text and history._rewriting is None)
     large = path.stat().st_size
     add(history, 1001)
-    wait_until(lambda: path.stat().st_size < large)
+    until(lambda: path.stat().st_size < large)
     history.close()
 
 
@@ -228,10 +222,11 @@ def test_what_was_taken_survives_sigkill(path):
             [sys.executable, "-c", WRITER, str(path)], stdout=subprocess.PIPE, env=environment
         ) as writer:
             assert writer.stdout is not None
-            first = int(writer.stdout.readline())
+            said = [int(writer.stdout.readline()) for _ in range(300)]
+            first = said[0]
             time.sleep(rng.uniform(0.05, 0.25))
             writer.kill()
-            said = [first, *map(int, writer.stdout.read().split(b"\n")[:-1])]
+            said += map(int, writer.stdout.read().split(b"\n")[:-1])
         assert first == taken + 1
         assert said == list(range(first, said[-1] + 1))
         history = opened(path, history_items=300)

@@ -76,7 +76,7 @@ async def test_who_owes_waits(monkeypatch):
 async def test_nobody_in_particular_is_not_counted():
     """Where there are no limits there is nothing to do."""
     accounts = Accounts(refusals=1000)
-    async with asyncio.timeout(1):
+    async with asyncio.timeout(30):
         await ByteAccount(accounts, "", Connection(None), Body()).came(10)
     assert accounts.bytes == 0
 

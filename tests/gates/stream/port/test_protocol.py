@@ -8,10 +8,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
+from support.loop_control import run_ready_tasks
+from support.streams import until
 
 from triplewire.broker.wire.items import encode_item
 
-from ..serving import item, serving, until
+from ..serving import item, serving
 
 POST = b"POST /events/publish HTTP/1.1\r\nHost: x\r\nContent-Type: application/ztreamy-event\r\nContent-Length: %d\r\n\r\n%b"
 
@@ -87,7 +89,7 @@ async def test_connection_close_is_done():
             path = "/events/long-polling?non-blocking=1"
             client = await port.request("GET", path, header, version=version)
             assert client.status == 200
-            assert await asyncio.wait_for(client.reader.read(), 2) == b""
+            assert await asyncio.wait_for(client.reader.read(), 30) == b""
 
 
 async def test_what_a_consumer_says_is_not_kept():
@@ -107,7 +109,7 @@ async def test_nothing_is_left_of_a_connection():
             client = await port.connect()
             client.writer.write(data)
             await client.writer.drain()
-            await asyncio.sleep(0.01)
+            await run_ready_tasks()
             client.writer.transport.abort()
         await until(lambda: not port.server._connections and not port.server.consumers)
 

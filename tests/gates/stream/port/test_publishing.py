@@ -8,12 +8,14 @@ import json
 import zlib
 
 import pytest
+from support.loop_control import run_ready_tasks
+from support.streams import until
 
 from triplewire.broker.errors import Overloaded
 from triplewire.broker.wire.items import encode_item
 from triplewire.gates.stream.port.publishing import BodyBudget
 
-from ..serving import item, serving, until
+from ..serving import item, serving
 
 ITEMS = "application/ztreamy-event"
 JSON = "application/json"
@@ -131,7 +133,7 @@ async def test_items_are_taken_as_they_come(media_type, wire):
         for number, data in enumerate(wire):
             for part in (data[:9], data[9:]):
                 client.writer.write(b"%x\r\n%b\r\n" % (len(part), part))
-                await asyncio.sleep(0.01)
+                await run_ready_tasks()
             await until(lambda number=number: port.stream.history.last == number + 1)
         client.writer.write(b"0\r\n\r\n")
         assert await client.head() == 200

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.streams import until
 
 from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import Overloaded
@@ -10,7 +11,7 @@ from triplewire.gates.stream.filters.selection import Selections
 from triplewire.gates.stream.port.readers import Readers, TokenExpiry
 
 from ..fanout.test_token_expiry import Judge
-from ..serving import serving, until
+from ..serving import serving
 
 
 async def test_they_come_and_go_with_their_readers():

@@ -9,6 +9,8 @@ import ssl
 
 import pytest
 from support.certificates import LocalAuthority
+from support.loop_control import advance_loop_clock
+from support.streams import until
 
 from triplewire.broker.errors import Unauthorized
 from triplewire.broker.rights import Access, Rights, Scope
@@ -17,7 +19,7 @@ from triplewire.broker.wire.items import encode_item
 from triplewire.gates.stream.port import server
 from triplewire.gates.stream.port.connections import listening
 
-from ..serving import Client, item, on_uvloop, serving, until
+from ..serving import Client, item, on_uvloop, serving
 
 DEFLATE = "Accept-Encoding: deflate;q=1, identity;q=0.5"
 
@@ -87,19 +89,21 @@ async def test_newcomers_to_the_compressed_stream_and_the_elders_all_read_on():
 @pytest.mark.parametrize("access", ["stream", "compressed", "priority"])
 async def test_who_comes_back_gets_what_it_missed(access):
     """From its last item on, and then live; an unknown id gets all that is kept (facts 1.4)."""
-    async with serving({"window_s": 0.2, "window_most_s": 0.2}) as port:
+    async with serving({"window_s": 60, "window_most_s": 60}) as port:
         await port.publish(1, 2, 3)
-        await asyncio.sleep(0.05)
+        await until(lambda: port.stream.sent)
         await port.publish(4)  # waits in the window
         back = await port.follow(f"/events/{access}?last-seen=2")
         lost = await port.follow(f"/events/{access}?last-seen=never-heard-of")
         newest = await port.follow(f"/events/{access}?past-events-limit=1")
         await port.publish(5)
+        await advance_loop_clock(60)
         assert await back.ids(3) == ["3", "4", "5"]
         assert await lost.ids(5) == ["1", "2", "3", "4", "5"]
         newest_ids = await newest.ids(2 if access == "priority" else 3)
         assert newest_ids == ["3", "4", "5"][-len(newest_ids) :]
         assert await port.post([item(6)]) == 200
+        await advance_loop_clock(60)
         for consumer in (back, lost, newest):
             assert await consumer.ids(1) == ["6"]
             assert consumer.nothing_more()
@@ -107,27 +111,29 @@ async def test_who_comes_back_gets_what_it_missed(access):
 
 async def test_who_saw_an_item_that_is_still_to_leave_does_not_get_it_again():
     """It came from /priority, and goes on at /stream."""
-    async with serving({"window_s": 0.2, "window_most_s": 0.2}) as port:
+    async with serving({"window_s": 60, "window_most_s": 60}) as port:
         await port.publish(1)
-        await asyncio.sleep(0.05)
+        await until(lambda: port.stream.sent)
         await port.publish(2, 3)
         consumer = await port.follow("/events/stream?last-seen=2")
         compressed = await port.follow("/events/compressed?last-seen=2")
+        await advance_loop_clock(60)
         assert await consumer.ids(1) == ["3"]
         await port.publish(4)
+        await advance_loop_clock(60)
         assert await consumer.ids(1) == ["4"]
         assert await compressed.ids(2) == ["3", "4"]
 
 
 async def test_priority_does_not_wait_for_the_window():
     """The item is at the relay while the window is open."""
-    async with serving({"window_s": 5, "window_most_s": 5}) as port:
+    async with serving({"window_s": 600, "window_most_s": 600}) as port:
         await port.publish(1)
-        relay, consumer = await port.follow("/events/priority"), await port.follow()
+        await until(lambda: port.stream.sent)
+        relay = await port.follow("/events/priority")
         await port.publish(2)
-        assert await asyncio.wait_for(relay.ids(1), 1) == ["2"]
-        with pytest.raises(TimeoutError):
-            await asyncio.wait_for(consumer.ids(1), 0.1)
+        assert await relay.ids(1) == ["2"]
+        assert port.stream.sent == 1
 
 
 async def test_lines_of_json():
@@ -331,14 +337,15 @@ async def test_too_many_connections_are_told_to_come_back():
 
 async def test_who_says_nothing_is_cut():
     """A head that does not come, and a connection that is not used any more."""
-    async with serving(gate={"header_timeout_s": 0.05, "keep_alive_s": 0.05}) as port:
+    async with serving(gate={"header_timeout_s": 40, "keep_alive_s": 40}) as port:
         silent = await port.connect()
         idle = await port.request("GET", "/")
         await idle.body()
         consumer = await port.follow()
+        await advance_loop_clock(41)
         for client in (silent, idle):
             with pytest.raises((asyncio.IncompleteReadError, ConnectionError)):
-                await asyncio.wait_for(client.reader.readexactly(1), 3)
+                await asyncio.wait_for(client.reader.readexactly(1), 30)
         await port.publish(1)
         assert await consumer.ids(1) == ["1"]
 

@@ -10,6 +10,7 @@ import time
 import types
 
 import pytest
+from support.loop_control import run_ready_tasks
 from support.stepped import item
 from support.streams import kept, opened, running, until
 
@@ -64,7 +65,7 @@ async def test_a_ring_comes_to_rest():
         for number in range(3):
             one.take([item(f"e{number}")], "us")
             await until(lambda number=number: f"e{number}" in kept(other))
-            await asyncio.sleep(0.01)
+            await run_ready_tasks()
     assert (one.counts.taken, other.counts.taken) == (3, 3)
 
 
@@ -150,7 +151,7 @@ async def test_what_is_let_go_of_is_told():
     assert ([each.event_id for each in others], source.missed) == (["e3", "e4", "e5"], 3)
     missing = missing_of(marker)
     assert missing.chain == ANY_CHAIN
-    assert missing.first <= before <= time.time() <= missing.last + 1
+    assert missing.first <= before <= missing.last + 1
     assert marker.source_id == joined.source_id
 
 
@@ -171,7 +172,7 @@ async def test_it_ends_when_its_streams_have():
     await asyncio.sleep(0)
     one.take([item("e1")], "us")
     one.close()
-    await asyncio.wait_for(source, 5)
+    await asyncio.wait_for(source, 30)
     assert kept(joined) == ["e1"]
 
 
@@ -189,7 +190,7 @@ async def test_a_stream_that_is_behind_is_waited_for():
             return into.take(items, publisher)
 
     finished = item("e2", b"Stream-Finished", syntax="ztreamy-command")
-    await asyncio.wait_for(publish_with_retry(Behind(), [item("e1"), finished, item("e3")], "us"), 5)
+    await asyncio.wait_for(publish_with_retry(Behind(), [item("e1"), finished, item("e3")], "us"), 30)
     assert kept(into) == ["e1", "e3"]
 
 
@@ -207,7 +208,7 @@ async def test_a_disk_that_is_full_is_waited_for(tmp_path, monkeypatch, caplog):
     config = StreamConfig(keep=True)
     into = open_stream("events", config, asyncio.get_running_loop(), folder=tmp_path, silence_s=0.0)
     monkeypatch.setattr(file.os, "write", full)
-    await asyncio.wait_for(publish_with_retry(into, [item("e1"), item("e2")], "us"), 5)
+    await asyncio.wait_for(publish_with_retry(into, [item("e1"), item("e2")], "us"), 30)
     assert (kept(into), into.counts.taken, left) == (["e1", "e2"], 2, [0])
     assert caplog.text.count("waits to take items of us") == 1
     into.close()
@@ -220,8 +221,8 @@ async def test_who_waits_for_a_disk_ends_with_the_stream(tmp_path, monkeypatch):
     into = open_stream("events", config, asyncio.get_running_loop(), folder=tmp_path, silence_s=0.0)
     monkeypatch.setattr(into.history, "_failed", StoreError("the disk failed"))
     waiting = asyncio.create_task(publish_with_retry(into, [item("e1")], "us"))
-    await asyncio.sleep(0.01)
+    await run_ready_tasks()
     assert not waiting.done()
     into.close()
-    await asyncio.wait_for(waiting, 5)
+    await asyncio.wait_for(waiting, 30)
     assert kept(into) == []

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
+from support.loop_control import run_ready_tasks
 from support.stepped import SteppedLoop, ids, item, stream_of
-from support.streams import opened
+from support.streams import opened, until
 
 from triplewire.gates.stream.sources.reader import StreamReader
 
@@ -22,14 +23,14 @@ async def test_all_is_read_in_order_until_the_end():
     stream.take([item("e1"), item("e2")], "us")
     following, got = StreamReader(stream, 1), []
     task = asyncio.create_task(collected(following, got))
-    await asyncio.sleep(0.01)
+    await run_ready_tasks()
     stream.take([item("e3")], "us")
     stream.take([item("e4")], "us")
-    await asyncio.sleep(0.01)
+    await run_ready_tasks()
     assert following.behind == 0
     stream.take([item("e5")], "us")
     stream.close()
-    await asyncio.wait_for(task, 5)
+    await asyncio.wait_for(task, 30)
     assert [event_id for batch in got for event_id in batch] == ["e2", "e3", "e4", "e5"]
     assert following.missed == 0
 
@@ -63,10 +64,10 @@ async def test_a_sign_of_life_is_no_gap():
     stream = opened(silence_s=0.02)
     following, got = StreamReader(stream, 0), []
     task = asyncio.create_task(collected(following, got))
-    await asyncio.sleep(0.1)
+    await until(lambda: stream.history.last)
     stream.take([item("e1")], "us")
     stream.close()
-    await asyncio.wait_for(task, 5)
+    await asyncio.wait_for(task, 30)
     assert got == [["e1"]]
     assert stream.history.last > 1
     assert following.behind == 0

@@ -147,36 +147,34 @@ async def test_relays_in_a_ring_come_to_rest():
     async with contextlib.AsyncExitStack() as stack:
         # Each needs the other's port before it is there
         one = opened("one", kind="relay", history_items=1)
-        url_one, _ = await stack.enter_async_context(served(one))
+        url_one, server_one = await stack.enter_async_context(served(one))
         two = opened("two", kind="relay", url=f"{url_one}/one", history_items=1)
-        url_two, _ = await stack.enter_async_context(served(two))
+        url_two, server_two = await stack.enter_async_context(served(two))
         object.__setattr__(one.config, "url", f"{url_two}/two")
         for stream in (one, two):
             await stack.enter_async_context(running(Relay(stream, PathsConfig()).run()))
-        await asyncio.sleep(0.2)
+        await until(lambda: server_one.consumers and server_two.consumers)
         for number in range(5):
             one.take([item(f"e{number}")], "us")
         await until(lambda: kept(two) == ["e4"])
-        await asyncio.sleep(0.1)
+        await until(lambda: one.counts.loops >= 5)
         assert (one.counts.taken, two.counts.taken) == (5, 5)
         assert one.counts.loops == 5
 
 
 async def test_hops_add_no_window():
     """Two relays behind a stream whose window is long: an item is there at once."""
-    first = opened("first", window_s=30.0, window_most_s=30.0)
+    first = opened("first", window_s=3600.0, window_most_s=3600.0)
     async with served(first) as (url, at_first):
-        second, one = relay_of(f"{url}/first", window_s=30.0, window_most_s=30.0)
+        second, one = relay_of(f"{url}/first", window_s=3600.0, window_most_s=3600.0)
         async with served(second) as (next_url, at_second), running(one.run()):
             third, two = relay_of(f"{next_url}/relay")
             async with running(two.run()):
                 await until(lambda: at_first.consumers and at_second.consumers)
                 first.take([item("warm")], "us")
                 await until(lambda: kept(third) == ["warm"])
-                began = time.perf_counter()
                 first.take([item("e1")], "us")
                 await until(lambda: "e1" in kept(third))
-                assert time.perf_counter() - began < 2.0
                 assert len(third.history.replay("?").entries[1].item.aggregator_ids) == 3
 
 
@@ -192,6 +190,7 @@ async def test_a_server_that_is_not_there_is_tried_again(url):
 
 async def test_a_gap_is_told():
     """Where the other server does not keep what came between."""
+    started_at = time.time()
     there = opened("events", history_items=2)
     async with served(there) as (url, server):
         here, relay = relay_of(f"{url}/events")
@@ -208,12 +207,14 @@ async def test_a_gap_is_told():
     assert kept(here) == ["e1", "e2", marker.event_id, "x7", "x8"]
     missing = missing_of(marker)
     assert (missing.chain, missing.publisher) == ("*", "")
-    assert missing.first <= time.time() <= missing.last + 60
+    assert missing.first <= time.time()
+    assert missing.last >= math.floor(started_at)
 
 
 @pytest.mark.parametrize("waited_s", [0, 600])
 async def test_a_gap_is_told_after_a_restart(waited_s):
     """From when the last was published that it keeps, also where that was taken long after."""
+    started_at = time.time()
     there = opened("events", history_items=2)
     there.take([item(f"x{number}") for number in range(9)], "us")
     async with served(there) as (url, _):
@@ -226,7 +227,7 @@ async def test_a_gap_is_told_after_a_restart(waited_s):
     assert kept(here)[3:] == ["x7", "x8"]
     missing = missing_of([*here.history][2].item)
     assert missing.first == math.floor(published_at)
-    assert missing.last >= time.time() - 60
+    assert missing.last >= math.floor(started_at)
 
 
 def test_what_is_no_stream_s_url_is_refused():

@@ -6,10 +6,11 @@ import asyncio
 import math
 import random
 import threading
-import time
 
 import httpx
 import pytest
+from support.faults import until as wait_until
+from support.loop_control import run_ready_tasks
 from support.running import RunningBroker
 from support.scheduling import Running
 from support.stepped import item
@@ -128,7 +129,7 @@ async def test_what_is_not_stored_yet_is_not_let_go_of(bounds):
     feed = stored(writes, **bounds)
     async with running(feed.run()):
         await feed.publish([item(f"e{n}", b"<urn:a> <urn:p> %d ." % n) for n in range(500)], "us")
-        await asyncio.sleep(0.01)
+        await run_ready_tasks()
         assert len(feed.history) == 500
         writes.gate.set()
         await until(lambda: not feed.behind)
@@ -197,7 +198,7 @@ async def test_it_ends_with_the_stream():
     task = asyncio.create_task(feed.run())
     await feed.publish([item("e1")], "us")
     feed._feed.close()
-    await asyncio.wait_for(task, 5)
+    await asyncio.wait_for(task, 30)
     assert feed.stored == 1
 
 
@@ -236,7 +237,7 @@ async def test_what_waited_is_stored_at_the_next_start(tmp_path):
     async with running(before.feed.run()):
         writes.gate.clear()
         await before.feed.publish([item(f"e{n}", body(n)) for n in (2, 3)], "us")
-        await asyncio.sleep(0.01)
+        await run_ready_tasks()
     before.die()
     for stored_then in (2, 0):
         after = Kept(tmp_path, writes)
@@ -286,9 +287,9 @@ async def test_what_a_busy_store_did_not_take_in_the_end_is_not_marked(tmp_path)
     before = Kept(tmp_path, writes)
     await before.feed.publish([item("e1", body(1))], "us")
     task = asyncio.create_task(before.feed.run())
-    await asyncio.sleep(0.01)
+    await run_ready_tasks()
     before.stream.close()
-    await asyncio.wait_for(task, 5)
+    await asyncio.wait_for(task, 30)
     assert (before.feed.stored, before.feed.behind) == (0, 1)
     writes.failures = []
     after = Kept(tmp_path, writes)
@@ -299,9 +300,8 @@ async def test_what_a_busy_store_did_not_take_in_the_end_is_not_marked(tmp_path)
 def published(broker, first):
     """Publish numbered items one after the other until the broker is killed, at a random moment."""
     killer = threading.Timer(random.Random(first).uniform(0.2, 0.6), broker.kill)
-    killer.start()
     number = first
-    with httpx.Client(trust_env=False) as client:
+    with httpx.Client(trust_env=False, timeout=30) as client:
         try:
             while True:
                 items = b"".join(encode_item(item(str(n), body(n))) for n in range(number, number + 5))
@@ -311,6 +311,8 @@ def published(broker, first):
                     continue
                 assert answer.status_code == 200
                 number += 5
+                if number == first + 25:
+                    killer.start()
         except httpx.HTTPError:
             killer.join()
             return number + 5  # the last five may have been taken, or not
@@ -337,11 +339,9 @@ def test_kill_9_of_the_broker_loses_nothing_and_stores_nothing_twice(tmp_path):
         number = published(broker, number)
     broker = RunningBroker.start(*arguments, memory=False)
     try:
-        with httpx.Client(base_url=broker.http, trust_env=False) as client:
-            deadline = time.monotonic() + 20
-            while (health := client.get("/health").json()["streams"])["store_behind"]:
-                assert time.monotonic() < deadline, health
-                time.sleep(0.01)
+        with httpx.Client(base_url=broker.http, trust_env=False, timeout=30) as client:
+            wait_until(lambda: not client.get("/health").json()["streams"]["store_behind"])
+            health = client.get("/health").json()["streams"]
             query = f"SELECT ?s ?v {{ GRAPH <{GRAPH}> {{ ?s <urn:p> ?node . ?node <urn:v> ?v }} }}"
             found = client.get("/query", params={"query": query}).json()["results"]["bindings"]
             limits = {"past-events-limit": 100000, "non-blocking": 1}

@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
+from support.streams import until
 
 from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfig
 from triplewire.broker.errors import Unauthorized
@@ -19,7 +20,7 @@ from triplewire.broker.security.authority import OpenAuthority
 from triplewire.gates.stream.stream import open_stream
 from triplewire.gates.stream.workers.workers import Workers
 
-from ..serving import Port, item, until
+from ..serving import Port, item
 
 pytestmark = pytest.mark.slow
 
@@ -89,7 +90,7 @@ async def test_a_worker_that_dies_is_replaced_and_nothing_is_lost():
     """Its consumers come back with what they saw last, those of the others notice nothing."""
     async with working() as port:
         seen = {}
-        consumers = {index: await port.follow("/events/compressed?last-seen=none") for index in range(12)}
+        consumers = {index: await port.follow("/events/compressed?last-seen=none") for index in range(24)}
         await port.publish(*range(5))
         for index, consumer in consumers.items():
             seen[index] = await consumer.ids(5)
@@ -97,7 +98,7 @@ async def test_a_worker_that_dies_is_replaced_and_nothing_is_lost():
         os.kill(victim, signal.SIGKILL)
         await port.publish(*range(5, 8))
         came_back = 0
-        for index in range(12):
+        for index in range(24):
             while len(seen[index]) < 8:
                 try:
                     seen[index] += await consumers[index].ids(1)
@@ -105,7 +106,7 @@ async def test_a_worker_that_dies_is_replaced_and_nothing_is_lost():
                     came_back += 1
                     consumers[index] = await _back(port, seen[index][-1])
             assert seen[index] == [str(number) for number in range(8)]
-        assert 0 < came_back < 12
+        assert 0 < came_back < 24
         await until(lambda: len(port.server._workers) == 2)
         await asyncio.gather(*(worker.ready for worker in port.server._workers.values()))
         assert victim not in port.server.pids
@@ -143,8 +144,9 @@ async def test_consumers_that_come_back_see_each_item_once_and_in_order():
             await port.publish(number)
             await asyncio.sleep(0.02)
             if number % 40 == 20:
+                await until(lambda seen=number: all(len(consumer.seen) > seen for consumer in consumers))
                 os.kill(port.server.pids[number % len(port.server.pids)], signal.SIGKILL)
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(30):
             await asyncio.gather(*following)
         for consumer in consumers:
             assert consumer.seen == [str(number) for number in range(150)]
@@ -165,7 +167,8 @@ async def test_a_worker_that_hangs_is_replaced(monkeypatch):
     async with working(1) as port:
         (victim,) = port.server.pids
         os.kill(victim, signal.SIGSTOP)
-        await until(lambda: port.server.pids not in ([], [victim]), 8)
+        await until(lambda: port.server.pids not in ([], [victim]))
+        monkeypatch.undo()
         assert await _published(port)
 
 
@@ -265,7 +268,7 @@ async def main():
     workers = Workers({}, OpenAuthority(), LimitsConfig(), StreamGateConfig(port=0, workers=2), "WARNING")
     await workers.start()
     print(*workers.pids, flush=True)
-    await asyncio.sleep(60)
+    await asyncio.sleep(600)
 
 asyncio.run(main())
 """
@@ -276,7 +279,7 @@ async def test_workers_end_with_the_main_process():
     main = await asyncio.create_subprocess_exec(
         sys.executable, "-P", "-c", MAIN, stdout=asyncio.subprocess.PIPE
     )
-    pids = [int(pid) for pid in (await asyncio.wait_for(main.stdout.readline(), 20)).split()]
+    pids = [int(pid) for pid in (await asyncio.wait_for(main.stdout.readline(), 30)).split()]
     assert len(pids) == 2
     main.kill()
     await main.wait()
