@@ -179,6 +179,14 @@ class FollowConfig:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class IdempotencyConfig:
+    """Limits on the age and the number of the idempotency keys that the broker remembers."""
+
+    keep_s: float = 24 * 3600.0
+    keys: Count = 100_000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SparqlConfig:
     """How SPARQL texts are read."""
 
@@ -358,6 +366,7 @@ class Config:
     store: StoreConfig = field(default_factory=StoreConfig)
     journal: JournalConfig = field(default_factory=JournalConfig)
     follow: FollowConfig = field(default_factory=FollowConfig)
+    idempotency: IdempotencyConfig = field(default_factory=IdempotencyConfig)
     sparql: SparqlConfig = field(default_factory=SparqlConfig)
     scheduler: SchedulerConfig = field(default_factory=SchedulerConfig)
     limits: LimitsConfig = field(default_factory=LimitsConfig)
