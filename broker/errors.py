@@ -5,7 +5,7 @@
     BrokerError                      code, status, description
       RequestError                   the sender's doing: 4xx, logged without a traceback
         MalformedRequest         400
-        SparqlSyntaxError        400  line, column where Oxigraph tells them
+        SparqlSyntaxError        400  line and column, where they are known
         UnsupportedOperation     400  well-formed, but refused by a setting
         QueryTooComplex          400  would endanger the process: too deep, too long a chain, too many joins
         Unauthorized             401  no token, or one that is not good; `challenge` for WWW-Authenticate
@@ -80,9 +80,14 @@ class MalformedRequest(RequestError):
 
 
 class SparqlSyntaxError(RequestError):
-    """The query or update is not SPARQL 1.1; `line` and `column` count from 1, None where unknown."""
+    """The query or update is not valid SPARQL. `line` and `column` count from 1, and are None if unknown.
+
+    Errors of the broker's own parser also have the `offset` in the text, and the `reason` without the position.
+    """
 
     code = "parsing failed"
+    offset: int | None = None
+    reason = ""
 
     def __init__(self, description: str, *, line: int | None = None, column: int | None = None) -> None:
         super().__init__(description)

@@ -409,12 +409,12 @@ class Dataset(Protocol):
         """Finds quads; good until the next write.  Only of a store that tells its changes."""
 
     def evaluate(
-        self, query: Query, given: Sequence[Given] | None = None, place: int | None = None
+        self, query: Query, given: Sequence[Given] | None = None, as_values: bool = False
     ) -> Bindings:
         """The whole answer to `query`, in memory; or its rows that have the terms of one of `given`.
 
-        Those are different terms for the same variables.  `place` is where in the text they can be said as VALUES, so
-        that the store plans its joins by them, and all are asked for at once.
+        All items of `given` bind the same variables. `as_values` allows the store to put them into a VALUES block at the
+        start of the WHERE clause, so that it plans its joins from them and evaluates all at once.
 
         Raises:
             RequestError: the query can't be evaluated.

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from pyoxigraph import Literal, NamedNode, Triple
 
-from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -15,17 +15,7 @@ if TYPE_CHECKING:
     from triplewire.broker.model import Term
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
-KNOWN = {
-    "rdf": "http://www.w3.org/1999/02/22-rdf-syntax-ns#",
-    "rdfs": "http://www.w3.org/2000/01/rdf-schema#",
-    "owl": "http://www.w3.org/2002/07/owl#",
-    "xsd": XSD,
-    "foaf": "http://xmlns.com/foaf/0.1/",
-    "dcterms": "http://purl.org/dc/terms/",
-    "schema": "http://schema.org/",
-    "skos": "http://www.w3.org/2004/02/skos/core#",
-    "sosa": "http://www.w3.org/ns/sosa/",
-}
+KNOWN = WELL_KNOWN_PREFIXES
 _BARE = {XSD + name for name in ("integer", "decimal", "double", "boolean")}
 # Narrower than PN_LOCAL: what needs no escape and can't be mistaken at the end of a sentence.
 _LOCAL = re.compile(r"[A-Za-z0-9_](?:[\w.\-]*[\w\-])?")
@@ -48,13 +38,9 @@ class Prefixes:
     @classmethod
     def of(cls, sparql: str) -> Prefixes:
         """The prefixes that a query declares, over the well-known ones."""
-        found = list(tokens(sparql))
-        declared = {
-            name.text[:-1]: iri.text[1:-1]
-            for word, name, iri in zip(found, found[1:], found[2:], strict=False)
-            if word.is_word("PREFIX") and name.kind == "pname" and iri.kind == "iri"
-        }
-        return cls(declared)
+        prologue = Prologue()
+        prologue.read(sparql)
+        return cls(prologue.prefixes)
 
     def short(self, term: Term) -> str:
         """The term in SPARQL's syntax with our prefixes; control characters are escaped."""

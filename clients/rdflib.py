@@ -17,7 +17,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 from rdflib.plugins.stores.memory import SimpleMemory
 
 from triplewire.broker.errors import ClientError
-from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.texts import first_word
 from triplewire.clients.client_credentials import tokens_for
 from triplewire.clients.protocol.addresses import subscribe_url
 from triplewire.clients.protocol.closing import Closing
@@ -45,7 +45,6 @@ RdflibTriple: TypeAlias = tuple[RdflibTerm, RdflibTerm, RdflibTerm]
 OnChange: TypeAlias = Callable[[list[RdflibTriple], list[RdflibTriple]], object]
 
 _STRING = "http://www.w3.org/2001/XMLSchema#string"
-_FORMS = ("SELECT", "ASK", "CONSTRUCT", "DESCRIBE")
 _PLACES = ("subject", "predicate", "object")
 
 
@@ -117,7 +116,7 @@ class LiveGraph(Closing, rdflib.Graph):
         on_change: OnChange | None = None,
     ) -> None:
         query = as_query(sparql)
-        form = next((found.text.upper() for found in tokens(query.sparql) if found.is_word(*_FORMS)), "")
+        form = first_word(query.sparql)
         if form in {"SELECT", "ASK"}:
             raise ValueError(f"a live graph needs CONSTRUCT or DESCRIBE, not {form}")
         followed = _LiveStore(on_change)

@@ -10,17 +10,17 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
-from itertools import zip_longest
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
-from uuid import uuid4
 
-from pyoxigraph import NamedNode, Store, Variable
+from pyoxigraph import Store
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.broker.errors import ProfileError, RequestError
+from triplewire.broker.errors import ProfileError, RequestError, SparqlSyntaxError
 from triplewire.broker.sparql.guard import check_query, check_update
 from triplewire.broker.sparql.lexer import is_variable_name, splice, tokens
+from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.texts import first_word
+from triplewire.broker.sparql.validation import check_syntax
 
 from . import places, prologue
 from .forced_bindings import changes, did_you_mean
@@ -29,7 +29,7 @@ from .shape import at
 from .terms import TYPES, ForcedBinding, iri, term
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
     from .entries import Entry
     from .forced_bindings import Change
@@ -55,14 +55,6 @@ _BASE = "http://localhost/"
 _EMPTY = Store()
 # What a broker would refuse by its defaults would end this process, too.
 _LIMITS = LimitsConfig()
-_FAILS = " CREATE GRAPH <urn:triplewire:once> ; CREATE GRAPH <urn:triplewire:once> ; "
-
-_POSITION = re.compile(r"error at (\d+):(\d+): expected (?:one of )?(.*)", re.DOTALL)
-# The grammar's own sentences among the things it expected: "Prefix not found", "IRI parsing failed".
-_SENTENCE = re.compile(r"(?:^|, )([A-Z\\][A-Za-z]*(?: [A-Za-z\\]+)+)(?=, |$)")
-_GAP = " " * 20  # ENCODE_FOR_URI has 14 letters
-# Around these, space never parts what belongs together; it would in "a"@en and -5.
-_LOOSE = frozenset("{}()[];,.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,16 +199,10 @@ def _text(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> It
         here, there = ("a query", "queries") if is_update else ("an update", "updates")
         yield error(path, f"this is {here}; it belongs under {there}")
     elif fault.offset is None:
-        yield error(path, fault.reason + _unbound(fault.reason, bound))
+        yield error(path, fault.reason)
     else:
         offset = source_offset(done, fault.offset - len(prefixes))
         yield error(path, fault.reason + _bound_here(entry, offset), *place(entry.sparql, offset))
-
-
-def _unbound(reason: str, bound: str) -> str:
-    """Which variables are left, where Oxigraph only says that there may be none."""
-    names = sorted(places.read(bound).names())
-    return f": no value for ?{', ?'.join(names)}" if reason.startswith("Variables") and names else ""
 
 
 def _bound_here(entry: Entry, offset: int) -> str:
@@ -261,9 +247,6 @@ def _sample(name: str, declared: ForcedBinding, namespaces: Mapping[str, str]) -
     return _SAMPLES.get(datatype, "sample")
 
 
-# --- Oxigraph as the arbiter of syntax ---------------------------------------------------------------------------------
-
-
 class Fault(NamedTuple):
     """Why a text is not SPARQL; `offset` is the place in it, None where it is the whole."""
 
@@ -272,26 +255,24 @@ class Fault(NamedTuple):
 
 
 def query_fault(text: str) -> Fault | None:
-    """What is wrong with a query, None if nothing is."""
-    text = text.rstrip()
-    try:
-        check_query(text, _LIMITS)
-    except RequestError as error:
-        return Fault(error.description, None)
-    said = _query_error(text)
-    return None if said is None else _fault(text, said, len(text), "", _query_error)
+    """Find what is wrong with a query. Return None if nothing is."""
+    return _fault(text, update=False)
 
 
 def update_fault(text: str) -> Fault | None:
-    """What is wrong with an update, None if nothing is."""
-    text = text.rstrip()
+    """Find what is wrong with an update. Return None if nothing is."""
+    return _fault(text, update=True)
+
+
+def _fault(text: str, *, update: bool) -> Fault | None:
     try:
-        check_update(text, _LIMITS)
+        (check_update if update else check_query)(text, _LIMITS)
+        check_syntax(text.rstrip(), Prologue(_BASE), update=update)
+    except SparqlSyntaxError as error:
+        return Fault(error.reason, error.offset)
     except RequestError as error:
         return Fault(error.description, None)
-    start = prologue.end(text)
-    said = _update_error(text[:start] + _FAILS + text[start:])
-    return None if said is None else _fault(text, said, start, _FAILS, _update_error)
+    return None
 
 
 def is_valid(lexical: str, datatype: str) -> bool:
@@ -308,72 +289,3 @@ def place(text: str, offset: int) -> tuple[int, int]:
     """Line and column of an offset, counted from 1."""
     before = text[:offset]
     return before.count("\n") + 1, offset - (before.rfind("\n") + 1) + 1
-
-
-def _query_error(text: str) -> str | None:
-    try:
-        _EMPTY.query(text, base_iri=_BASE, substitutions={Variable(uuid4().hex): NamedNode(_BASE)})
-    except SyntaxError as error:
-        return str(error)
-    except (RuntimeError, OSError, ValueError):
-        return None  # it is SPARQL, and has been refused for the variable, as it shall
-    raise AssertionError("a query that must be refused was not")
-
-
-def _update_error(guarded: str) -> str | None:
-    try:
-        Store().update(guarded, base_iri=_BASE)
-    except SyntaxError as error:
-        return str(error)
-    except RuntimeError:
-        return None  # the operation before it has failed, as it shall
-    raise AssertionError("an operation that must fail did not")
-
-
-def _fault(text: str, said: str, start: int, guard: str, parse: Callable[[str], str | None]) -> Fault:
-    """What Oxigraph said of `text`, which it read with `guard` inserted at `start`, and where it is so."""
-    found = _POSITION.match(said)
-    if found is None:
-        return Fault(said, None)
-    guarded = text[:start] + guard + text[start:]
-    sentences = _SENTENCE.findall(found[3])
-    if sentences and _offset(guarded, int(found[1]), int(found[2])) == len(guarded):
-        return Fault("; ".join(sentences), None)
-    again, offset = _farthest_token(guarded, parse)
-    if offset > start:
-        offset = max(start, offset - len(guard))
-    reason = "; ".join(dict.fromkeys(sentences + again)) or "not SPARQL"
-    excerpt = " ".join(text[offset : offset + 30].split())
-    return Fault(f"{reason} near {excerpt!r}" if excerpt else f"{reason} at its end", offset)
-
-
-def _farthest_token(text: str, parse: Callable[[str], str | None]) -> tuple[list[str], int]:
-    """Where the token begins that could not be read, and what the grammar says of it.
-
-    Oxigraph's parser reads as many characters as a keyword has before it sees that they are another word, and reports
-    the farthest place that it has read.  So a text that is wrong is parsed once more with wide gaps between its tokens,
-    where a keyword ends before the next token begins: the place reported is then at the token that could not be read.
-    """
-    starts, gaps, grown = [(0, 0)], [], 0
-    found = list(tokens(text))
-    for token, following in zip_longest(found, found[1:]):
-        starts.append((token.start + grown, token.start))
-        if following is None or following.start > token.end or {token.text, following.text} & _LOOSE:
-            gaps.append((token.end, token.end, _GAP))
-            grown += len(_GAP)
-    wide = splice(text, gaps)
-    said = _POSITION.match(parse(wide) or "")
-    if said is None:
-        return [], 0
-    read = _offset(wide, int(said[1]), int(said[2]))
-    if read == len(wide):
-        return _SENTENCE.findall(said[3]), len(text)
-    return _SENTENCE.findall(said[3]), max(source for start, source in starts if start <= read)
-
-
-def _offset(text: str, line: int, column: int) -> int:
-    """The inverse of `place`."""
-    start = 0
-    for _ in range(line - 1):
-        start = text.find("\n", start) + 1
-    return min(len(text), start + column - 1)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import splice, tokens
+from triplewire.broker.sparql.prologue import read_declarations
 
 from .terms import iri
 
@@ -29,25 +30,28 @@ def joined(texts: Iterable[str]) -> str:
 
 def _alone(text: str, number: int) -> str:
     """The text without a prologue and without a semicolon at its end."""
-    found = list(tokens(text))
     prefixes: dict[str, str] = {}
     changes: list[tuple[int, int, str]] = []
-    at = 0
-    while at < len(found):
-        token = found[at]
-        if token.is_word("BASE"):
-            raise ProfileError("", "an update with a BASE can't be one of several: write its IRIs in full")
-        if token.is_word("PREFIX") and at + 2 < len(found) and found[at + 1].kind == "pname":
-            prefixes[found[at + 1].text.removesuffix(":")] = found[at + 2].text[1:-1]
-            changes.append((token.start, found[at + 2].end, ""))
-            at += 3
+    declared_until = end = 0
+    for token in tokens(text):
+        if token.start < declared_until:
+            continue
+        if token.is_word("BASE", "PREFIX", "VERSION") and (
+            declaration := next(read_declarations(text, token.start), None)
+        ):
+            if token.is_word("BASE"):
+                raise ProfileError(
+                    "", "an update with a BASE can't be one of several: write its IRIs in full"
+                )
+            if declaration.prefix is not None and declaration.iri is not None:
+                prefixes[declaration.prefix] = declaration.iri[1:-1]
+            declared_until = end = declaration.end
+            changes.append((token.start, end, ""))
             continue
         if token.kind == "pname" and token.text.partition(":")[0] in prefixes:
             changes.append((token.start, token.end, f"<{iri(token.text, prefixes)}>"))
         elif token.kind == "bnode":
             changes.append((token.start, token.end, f"_:u{number}_{token.text[2:]}"))
-        at += 1
-    end = found[-1].end if found else 0  # a comment at the end would swallow what follows
-    if found and found[-1].text == ";":
-        end = found[-1].start
-    return splice(text[:end], changes).strip()
+        end = token.end
+    # A comment at the end would swallow what follows.
+    return splice(text[:end], changes).strip().removesuffix(";").rstrip()

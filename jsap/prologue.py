@@ -7,34 +7,24 @@ lines that an error message counts stay those of the author.
 from __future__ import annotations
 
 from functools import lru_cache
-from itertools import islice, pairwise
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.prologue import read_declarations
 
 from .terms import checked
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Mapping
 
     from triplewire.broker.sparql.lexer import Token
-
-_LENGTHS = {"BASE": 2, "PREFIX": 3, "VERSION": 2}
-
-
-def end(text: str) -> int:
-    """Where the prologue at the beginning of `text` ends."""
-    return max((token.end for declaration in _declarations(text) for token in declaration), default=0)
 
 
 def declared(text: str) -> frozenset[str]:
     """The prefixes that the prologue at the beginning of `text` declares."""
-    return frozenset(
-        declaration[1].text.removesuffix(":")
-        for declaration in _declarations(text)
-        if len(declaration) > 1 and declaration[1].kind == "pname"
-    )
+    return frozenset(one.prefix for one in read_declarations(text) if one.prefix is not None)
 
 
 def declared_anywhere(text: str) -> frozenset[str]:
@@ -79,12 +69,3 @@ def _iri(prefix: str, namespace: str) -> str:
         return checked(namespace)
     except ValueError as error:
         raise ProfileError(f"namespaces.{prefix}", str(error)) from error
-
-
-def _declarations(text: str) -> Iterator[list[Token]]:
-    stream = tokens(text)
-    for token in stream:
-        length = _LENGTHS.get(token.text.upper()) if token.kind == "word" else None
-        if length is None:
-            return
-        yield [token, *islice(stream, length - 1)]

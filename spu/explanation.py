@@ -6,7 +6,6 @@ import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from triplewire.spu.analysis.clock import clock_of
 from triplewire.spu.units.choice import chosen
 from triplewire.spu.units.constructed import ConstructedSpu
 from triplewire.spu.units.grouped import GroupedSpu
@@ -72,13 +71,11 @@ def explained(analysis: Analysis | None, unit: Spu | ShapedSpu | None) -> str:
     return words if analysis.wellness or not analysis.occurrences else f"full: {words}"
 
 
-def by_time(timing: Timing | None, sparql: str, every_s: float) -> str:
+def by_time(timing: Timing | None, every_s: float) -> str:
     """When time alone changes the answer, or may: at moments, when an hour begins, or whenever it is looked at."""
     if timing is None:
         return ""
-    clock = clock_of(sparql)
-    assert clock is not None, "it has a timing"
-    found = [f"NOW() is ?{name}{_later(after)}" for name, after in sorted(clock.turnings) if timing.sources]
+    found = [f"NOW() is ?{name}{_later(after)}" for name, after in sorted(timing.turnings) if timing.sources]
     found += [f"a new {part} begins" for part in sorted({period.part for period in timing.periods})]
     words = f"; changes with time when {' or '.join(found)}" if found else ""
     return words if timing.foreseen else f"{words}; looked at every {every_s:g} s"
@@ -95,7 +92,7 @@ def _later(after: int) -> str:
 def explain(analysis: Analysis, analyse: Callable[[Query], Analysis], every_s: float = EVERY_S) -> str:
     """The same for a query that nobody holds."""
     choice = chosen(analysis, analyse, sys.maxsize)
-    time = by_time(analysis.timing, analysis.query.sparql, every_s)
+    time = by_time(analysis.timing, every_s)
     if choice is None:
         return f"{explained(analysis, None)}{time}"
     words = f"{explained(choice.analysis, choice.unit)}{time}"

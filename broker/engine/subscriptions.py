@@ -113,9 +113,7 @@ class Subscriptions:
             return words
         first = held.passing.first
         due = "" if first is None else f", next at {written(first)[1:20]}Z"
-        return (
-            f"{words}{by_time(held.passing.timing, held.analysis.query.sparql, self.timetable.every_s)}{due}"
-        )
+        return f"{words}{by_time(held.passing.timing, self.timetable.every_s)}{due}"
 
     def check_room(self, subscriber: SubscriberId, instead_of: str | None = None) -> None:
         """Refuse what would be one too many, where it does not come `instead_of` another one.

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from triplewire.broker.composition import Composition
 from triplewire.broker.errors import BrokerError, DeadlineExceeded, EngineError, ShuttingDown, without_frames
 from triplewire.broker.model import BindingsDelta, Dataset
+from triplewire.broker.sparql.lexer import tokens
 from triplewire.spu.units.naive import NaiveSpu
 
 if TYPE_CHECKING:
@@ -195,6 +196,6 @@ class WholeAnswers(Work):
 
 
 def _advice(query: Query) -> str:
-    if "EXISTS" in query.sparql.upper():
+    if any(token.is_word("EXISTS") for token in tokens(query.sparql)):
         return "what is inside EXISTS is looked for anew for each row; a sub-SELECT with MAX or MIN often says the same"
     return "let its patterns share variables, name more constants, or ask for less"

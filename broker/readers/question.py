@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from triplewire.broker.model import QueryForm
+from triplewire.broker.sparql.texts import query_form
+from triplewire.broker.sparql.translation import TranslatedQuery
 from triplewire.broker.wire.media import CSV
 
 if TYPE_CHECKING:
@@ -20,8 +21,6 @@ if TYPE_CHECKING:
     Choose: TypeAlias = Callable[[QueryForm], AnswerFormat]
     # Raises where the answer is not wanted any more, or takes too long.
     Check: TypeAlias = Callable[[], None]
-
-_FORM = re.compile(r"\b(?:(SELECT)|(ASK)|(?:CONSTRUCT|DESCRIBE))\b", re.IGNORECASE)
 
 
 class Sink(Protocol):
@@ -52,12 +51,19 @@ class Question:
     given: Given | None = None  # terms that variables are to have
     dataset: Mapping[str, Any] | None = None  # in Oxigraph's own words, instead of the graphs above
     is_rehearsal: bool = False  # the text is an update, for `rehearsal.rehearsed`
-    reads_clock: bool = False
+    translated: TranslatedQuery | None = None  # what `text` was built from
+    source: str = ""  # the client's own text, in which errors are located
     now: int = 0  # what NOW() is, in ns since 1970; 0: what the clock says
 
     def restricted(self, given: Given) -> Question:
         """The same with these terms."""
         return replace(self, given=given)
+
+    def as_of_now(self, values: str = "") -> Question:
+        """Put `now` in the place of NOW(), and a VALUES block at the start of the WHERE clause."""
+        if self.translated is None or not (self.now or values):
+            return self
+        return self.reworded(self.translated.text(self.now, values))
 
     def reworded(self, text: str) -> Question:
         """The same in other words."""
@@ -78,11 +84,9 @@ class Question:
         return options
 
     def likely_form(self) -> QueryForm:
-        """The form of the answer as the first such word has it, which may stand in the prologue and be none."""
-        found = _FORM.search(self.text)
-        if found is None or found[1]:
-            return QueryForm.SELECT
-        return QueryForm.ASK if found[2] else QueryForm.CONSTRUCT
+        """Return the form of the query by its first keyword, or SELECT if it has none."""
+        form = query_form(self.text) or QueryForm.SELECT
+        return QueryForm.CONSTRUCT if form.is_graph else form
 
 
 class Boolean:

@@ -65,7 +65,7 @@ class PatientDataset:
         self,
         query: Query,
         given: Sequence[Given] | None = None,
-        place: int | None = None,  # noqa: ARG002 - as the others
+        as_values: bool = False,  # noqa: ARG002 - as the others
     ) -> Bindings:
         """See `Store`.  Raises RequestError, EndpointError, and what `check` raises."""
         assert given is None, "nothing can be given to an endpoint"

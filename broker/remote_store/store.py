@@ -44,13 +44,14 @@ from triplewire.broker.rights import ALL
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.sparql.guard import check_query, check_update
 from triplewire.broker.sparql.network_access import allow_remote
-from triplewire.broker.sparql.prologues import declarations, with_one_prologue
-from triplewire.broker.sparql.texts import is_update, named_graphs, query_form
+from triplewire.broker.sparql.prologue import declarations
+from triplewire.broker.sparql.texts import is_update, query_form
 from triplewire.broker.store.embedded import named_node, nobody, unbounded
 from triplewire.broker.update.possible_changes import NOTHING, CandidateReader
 
 from .answers import accepted, is_true, read, write, write_truth
 from .connection import Connection
+from .default_graph import default_dataset
 from .patience import PatientDataset, Writes
 
 if TYPE_CHECKING:
@@ -127,7 +128,7 @@ class EndpointStore:
         self,
         query: Query,
         given: Sequence[Given] | None = None,
-        place: int | None = None,  # noqa: ARG002 - as the others
+        as_values: bool = False,  # noqa: ARG002 - as the others
     ) -> Bindings:
         """See `Store`; nothing can be `given`.
 
@@ -186,7 +187,7 @@ class EndpointStore:
         text = allow_remote(update.sparql, self._sparql)
         if not is_update(text):
             raise MalformedRequest("an update is expected here", code="parsing failed")
-        graphs = graphs or self._default_dataset(with_one_prologue(text), "USING")
+        graphs = graphs or self._default_dataset(text)
         candidates = self._foreseen(text, update) if self._config.endpoint_routing else None
         self._write(candidates, before, partial(self._update, text, graphs))
 
@@ -202,7 +203,7 @@ class EndpointStore:
     def _update_graph(self, write: GraphWrite) -> bool:
         there = write.whole or write.graph is None or self.has_graph(write.graph)
         text = graph_update(write, there=there)
-        self._update(text, self._default_dataset(text, "USING"))
+        self._update(text, self._default_dataset(text))
         return not there
 
     def _update(self, text: str, graphs: list[tuple[str, str]]) -> bool:
@@ -319,20 +320,11 @@ class EndpointStore:
         graphs = [("default-graph-uri", named_node(graph).value) for graph in query.default_graphs]
         graphs += [("named-graph-uri", named_node(graph).value) for graph in query.named_graphs]
         text = allow_remote(query.sparql, self._sparql)
-        return self._prologue + text, graphs or self._default_dataset(text, "FROM")
+        return self._prologue + text, graphs or self._default_dataset(text)
 
-    def _default_dataset(self, text: str, own: str) -> list[tuple[str, str]]:
-        """What stands for the default graph of an endpoint without one, where a request does not say its `own`.
-
-        Virtuoso, which needs it, then finds no graph by its name that is not in the dataset, too.
-        """
-        default = self._config.endpoint_default_graph
-        if not default or own in text.upper():
-            return []
-        named = named_graphs(text, self._sparql.base_iri, self._sparql.prefixes)
-        if named is None:
-            return []
-        return [("default-graph-uri", default), *(("named-graph-uri", graph) for graph in named)]
+    def _default_dataset(self, text: str) -> list[tuple[str, str]]:
+        graph = self._config.endpoint_default_graph
+        return default_dataset(self._prologue + text, graph) if graph else []
 
 
 def _both(one: Candidates | None, other: Candidates | None) -> Candidates | None:

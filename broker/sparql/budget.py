@@ -12,7 +12,7 @@ import re
 import time
 from typing import TYPE_CHECKING, NamedTuple
 
-from .lexer import shape
+from .shapes import split_unchecked
 from .sorting import sorts
 
 if TYPE_CHECKING:
@@ -116,5 +116,5 @@ class Rests:
 
 def form_of(sparql: str) -> str:
     """What queries have in common that differ in constants only; the text where it is long."""
-    found = shape(sparql)
+    found = split_unchecked(sparql)
     return sparql[:_LONG] if found is None else _NAME.sub(":", found[0].between)

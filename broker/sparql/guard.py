@@ -14,13 +14,12 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import QueryTooComplex, RequestTooLarge, UnsupportedOperation
 
-from .lexer import shape, tokens
+from .lexer import tokens
 from .long_texts import mentions, occurrences
+from .shapes import Shape, shape
 
 if TYPE_CHECKING:
     from triplewire.broker.config import LimitsConfig
-
-    from .lexer import Shape
 
 _FEW_BRACES = 8
 _FEW_CHARS = 1000
@@ -35,7 +34,6 @@ _OPERATOR_WORDS = _OWN_SCOPE | {"FILTER", "BIND", "AS", "NOT", "IN", "SELECT"}
 _CLAUSES = frozenset({"SELECT", "GROUP", "HAVING", "ORDER"})
 _DATA_WORDS = frozenset({"DATA", "INSERT", "DELETE", "CONSTRUCT", "VALUES"})
 _TERM_WORDS = frozenset({"TRUE", "FALSE", "A"})
-_OPERANDS = frozenset({"variable", "number", "string", "lang", "iri", "pname", "bnode"})
 _NAMES = frozenset({"iri", "pname"})
 _PAIR = 2  # a list's element is rdf:first and rdf:rest; an annotation's bracket rdf:reifies and what it says
 _CLOSURES = 3  # `((p*)*)*`: each takes its own number of nodes times longer than what is in it
@@ -86,20 +84,16 @@ def _check(sparql: str, limits: LimitsConfig) -> None:
     ):
         return
     found = shape(sparql)
-    if found is None or not _passes(found[0], limits):
+    if found is None:
         Counter(limits).count(sparql)
+    else:
+        _check_shape(found[0], limits)
 
 
 @lru_cache(maxsize=512)  # applications send the same few texts again and again, with other constants
-def _passes(shape: Shape, limits: LimitsConfig) -> bool:
-    """Whether all texts of a shape are within the limits.
-
-    Raises:
-        QueryTooComplex: none is.
-    """
-    counter = Counter(limits)
-    counter.count(shape.filled(shape.examples()))
-    return not counter.looked_into_iris  # what it found there is not the same for all
+def _check_shape(shape: Shape, limits: LimitsConfig) -> None:
+    """Check the limits for all texts of a shape."""
+    Counter(limits).count(shape.example())
 
 
 @dataclass(slots=True)
@@ -162,7 +156,6 @@ class Counter:
     last: str = ""
     last_kind: str = ""
     declaring: bool = False  # PREFIX has been read: a name and an IRI follow
-    looked_into_iris: bool = False  # what was counted depends on what stands between < and >
 
     def count(self, sparql: str) -> None:
         """Walk over the text.
@@ -170,32 +163,16 @@ class Counter:
         Raises:
             QueryTooComplex: it nests, chains or joins more than the limits allow.
         """
-        start: int | None = 0
-        while start is not None:
-            start = self._tokens(sparql, start)
-        self._end_of_operation()
-
-    def _tokens(self, sparql: str, start: int) -> int | None:
-        """Walk on; the place where Oxigraph reads `<` where the standard's longest match reads an IRI, or None."""
-        for kind, text, at, _ in tokens(sparql, start):
-            top = self.stack[-1]
-            self.copied += top.copied
+        for kind, text, _, _ in tokens(sparql):
+            self.copied += self.stack[-1].copied
             if kind == "symbol":
                 self._symbol(text)
             elif kind == "word":
                 self._word(text.upper())
-            elif kind == "iri" and top.expression and self._is_operand():
-                self._symbol("<")  # `1<((2))&&3>0`
-                self.looked_into_iris = True
-                self.last, self.last_kind = "<", "symbol"
-                return at + 1
             else:
                 self._term(kind)
             self.last, self.last_kind = text, kind
-        return None
-
-    def _is_operand(self) -> bool:
-        return self.last_kind in _OPERANDS or self.last == ")" or self.last.upper() in _TERM_WORDS
+        self._end_of_operation()
 
     def _symbol(self, symbol: str) -> None:
         if symbol in _OPENERS:

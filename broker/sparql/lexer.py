@@ -1,30 +1,24 @@
-"""SPARQL's terminals, so that texts can be read and changed without a grammar (SPARQL 1.1 Query, 19.8).
+"""The lexer: SPARQL text as a stream of tokens (SPARQL 1.1 Query, 19.8).
 
-Oxigraph is the arbiter of syntax.  What this module is for: to know where strings, comments, IRIs and variables begin
-and end, so that a guard can count brackets, a forced binding can replace a variable and nothing else, and a dataset
-can be put into an update.  A character that begins no terminal is a token of kind "other"; Oxigraph will refuse it.
+The lexer accepts any text. A character that begins no terminal becomes a token of kind "other", which the parser reports.
+Its time is linear in the length of the text: what could begin a long terminal but does not is consumed whole.
 
-Code point escapes are left alone: Oxigraph honors them in strings and IRIs only, where they can't end the token.
-Oxigraph wants no space between keywords (`SELECTDISTINCT`, `FILTERNOT EXISTS`, `LOADSILENT<..>`), so there are two
-tokens here too: a guard that read one unknown word would let it pass.
+It departs from the standard's longest match in two ways, both as Oxigraph does:
 
-The time is linear in the text's length, whatever the text: what could begin a long terminal and does not is taken whole.
+- Keywords need no space between them, so `SELECTDISTINCT` is two tokens.
+- In an expression, `<` after an operand is a comparison, so `?t<NOW()&&?n>0` contains no IRI. To know where an expression
+  is, the lexer follows the brackets and a few keywords.
 
-Applications send the same text again and again with other constants in it.  A `Shape` is what such texts have in common;
-it is found by one regular expression, at a tenth of what the terminals cost.
+Code point escapes are left alone. Oxigraph honors them in strings and IRIs only, where they cannot end the token.
 """
 
 from __future__ import annotations
 
 import re
-from functools import lru_cache
-from operator import itemgetter
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Iterator
+from typing import NamedTuple
 
 from .long_texts import joined, sliced
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
 
 _PN_BASE = (
     "A-Za-z\u00c0-\u00d6\u00d8-\u00f6\u00f8-\u02ff\u0370-\u037d\u037f-\u1fff\u200c-\u200d\u2070-\u218f"
@@ -48,8 +42,8 @@ _IN_STRING = {
     )
 }
 # Possessive: else a place to go back to would be kept for each character of a long literal.
-_STRINGS = {quotes: f"{quotes}(?:{inner})*+{quotes}" for quotes, inner in _IN_STRING.items()}
-STRING = "|".join(_STRINGS.values())
+STRINGS = {quotes: f"{quotes}(?:{inner})*+{quotes}" for quotes, inner in _IN_STRING.items()}
+STRING = "|".join(STRINGS.values())
 # One call of a regular expression holds Python's lock until it is done: a long string is read in steps.
 _STEPS = {quotes: re.compile(f"(?:{inner}){{0,64}}+", re.DOTALL) for quotes, inner in _IN_STRING.items()}
 _SHORT_STRING = "|".join(f"{one}(?!{one * 2}){_STEPS[one].pattern}{one}" for one in "\"'")
@@ -58,7 +52,7 @@ IRI = r'<[^<>"{}|^`\\\x00-\x20]*+(?:\\[uU][^<>"{}|^`\\\x00-\x20]*+)*+>'
 # A term that is no variable and no blank node, as in VALUES; the longest that there is, or none.
 CONSTANT_TERM = (
     rf"(?>{IRI}|(?:{STRING})(?:@[A-Za-z]++(?:-{{1,2}}[A-Za-z0-9]++)*+|\^\^{IRI})?+|[+-]?+(?:{_NUMBER})"
-    r"|(?ai:UNDEF|TRUE|FALSE)(?![A-Za-z0-9_:\-])"
+    r"|(?:(?ai:UNDEF)|true|false)(?![A-Za-z0-9_:\-])"
     rf"|(?:{_PN_PREFIX})?:(?:{_PN_LOCAL})?)"
 )
 
@@ -87,10 +81,10 @@ _WORDS = """
     STRLANGDIR STRLEN STRSTARTS STRUUID SUBJECT SUBSTR SUM TIMEZONE TO TRIPLE TRUE TZ UCASE UNDEF UNION URI USING UUID
     VALUES VERSION WHERE WITH YEAR
 """
-_KEYWORDS = frozenset(_WORDS.split())
+KEYWORDS = frozenset(_WORDS.split())
 # Parts of what could be a prefix and is none; keywords first, the longest before those that it begins with.
 _PARTS = re.compile(
-    f"(?P<word>(?=[A-Za-z_][A-Za-z0-9_])(?ai:{'|'.join(sorted(_KEYWORDS, key=len, reverse=True))})|[A-Za-z_][A-Za-z0-9_]*)"
+    f"(?P<word>(?=[A-Za-z_][A-Za-z0-9_])(?ai:{'|'.join(sorted(KEYWORDS, key=len, reverse=True))})|[A-Za-z_][A-Za-z0-9_]*)"
     f"|(?P<number>{_NUMBER})|(?P<symbol>[.-])|(?P<other>.)"
 )
 # An empty group behind each terminal tells its kind.  With a group around it, Python would enter each alternative instead of
@@ -99,39 +93,29 @@ _SCANNER = re.compile(
     "(?:" + "|".join(f"(?:{pattern})(?P<{kind}>)" for kind, pattern in _TERMINALS) + r")[ \t\r\n]*+",
     re.DOTALL,
 )
-# The names among what is between the constants of a shape: a group `pname`, and what could be taken for one.
+# Finds prefixed names (the group `pname`) in text without strings and IRIs. The other groups consume lookalikes.
 NAMES = re.compile(
     "|".join(
         f"(?P<{kind}>{pattern})"
         for kind, pattern in _TERMINALS
-        if kind in {"variable", "bnode", "lang", "pname"}
+        if kind in {"variable", "bnode", "lang", "number", "pname"}
     )
 )
 _VARNAME_ONLY = re.compile(_VARNAME)
 
-# Longer texts are rarely sent again, and what is remembered of texts must have an end.
-_SHAPED_CHARS = 4096
-_DECLARATIONS = re.compile(
-    r"(?:[ \t\r\n]+|#[^\r\n]*"
-    rf"|(?ai:PREFIX)[ \t\r\n]+[^:<>{{}}()\"'#\\ \t\r\n]*:[ \t\r\n]*{IRI}|(?ai:BASE)[ \t\r\n]*{IRI})*+"
-)
-_EXPONENT = r"(?:[eE][+-]?[0-9]+)?"
-# A set of characters in front lets Python skip what is between; what follows looks back at the one that was found.
-# A number is taken out where nothing else can be meant: after a space, a comma or a bracket, and before the like.
-_CONSTANT = re.compile(
-    r"""(["'<#^+\-.0-9](?:"""
-    + "|".join(f"(?<={one})(?:{_STRINGS[one * 3][1:]}|{_STRINGS[one][1:]})" for one in "\"'")
-    + r"""|(?<=["']).*"""  # never ends: nobody scans the rest again
-    rf"|(?<=<){IRI[1:]}"
-    r"|(?<=\#)[^\r\n]*"
-    rf"|(?<=\^)\^{IRI}"
-    r"|(?:(?<=[ \t\r\n,(][0-9])[0-9]*(?:\.[0-9]+)?|(?<=[ \t\r\n,(]\.)[0-9]+|(?<=[ \t\r\n,(][+-])(?:[0-9]*\.)?[0-9]+)"
-    rf"{_EXPONENT}(?=[ \t\r\n,;)}}\]]|\.[ \t\r\n}}])))",
-    re.DOTALL,
-)
-_KINDS = {"'": '"', **dict.fromkeys("0123456789.", "0"), **{first: first for first in '"<#+-'}}
-_FIRST = itemgetter(0)
-_EXAMPLES = {'"': '""', "<": "<urn:x>", "0": "0", "+": "+0", "-": "-0", "#": " "}
+# What a round bracket would open at the current position. Plain integers, because an enum is slower in the lexer's loop.
+_PATTERN = 0  # a collection, a path or a row of VALUES
+_CONSTRAINT = 1  # one expression: after FILTER or BIND
+_CLAUSE = 2  # any number of expressions: in SELECT, GROUP BY, HAVING or ORDER BY
+_EXPRESSION = 3  # a part of the expression that is open
+_CONTEXT_AFTER = {
+    "FILTER": _CONSTRAINT,
+    "BIND": _CONSTRAINT,
+    "VALUES": _PATTERN,
+    **dict.fromkeys(("SELECT", "GROUP", "HAVING", "ORDER"), _CLAUSE),
+}
+_OPENERS = frozenset({"(", "{", "<<("})
+_CLOSERS = frozenset({")", "}", ")>>"})
 
 
 class Token(NamedTuple):
@@ -143,13 +127,46 @@ class Token(NamedTuple):
     end: int
 
     def is_word(self, *words: str) -> bool:
-        """Whether it is one of these keywords, which SPARQL reads in any case; `words` are in upper case."""
+        """Check whether the token is one of these keywords, given in upper case. SPARQL ignores their case."""
         return self.kind == "word" and self.text.upper() in words
 
 
 def tokens(text: str, start: int = 0) -> Iterator[Token]:
-    """The terminals of `text` in order, from `start` on, without white space and comments."""
-    new = tuple.__new__  # `Token(...)` is a function in Python around it, which takes as long as the scan
+    """Yield the tokens of `text`, without white space and comments. `start` must lie outside any expression."""
+    context, outer_contexts = _PATTERN, []
+    previous = Token("symbol", "", start, start)
+    while True:
+        for token in _longest_matches(text, start):
+            kind, lexeme = token[0], token[1]
+            if context == _EXPRESSION and lexeme[0] == "<" and _ends_operand(previous):
+                operator = "<=" if lexeme.startswith("<=") else "<"
+                if lexeme != operator:
+                    start = token.start + len(operator)
+                    previous = Token("symbol", operator, token.start, start)
+                    yield previous
+                    break
+            elif kind == "word":
+                context = _CONTEXT_AFTER.get(lexeme.upper(), context)
+            elif lexeme in _OPENERS:
+                outer_contexts.append(_PATTERN if context == _CONSTRAINT else context)
+                context = _EXPRESSION if lexeme == "(" and context != _PATTERN else _PATTERN
+            elif lexeme in _CLOSERS and outer_contexts:
+                context = outer_contexts.pop()
+            previous = token
+            yield token
+        else:
+            return
+
+
+def _ends_operand(token: Token) -> bool:
+    if token.kind == "symbol":
+        return token.text in _CLOSERS
+    return token.kind != "word" or token.is_word("TRUE", "FALSE")
+
+
+def _longest_matches(text: str, start: int) -> Iterator[Token]:
+    """Yield tokens without regard to their context."""
+    new = tuple.__new__  # `Token(...)` calls a Python function, which takes as long as the scan
     while True:
         for match in _SCANNER.finditer(text, start):
             kind: str = match.lastgroup  # type: ignore[assignment]  # each terminal has a group
@@ -157,13 +174,13 @@ def tokens(text: str, start: int = 0) -> Iterator[Token]:
                 continue
             start, end = match.start(), match.end(kind)
             if kind == "quotes":
-                string = _string(text, start)
+                string = _scan_string(text, start)
                 yield string
                 start = string.end
                 break
-            found = text[start:end]
-            if kind != "word" or (found.upper() in _KEYWORDS and found.isascii()):
-                yield new(Token, (kind, found, start, end))
+            lexeme = text[start:end]
+            if kind != "word" or (lexeme.upper() in KEYWORDS and lexeme.isascii()):
+                yield new(Token, (kind, lexeme, start, end))
             else:
                 for part in _PARTS.finditer(text, start, end):
                     yield new(Token, (part.lastgroup, part.group(), *part.span()))
@@ -171,8 +188,8 @@ def tokens(text: str, start: int = 0) -> Iterator[Token]:
             return
 
 
-def _string(text: str, start: int) -> Token:
-    """The string that begins there; one that never ends takes all the rest, so that nobody scans it again."""
+def _scan_string(text: str, start: int) -> Token:
+    """Scan the string at `start`. An unterminated string takes the rest of the text, so that nothing is scanned twice."""
     for quotes, step in _STEPS.items():
         if text.startswith(quotes, start):
             end = start + len(quotes)
@@ -185,12 +202,12 @@ def _string(text: str, start: int) -> Token:
 
 
 def is_variable_name(name: str) -> bool:
-    """Whether `name` can follow the question mark of a variable (VARNAME)."""
+    """Check whether `name` can follow the question mark of a variable (VARNAME)."""
     return _VARNAME_ONLY.fullmatch(name) is not None
 
 
 def splice(text: str, changes: list[tuple[int, int, str]]) -> str:
-    """`text` with each `(start, end, replacement)` carried out; they are in order and do not overlap."""
+    """Apply changes `(start, end, replacement)` to `text`. The changes must be in order and must not overlap."""
     parts: list[str] = []
     done = 0
     for start, end, replacement in changes:
@@ -198,53 +215,3 @@ def splice(text: str, changes: list[tuple[int, int, str]]) -> str:
         done = end
     parts.append(sliced(text, done, len(text)))
     return joined(parts)
-
-
-class Shape(NamedTuple):
-    """A text without its constants: strings, numbers, IRIs and comments; those of its declarations stay in.
-
-    `kinds` has one item for each constant: the character `"`, `<`, `0`, `+` or `-` (numbers, by their sign) or `#`; or
-    the datatype with `^^` before it, which is no constant.
-    """
-
-    declarations: str
-    between: str
-    kinds: tuple[str, ...]
-
-    def examples(self) -> list[str]:
-        """A constant for each of `kinds`, to read the shape as a text."""
-        return [_EXAMPLES.get(kind, kind) for kind in self.kinds]
-
-    def filled(self, constants: Iterable[str]) -> str:
-        """The text with other constants, one for each of `kinds`."""
-        between = iter(self.between.split("\0"))
-        parts = [self.declarations, next(between)]
-        for constant, part in zip(constants, between, strict=True):
-            parts += (constant, part)
-        return "".join(parts)
-
-
-def shape(text: str) -> tuple[Shape, tuple[str, ...]] | None:
-    """What a text has in common with those that differ from it in constants, and its constants.
-
-    None where it is long, or where what is a constant can't be told without reading every terminal.  Constants are
-    terminals of `tokens`, but for the sign of a number, and comments.
-    """
-    return _shape(text) if len(text) <= _SHAPED_CHARS else None
-
-
-@lru_cache(maxsize=256)  # the guard and the planner ask for the same text
-def _shape(text: str) -> tuple[Shape, tuple[str, ...]] | None:
-    declared = _DECLARATIONS.match(text)
-    assert declared is not None, "it matches nothing, too"
-    parts = _CONSTANT.split(text[declared.end() :])
-    constants = tuple(parts[1::2])
-    between = "\0".join(parts[::2])
-    # Where a terminal holds what could begin a constant, we may have lost our way: a name with an escape, or `<<`
-    # before a name.
-    if "\\" in between or "<\0" in between or between.count("\0") != len(constants):
-        return None
-    if constants and not parts[-1] and constants[-1][0] in "\"'":
-        return None  # a string that never ends, and none that is SPARQL
-    kinds = tuple(map(_KINDS.get, map(_FIRST, constants), constants))
-    return Shape(declared.group(), between, kinds), constants

@@ -10,8 +10,10 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, NamedTuple
 
+from . import placeholders
 from .lexer import CONSTANT_TERM, tokens
 from .long_texts import PIECE, mentions
+from .prologue import end_of_declarations
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -25,9 +27,9 @@ _OPENING = re.compile(rf"{_SPACE}(?:\([^(){{}}]*+\)|[?$]\w++){_SPACE}\{{{_SPACE}
 _SOME = re.compile(rf"(?:{_ROW}){{1,200}}", re.DOTALL)
 _ONE = re.compile(_ROW, re.DOTALL)
 _TERM = re.compile(CONSTANT_TERM, re.DOTALL)
-_MARK = "<urn:x-triplewire:rows>"
-# Once for the whole update, and not once for some of the rows.
-_ONCE = re.compile(r"\bNOW\b|\bSELECT\b", re.IGNORECASE)
+_MARK = f"<{placeholders.NAMESPACE}rows>"
+# NOW and SELECT apply to all rows at once. A later declaration would change the meaning of names in the rows.
+_PREVENTS_SPLITTING = ("NOW", "SELECT", "BASE", "PREFIX")
 
 
 class LongValues(NamedTuple):
@@ -63,7 +65,7 @@ def without_rows(sparql: str) -> tuple[str, LongValues] | None:
     assert first is not None, "there are rows"
     mark = _MARK
     if first.group().startswith("("):
-        mark = f"({_MARK}{' UNDEF' * (len(_TERM.findall(first.group())) - 1)})"
+        mark = f"( {_MARK}{' UNDEF' * (len(_TERM.findall(first.group())) - 1)} )"  # in normal spelling
     text = f"{sparql[:start]}{mark}{sparql[end:]}"
     return (text, LongValues(sparql[start:end], mark)) if _is_alone(text) else None
 
@@ -83,11 +85,11 @@ def _rows(sparql: str) -> Iterator[tuple[int, int]]:
 
 def _is_alone(text: str) -> bool:
     """Whether the rows are in a WHERE itself, and nothing is said of all its solutions together."""
-    if _ONCE.search(text) is not None:
-        return False
-    depth = 0
-    for token in tokens(text):
+    depth, mark_depth = 0, None
+    for token in tokens(text, end_of_declarations(text)):
+        if token.is_word(*_PREVENTS_SPLITTING):
+            return False
         if token.text == _MARK:
-            return depth == 2
+            mark_depth = depth
         depth += (token.text == "{") - (token.text == "}")
-    return False
+    return mark_depth == 2

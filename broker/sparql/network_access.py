@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from triplewire.broker.errors import UnsupportedOperation
 
+from .diagnosis import refuse_file_name
 from .lexer import splice, tokens
 from .long_texts import mentions
 
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
 
 _ABSOLUTE = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
 # Oxigraph reads `SERVICEex:a {` and `LOADex:a` as a keyword and a name, where the standard reads one name.
-_GLUED_SERVICE = re.compile(r"(?:A|TRUE|FALSE)*SERVICE(?:SILENT)?.*:", re.IGNORECASE)
+_GLUED_SERVICE = re.compile(r"(?:[^:]*[.0-9])?(?:A|TRUE|FALSE){0,4}SERVICE(?:SILENT)?.*:", re.IGNORECASE)
 _GLUED_LOAD = re.compile(r"LOAD(?:SILENT)?.*:", re.IGNORECASE)
 
 
@@ -38,6 +39,7 @@ def allow_remote(sparql: str, config: SparqlConfig) -> str:
     """
     if not mentions(sparql, "SERVICE", "LOAD"):
         return sparql
+    refuse_file_name(sparql)  # such as load_rooms.ru
     found = list(tokens(sparql))
     changes: list[tuple[int, int, str]] = []
     for place, token in enumerate(found):

@@ -37,15 +37,15 @@ from triplewire.broker.sparql.budget import form_of
 from triplewire.broker.sparql.guard import check_jena, check_query, check_update
 from triplewire.broker.sparql.long_values import without_rows
 from triplewire.broker.sparql.network_access import allow_remote
-from triplewire.broker.sparql.now import reads_clock
-from triplewire.broker.sparql.texts import own_dataset, with_ordered_star
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.texts import own_dataset
+from triplewire.broker.sparql.translation import translate_query
 from triplewire.broker.update.loading import load_document
 from triplewire.broker.update.planner import Planner
 from triplewire.broker.update.prepared import PreparedQueries
 from triplewire.broker.update.short_data import ShortData
-from triplewire.spu.analysis.ordering import ordered
 
-from .engine_errors import told
+from .engine_errors import engine_errors, engine_errors_of
 from .evaluation import bindings, evaluated
 from .evaluators import CopiedDataset
 from .repeats import Repeats
@@ -95,7 +95,7 @@ class Store(Protocol):
         """See `model.Dataset`."""
 
     def evaluate(
-        self, query: Query, given: Sequence[Given] | None = None, place: int | None = None
+        self, query: Query, given: Sequence[Given] | None = None, as_values: bool = False
     ) -> Bindings:
         """See `model.Dataset`."""
 
@@ -169,7 +169,7 @@ class EmbeddedStore:
         self.now = 0
         self._sparql = sparql
         self._limits = limits
-        self._prefixes = tuple(sparql.prefixes.items())
+        self._defaults = Prologue.shared(sparql.base_iri, sparql.prefixes)
         self._remembered = lru_cache(maxsize=1024)(self._checked_question)
         self._queries = PreparedQueries(sparql)
         self._short_data = ShortData(sparql, limits.nesting)
@@ -190,7 +190,7 @@ class EmbeddedStore:
         return True
 
     def evaluate(
-        self, query: Query, given: Sequence[Given] | None = None, place: int | None = None
+        self, query: Query, given: Sequence[Given] | None = None, as_values: bool = False
     ) -> Bindings:
         """See `Store`; on the core thread.
 
@@ -200,14 +200,12 @@ class EmbeddedStore:
             OverBudget: it takes longer than the core has time.
         """
         question = self._as_of(self.now, query)
-        # A text that was made ready otherwise has no place for what is given
-        place = place if question.text == query.sparql else None
         if self.evaluators is not None:
-            return self.evaluators.evaluate(question, given, place)
-        return evaluated(question, given, place, self._here)
+            return self.evaluators.evaluate(question, given, as_values)
+        return evaluated(question, given, as_values, self._here)
 
     def _here(self, question: Question) -> Bindings:
-        with told(question.text, self._sparql.prefixes):
+        with engine_errors_of(question):
             result = self.dataset.store.query(question.text, **question.options())
             return bindings(result, self._limits.answer_rows)
 
@@ -222,7 +220,8 @@ class EmbeddedStore:
 
     def _as_of(self, moment: int, query: Query) -> Question:
         question = self._question(query)
-        return replace(question, now=moment) if question.reads_clock else question
+        reads_clock = question.translated is not None and question.translated.reads_clock
+        return replace(question, now=moment) if reads_clock else question
 
     @property
     def match(self) -> Match:
@@ -231,17 +230,17 @@ class EmbeddedStore:
 
     def answer(self, query: Query, choose: Choose, sink: CheckedSink) -> None:
         """See `Store`.  Raises RequestError or StoreError, or what the sink raises."""
-        if self.readers is not None:
-            with told(query.sparql, self._sparql.prefixes):
-                self.readers.answer(self._question(query), choose, sink, sink.check)
-            return
         question = self._question(query)
-        with told(query.sparql, self._sparql.prefixes):
+        if self.readers is not None:
+            with engine_errors_of(question):
+                self.readers.answer(question, choose, sink, sink.check)
+            return
+        with engine_errors_of(question):
             result = self.dataset.store.query(question.text, **question.options())
         form = form_of_result(result)
         format_ = choose(form)
         sink.start(form, format_)
-        with told(query.sparql, self._sparql.prefixes):
+        with engine_errors_of(question):
             result.serialize(sink, format_.writer)  # type: ignore[arg-type]  # the writer fits the form
 
     def look_up(self, query: Query) -> Bindings | None:
@@ -276,7 +275,7 @@ class EmbeddedStore:
         for graph in (*update.using_graphs, *update.using_named_graphs):
             named_node(graph)
         check_jena(text)
-        with told(update.sparql, self._sparql.prefixes, update=True):
+        with engine_errors(text, self._sparql.base_iri, self._sparql.prefixes, update=True):
             # Data reaches out to nobody, however often it says "payload" or "service"
             if rows is None and (plain := self._planner.plain(self.dataset.store, update)) is not None:
                 return plain
@@ -390,11 +389,10 @@ class EmbeddedStore:
         config = self._sparql
         check_query(query.sparql, self._limits)
         check_jena(query.sparql)
-        text = allow_remote(query.sparql, config)
-        default, named = self._dataset(query, text)
-        with told(query.sparql, config.prefixes):
-            text = with_ordered_star(text, config.base_iri, self._prefixes)
-        text = ordered(text, config.prefixes)
+        translated = translate_query(query.sparql, self._defaults)
+        text = translated.text()
+        allow_remote(text, config)
+        default, named = self._dataset(query)
         return Question(
             text,
             config.base_iri,
@@ -403,11 +401,12 @@ class EmbeddedStore:
             named,
             config.union_default_graph,
             form="" if self.evaluators is None else form_of(text),
-            reads_clock=reads_clock(text),
+            translated=translated,
+            source=query.sparql,
         )
 
     def _dataset(
-        self, query: Query, text: str
+        self, query: Query
     ) -> tuple[tuple[NamedNode | DefaultGraph, ...] | None, tuple[NamedNode, ...] | None]:
         """The graphs of the query's dataset; None where it is the store's own, and FROM's."""
         given = [
@@ -415,7 +414,7 @@ class EmbeddedStore:
             for graphs in (query.default_graphs, query.named_graphs)
         ]
         if query.readable is not None:
-            own = own_dataset(text, self._sparql.base_iri, self._sparql.prefixes)
+            own = own_dataset(query.sparql, self._defaults)
             default, named = visible(query.readable, given, own, union=self._sparql.union_default_graph)
         elif any(given):
             default, named = map(tuple, given)

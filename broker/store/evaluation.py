@@ -12,7 +12,6 @@ from pyoxigraph import Literal, NamedNode, QueryBoolean, QueryResultsFormat, Que
 
 from triplewire.broker.errors import OverBudget, RequestTooLarge
 from triplewire.broker.model import Bindings
-from triplewire.broker.sparql.now import as_of
 from triplewire.broker.wire.media import JSON, N_TRIPLES
 
 if TYPE_CHECKING:
@@ -31,11 +30,11 @@ _SAID_AT_ONCE = 1000
 _CHECKED_ROWS = 64  # so many are taken between two looks at the clock
 
 
-def evaluated(question: Question, given: Sequence[Given] | None, place: int | None, ask: Ask) -> Bindings:
+def evaluated(question: Question, given: Sequence[Given] | None, as_values: bool, ask: Ask) -> Bindings:
     """See `model.Dataset.evaluate`; `ask` answers one question."""
     if given is None:
-        return ask(_as_of_now(question))
-    answers = [ask(_as_of_now(one)) for one in _restricted(question, given, place)]
+        return ask(question.as_of_now())
+    answers = [ask(one) for one in _restricted(question, given, as_values)]
     if len(answers) == 1:
         return answers[0]
     if not answers:
@@ -43,26 +42,19 @@ def evaluated(question: Question, given: Sequence[Given] | None, place: int | No
     return Bindings(answers[0].vars, tuple(chain.from_iterable(answer.rows for answer in answers)))
 
 
-def _as_of_now(question: Question) -> Question:
-    if not (question.reads_clock and question.now):
-        return question
-    return question.reworded(as_of(question.text, question.now))
-
-
-def _restricted(question: Question, given: Sequence[Given], place: int | None) -> Iterable[Question]:
+def _restricted(question: Question, given: Sequence[Given], as_values: bool) -> Iterable[Question]:
     """What is given is said in the text where that can be: of a blank node the text would make a variable."""
     said: list[Given] = []
     for one in given:
-        if place is not None and all(isinstance(term, NamedNode | Literal) for term in one.values()):
+        if as_values and all(isinstance(term, NamedNode | Literal) for term in one.values()):
             said.append(one)
         else:
-            yield question.restricted(one)
-    text = question.text
+            yield question.restricted(one).as_of_now()
     for start in range(0, len(said), _SAID_AT_ONCE):
         part = said[start : start + _SAID_AT_ONCE]
         rows = " ".join([f"({' '.join(map(str, one.values()))})" for one in part])
         values = f" VALUES ({' '.join(map(str, part[0]))}) {{ {rows} }} "
-        yield question.reworded(text[:place] + values + text[place:])
+        yield question.as_of_now(values)
 
 
 def bindings(

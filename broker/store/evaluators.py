@@ -15,7 +15,7 @@ from triplewire.broker.readers.rehearsal import rehearsed
 from triplewire.broker.sparql.budget import Budget, form_of
 from triplewire.broker.update.plan import solved
 
-from .engine_errors import told
+from .engine_errors import engine_errors_of
 from .evaluation import Rows, bindings, evaluated, in_time
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ class Evaluators:
         self.hurried = False
         dataset.listen(lambda delta: self._budget.wrote(len(delta.inserted)))
 
-    def evaluate(self, question: Question, given: Sequence[Given] | None, place: int | None) -> Bindings:
+    def evaluate(self, question: Question, given: Sequence[Given] | None, as_values: bool) -> Bindings:
         """See `model.Dataset`.
 
         Raises:
@@ -69,10 +69,10 @@ class Evaluators:
         began = clock()
         try:
             if is_short:
-                return evaluated(question, given, place, self._here)
+                return evaluated(question, given, as_values, self._here)
             limited = replace(question, cpu_s=budget.seconds)
             until = began + _BUSY * budget.seconds
-            return evaluated(limited, given, place, lambda asked: self._elsewhere(asked, until))
+            return evaluated(limited, given, as_values, lambda asked: self._elsewhere(asked, until))
         finally:
             certain = clock is time.thread_time or not is_short
             budget.saw(form, keys, live, clock() - began, certain=certain)
@@ -132,14 +132,14 @@ class Evaluators:
             budget.saw(form, None, live, time.perf_counter() - began)
 
     def _here(self, question: Question) -> Bindings:
-        with told(question.text, question.prefixes):
+        with engine_errors_of(question):
             result = self._dataset.store.query(question.text, **question.options())
             return bindings(result, self._limits.answer_rows, self._budget.seconds)
 
     def _elsewhere(self, question: Question, until: float) -> Bindings:
         rows = Rows(_FEW_BYTES)
         try:
-            with told(question.text, question.prefixes):
+            with engine_errors_of(question):
                 self._ask(question, rows, until)
         except RequestTooLarge as error:
             raise OverBudget("the answer is too large for the core") from error
@@ -181,14 +181,14 @@ class CopiedDataset:
         raise AssertionError("a copy answers queries only")
 
     def evaluate(
-        self, query: Query, given: Sequence[Given] | None = None, place: int | None = None
+        self, query: Query, given: Sequence[Given] | None = None, as_values: bool = False
     ) -> Bindings:
         """See `model.Dataset`.  Raises RequestError, StoreError, and what `check` raises."""
         question = self._question_of(query)
-        return evaluated(question, given, place if question.text == query.sparql else None, self._ask)
+        return evaluated(question, given, as_values, self._ask)
 
     def _ask(self, question: Question) -> Bindings:
         rows = Rows(self._limits.subscription_bytes)
-        with told(question.text, question.prefixes):
+        with engine_errors_of(question):
             self._copy.answer(question, rows.choose, rows, self._check)
         return rows.bindings(self._limits.answer_rows)

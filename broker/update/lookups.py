@@ -5,15 +5,14 @@ Asking Oxigraph to read, plan and evaluate such a pattern takes forty times as l
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from pyoxigraph import DefaultGraph, Literal, NamedNode
 
-from triplewire.broker.errors import SparqlSyntaxError
+from triplewire.broker.sparql.tree import Group, Optional
 
-from .templates import GRAPH, Constant, Template, Variable
+from .templates import Constant, Template, Variable
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -22,11 +21,6 @@ if TYPE_CHECKING:
 
     from .staged import StagedChanges
 
-# What stands between the braces of a group: triples, or one graph around them; in any case.
-TRIPLES = rf"(?:[^{{}}]*|\s*{GRAPH}[^{{}}]*\}}\s*(?:\.\s*)?)"
-_GROUP = re.compile(
-    rf"\{{(?:\s*OPTIONAL\s*\{{(?P<optional>{TRIPLES})\}}\s*|(?P<needed>{TRIPLES}))\}}", re.IGNORECASE
-)
 _MOST = 1000  # quads that the solutions make; what has more is for who can be ended
 
 
@@ -38,16 +32,11 @@ class Lookup:
     optional: bool
 
     @classmethod
-    def read(cls, where: str, prologue: str, base_iri: str) -> Lookup | None:
-        """What a group of a shape's text (`lexer.Shape`) is; None where it is anything else."""
-        found = _GROUP.fullmatch(where)
-        if found is None:
-            return None
-        try:
-            pattern = Template.read(found["optional"] or found["needed"] or "", prologue, base_iri)
-        except SparqlSyntaxError:
-            return None
-        if len(pattern.quads) != 1:
+    def read(cls, where: Group, base_iri: str) -> Lookup | None:
+        """Recognize a WHERE clause that is one triple of a known subject. Return None for any other."""
+        optional = where.elements[0] if len(where.elements) == 1 else None
+        pattern = Template.of_pattern(optional.group if isinstance(optional, Optional) else where, base_iri)
+        if pattern is None or len(pattern.quads) != 1:
             return None
         ((subject, predicate, object_, graph),) = pattern.quads
         known = (
@@ -56,7 +45,7 @@ class Lookup:
             and isinstance(object_, NamedNode | Literal | Constant | Variable)
             and isinstance(graph, DefaultGraph | NamedNode | Constant)
         )
-        return cls(pattern, found["optional"] is not None) if known else None
+        return cls(pattern, isinstance(optional, Optional)) if known else None
 
     def bind(self, constants: Sequence[str]) -> Lookup:
         """See `Template.bind`.  Raises ValueError."""

@@ -1,37 +1,29 @@
-"""An update taken apart: where its operations begin and end, and what each is (SPARQL 1.1 Update, 3).
+"""The operations of an update (SPARQL 1.1 Update, 3), built from the parser's tree.
 
-Oxigraph has said that the text is well-formed before, or will say so: here a wrong text is one that has no place in the
-walk, and is answered by None, never guessed.
-
-Applications send the same update again and again with other constants in it.  `OperationReader` walks over what they have in
-common once, with marks in the places of the constants, and remembers what it read; the constants of each text are then
-put in their places.  What a text is does not depend on what its constants say, only on where they stand and of which
-kind they are.
+Applications send the same update again and again with other constants. `OperationReader` parses their shape once, with
+placeholders for the constants, and caches the operations. For each text it then only puts in the constants.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.errors import SparqlSyntaxError
-from triplewire.broker.sparql.lexer import shape, tokens
-from triplewire.broker.sparql.long_texts import sliced
-from triplewire.broker.sparql.names import in_full
-from triplewire.broker.sparql.prologues import Prologue, prefixes_in, with_one_prologue
+from triplewire.broker.sparql import placeholders, tree
+from triplewire.broker.sparql.parser import Parsed, Rewriter, parse_update
+from triplewire.broker.sparql.prologue import Prologue, has_scheme
+from triplewire.broker.sparql.shapes import Shape, shape
+from triplewire.broker.sparql.texts import named_node_of
 
 from .lookups import Lookup
 from .prepared import PreparedUpdate
-from .templates import Template, constant_node, has_mark, mark, read_quads, split_at_marks
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from triplewire.broker.sparql.lexer import Shape, Token
+from .templates import Template, constant_node
 
 GraphRef: TypeAlias = NamedNode | DefaultGraph
 
@@ -60,9 +52,9 @@ class Seen(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Modify:
-    """DELETE and INSERT by the solutions of a pattern; `where` is its group with the braces.
+    """DELETE and INSERT by the solutions of a pattern; `where` is its group with the braces, in normal spelling.
 
-    `prologue` is the declarations that the pattern needs; `seen` stands for WITH and USING where it is set.
+    `prologue` is the request's BASE declaration, if it has one; `seen` stands for WITH and USING where it is set.
     """
 
     delete: Template | None
@@ -130,107 +122,129 @@ class Load:
 Operation: TypeAlias = Data | Modify | Clear | Create | Transfer | Load
 
 
-def read_operations(
-    sparql: str, prefixes: Mapping[str, str], base_iri: str
-) -> tuple[str, tuple[Operation, ...]] | None:
-    """The prologue and the operations of an update whose declarations stand in front; None where it is not one.
+def read_operations(sparql: str, prefixes: Mapping[str, str], base_iri: str) -> tuple[Operation, ...]:
+    """Read an update without the cache of shapes.
 
     Raises:
-        SparqlSyntaxError: a template is not one.
+        SparqlSyntaxError: The text is not an update.
+        SyntaxError: Oxigraph refuses one of its terms.
     """
-    try:
-        reader = _Reader(sparql, prefixes, base_iri)
-        return reader.prologue.text, tuple(reader.operations())
-    except _NotAnUpdateError:
-        return None
+    return _operations_of(parse_update(sparql, Prologue(base_iri, prefixes)), base_iri)
 
 
-# Applications have a few dozen updates; the memory is bounded, as what is remembered of is short (see `lexer.shape`).
-_SHAPES = 512
+def _operations_of(parsed: Parsed[list[tree.UpdateOperation]], base_iri: str) -> tuple[Operation, ...]:
+    rewriter = Rewriter(parsed)
+    return tuple([_operation_of(node, rewriter, base_iri) for node in parsed.root])
+
+
+def _operation_of(node: tree.UpdateOperation, rewriter: Rewriter, base_iri: str) -> Operation:
+    if isinstance(node, tree.DataUpdate):
+        return Data(node.insert, Template.read(node.data, base_iri))
+    if isinstance(node, tree.GraphUpdate):
+        return _graph_operation_of(node)
+    return Modify(
+        None if node.delete is None else Template.read(node.delete, base_iri),
+        None if node.insert is None else Template.read(node.insert, base_iri),
+        rewriter.spelling(node.where.start, node.where.end),
+        None if node.with_graph is None else named_node_of(node.with_graph.text),
+        tuple([named_node_of(graph.text) for graph in node.using]),
+        tuple([named_node_of(graph.text) for graph in node.using_named]),
+        node.base_declaration,
+    )
+
+
+def _graph_operation_of(node: tree.GraphUpdate) -> Operation:
+    if node.keyword in {"CLEAR", "DROP"}:
+        target = All(node.target) if node.target in {"NAMED", "ALL"} else _graph_of(node.target)
+        return Clear(target, node.keyword == "DROP", node.silent)
+    source, graph = _graph_of(node.source), _graph_of(node.target)
+    if node.keyword == "CREATE" and isinstance(graph, NamedNode):
+        return Create(graph, node.silent)
+    if node.keyword == "LOAD" and isinstance(source, NamedNode):
+        return Load(source, graph, node.silent)
+    return Transfer(node.keyword, source, graph, node.silent)
+
+
+def _graph_of(graph: tree.Constant | str | None) -> GraphRef:
+    return named_node_of(graph.text) if isinstance(graph, tree.Constant) else DefaultGraph()
+
+
+# Applications have a few dozen updates. Only short texts have a shape, so the memory is bounded.
+_MAX_CACHED_SHAPES = 512
 
 
 class OperationReader:
-    """Reads updates, and remembers the shapes of short ones.  Not thread-safe."""
+    """Reads updates, and caches the shapes of short ones. Not thread-safe."""
 
     def __init__(self, prefixes: Mapping[str, str], base_iri: str) -> None:
-        self._prefixes = dict(prefixes)
-        self._declared = tuple(prefixes.items())
+        self._defaults = Prologue.shared(base_iri, prefixes)
         self._base_iri = base_iri
         self._shapes: OrderedDict[Shape, _Form | None] = OrderedDict()
 
-    def read(self, sparql: str) -> tuple[str, tuple[Operation, ...]] | None:
-        """The prologue and the operations of an update, declarations anywhere; None where it is not one.
-
-        Raises:
-            SparqlSyntaxError: a template is not one.
-        """
-        sparql = in_full(sparql, self._declared)
-        found = shape(sparql)
-        if found is not None and (form := self._form(found[0])) is not None:
+    def read(self, sparql: str) -> tuple[Operation, ...]:
+        """Read an update. The errors are those of `read_operations`."""
+        shaped = shape(sparql, self._defaults)
+        if shaped is not None and (form := self._form(shaped[0])) is not None:
             try:
-                return form.prologue, form.operations(found[1])
+                return form.operations(shaped[1])
             except ValueError:
-                pass  # one of the constants is for Oxigraph's reader
-        return read_operations(with_one_prologue(sparql), self._prefixes, self._base_iri)
+                pass  # only Oxigraph's reader can tell what one of the constants is
+        return read_operations(sparql, self._defaults.prefixes, self._base_iri)
 
     def prepared(self, sparql: str) -> tuple[PreparedUpdate, tuple[str, ...]] | None:
-        """What carries out an update at once, and its constants; None where nothing like it was read, or it takes more."""
-        found = shape(in_full(sparql, self._declared))
-        form = None if found is None else self._shapes.get(found[0])
-        if found is None or form is None or form.prepared is None:
+        """Return the prepared form of an update and its constants, if its shape was read before and has one."""
+        shaped = shape(sparql, self._defaults)
+        form = None if shaped is None else self._shapes.get(shaped[0])
+        if shaped is None or form is None or form.prepared is None:
             return None
-        self._shapes.move_to_end(found[0])
-        return form.prepared, found[1]
+        self._shapes.move_to_end(shaped[0])
+        return form.prepared, shaped[1]
 
-    def _form(self, shape: Shape) -> _Form | None:
-        if shape in self._shapes:
-            self._shapes.move_to_end(shape)
-            return self._shapes[shape]
-        form = self._shapes[shape] = self._read(shape)
-        if len(self._shapes) > _SHAPES:
+    def _form(self, update_shape: Shape) -> _Form | None:
+        if update_shape in self._shapes:
+            self._shapes.move_to_end(update_shape)
+            return self._shapes[update_shape]
+        form = self._shapes[update_shape] = self._read_shape(update_shape)
+        if len(self._shapes) > _MAX_CACHED_SHAPES:
             self._shapes.popitem(last=False)
         return form
 
-    def _read(self, shape: Shape) -> _Form | None:
-        # Declarations between operations have no place in the walk: such a shape has no form.
-        text = shape.filled(mark(kind, number) for number, kind in enumerate(shape.kinds))
+    def _read_shape(self, update_shape: Shape) -> _Form | None:
+        """Return None for an error, which must be located in the client's text, and for operations on whole graphs."""
         try:
-            read = read_operations(text, self._prefixes, self._base_iri)
-        except SparqlSyntaxError:
+            parsed = parse_update(update_shape.example(), self._defaults, update_shape.slots())
+            operations = _operations_of(parsed, self._base_iri)
+        except (SparqlSyntaxError, SyntaxError):
             return None
-        if read is None or has_mark(read[0]):
-            return None
-        return _Form.of(*read, self._base_iri)
+        parts: list[tuple[Data | Modify, placeholders.TextParts]] = []
+        for node, operation in zip(parsed.root, operations, strict=True):
+            if isinstance(operation, Data):
+                parts.append((operation, ()))
+            elif isinstance(operation, Modify) and isinstance(node, tree.ModifyUpdate):
+                lookup = Lookup.read(node.where, self._base_iri)
+                parts.append(
+                    (replace(operation, lookup=lookup), placeholders.split_at_constants(operation.where))
+                )
+            else:
+                return None
+        return _Form(tuple(parts), _prepared(parts[0][0]) if len(parts) == 1 else None)
 
 
 @dataclass(frozen=True, slots=True)
 class _Form:
-    """Operations with places for the constants of a text; their patterns' texts come in parts."""
+    """The operations of a shape, each with the parts of its WHERE clause."""
 
-    prologue: str
-    parts: tuple[tuple[Data | Modify, list[str | int]], ...]
-    prepared: PreparedUpdate | None = None
-
-    @classmethod
-    def of(cls, prologue: str, operations: Sequence[Operation], base_iri: str) -> _Form | None:
-        """None where there is another kind of operation, which is read in no time."""
-        parts: list[tuple[Data | Modify, list[str | int]]] = []
-        for operation in operations:
-            if isinstance(operation, Modify):
-                lookup = Lookup.read(operation.where, operation.prologue, base_iri)
-                parts.append((replace(operation, lookup=lookup), split_at_marks(operation.where)))
-            elif isinstance(operation, Data):
-                parts.append((operation, []))
-            else:
-                return None
-        return cls(prologue, tuple(parts), _prepared(parts[0][0]) if len(parts) == 1 else None)
+    parts: tuple[tuple[Data | Modify, placeholders.TextParts], ...]
+    prepared: PreparedUpdate | None
 
     def operations(self, constants: Sequence[str]) -> tuple[Operation, ...]:
-        """The operations of a text with these constants.
+        """Build the operations of the text that has these constants.
 
         Raises:
-            ValueError: Oxigraph's reader alone can tell what one of them is.
+            ValueError: Only Oxigraph's reader can tell what one of the constants is.
         """
+        if any(constant[0] == "<" and not has_scheme(constant) for constant in constants):
+            raise ValueError("a relative IRI")
         return tuple([_bound(operation, where, constants) for operation, where in self.parts])
 
 
@@ -241,14 +255,14 @@ def _prepared(operation: Data | Modify) -> PreparedUpdate | None:
     return PreparedUpdate.of(operation.lookup, operation.delete, operation.insert, operation.with_graph)
 
 
-def _bound(operation: Data | Modify, where: list[str | int], constants: Sequence[str]) -> Operation:
+def _bound(operation: Data | Modify, where: placeholders.TextParts, constants: Sequence[str]) -> Operation:
     if isinstance(operation, Data):
         return Data(operation.insert, operation.template.bind(constants))
     delete, insert = operation.delete, operation.insert
     return Modify(
         delete.bind(constants) if delete is not None else None,
         insert.bind(constants) if insert is not None else None,
-        "".join([part if isinstance(part, str) else constants[part] for part in where]),
+        placeholders.fill(where, constants),
         None if operation.with_graph is None else _node(operation.with_graph, constants),
         tuple([_node(graph, constants) for graph in operation.using]),
         tuple([_node(graph, constants) for graph in operation.using_named]),
@@ -264,186 +278,3 @@ def _node(node: NamedNode, constants: Sequence[str]) -> NamedNode:
     term = place.term(constants[place.number])
     assert isinstance(term, NamedNode), "it was marked as one"
     return term
-
-
-class _NotAnUpdateError(Exception):
-    pass
-
-
-def _outline(sparql: str) -> Iterator[Token]:
-    """The tokens, but of the many between braces only braces, blank nodes, and the first with each prefix."""
-    depth = 0
-    named: set[str] = set()
-    for token in tokens(sparql):
-        if depth <= 0:
-            named.clear()
-        step, names = (token.text == "{") - (token.text == "}"), prefixes_in(token)
-        if step or depth <= 0 or token.kind == "bnode" or not named.issuperset(names):
-            named.update(names)
-            yield token
-        depth += step
-
-
-class _Reader:
-    """Goes over the tokens once; `_at` is the next."""
-
-    def __init__(self, sparql: str, prefixes: Mapping[str, str], base_iri: str) -> None:
-        self._sparql = sparql
-        self._base_iri = base_iri
-        self._tokens = list(_outline(sparql))
-        self._at = 0
-        self.prologue = Prologue(prefixes, base_iri)
-        self._declarations()
-
-    def operations(self) -> list[Operation]:
-        found: list[Operation] = []
-        labels: set[str] = set()
-        while self._at < len(self._tokens):
-            start = self._at
-            found.append(self._operation())
-            if isinstance(found[-1], Data):  # grammar note 8: two INSERT DATA have no label in common
-                mine = {token.text for token in self._tokens[start : self._at] if token.kind == "bnode"}
-                if mine & labels:
-                    raise _NotAnUpdateError
-                labels |= mine
-            if self._at < len(self._tokens) and self._next().text != ";":
-                raise _NotAnUpdateError
-        return found
-
-    def _declarations(self) -> None:
-        start = self._at
-        while True:
-            if self._word("BASE"):
-                self.prologue.base(self._next().text)
-            elif self._word("PREFIX"):
-                self.prologue.prefix(self._next().text, self._next().text)
-            else:
-                break
-        if self._at > start:
-            read_quads("", self._text(start), self._base_iri)  # those that nobody uses must be right, too
-
-    def _operation(self) -> Operation:
-        token = self._next()
-        match token.text.upper() if token.kind == "word" else "":
-            case "INSERT":
-                return self._insert()
-            case "DELETE":
-                return self._delete(None)
-            case "WITH":
-                graph = self._iri()
-                if self._word("DELETE"):
-                    return self._delete(graph)
-                self._expect("INSERT")
-                return self._where(graph, None, self._template())
-            case "CLEAR" | "DROP" as kind:
-                return self._clear(drop=kind == "DROP")
-            case "CREATE":
-                silent = self._word("SILENT")
-                self._expect("GRAPH")
-                return Create(self._iri(), silent)
-            case "ADD" | "COPY" | "MOVE" as kind:
-                silent, source = self._word("SILENT"), self._graph()
-                self._expect("TO")
-                return Transfer(kind, source, self._graph(), silent)
-            case "LOAD":
-                return self._load()
-        raise _NotAnUpdateError
-
-    def _insert(self) -> Operation:
-        if self._word("DATA"):
-            return Data(insert=True, template=self._template(variables=False))
-        return self._where(None, None, self._template())
-
-    def _delete(self, graph: NamedNode | None) -> Operation:
-        if self._word("DATA"):
-            return Data(insert=False, template=self._template(variables=False, blanks=False))
-        if self._word("WHERE"):
-            start = self._at
-            template = self._template(blanks=False)
-            return Modify(template, None, self._text(start), graph, prologue=self._used(start))
-        delete = self._template(blanks=False)
-        return self._where(graph, delete, self._template() if self._word("INSERT") else None)
-
-    def _where(self, graph: NamedNode | None, delete: Template | None, insert: Template | None) -> Modify:
-        using: list[NamedNode] = []
-        named: list[NamedNode] = []
-        while self._word("USING"):
-            (named if self._word("NAMED") else using).append(self._iri())
-        self._word("WHERE")
-        start = self._at
-        self._group()
-        where, prologue = self._text(start), self._used(start)
-        return Modify(delete, insert, where, graph, tuple(using), tuple(named), prologue)
-
-    def _clear(self, *, drop: bool) -> Clear:
-        silent = self._word("SILENT")
-        for target in All:
-            if self._word(target.value):
-                return Clear(target, drop, silent)
-        if not (self._peek("DEFAULT") or self._peek("GRAPH")):
-            raise _NotAnUpdateError
-        return Clear(self._graph(), drop, silent)
-
-    def _load(self) -> Load:
-        silent, source = self._word("SILENT"), self._iri()
-        target: GraphRef = DefaultGraph()
-        if self._word("INTO"):
-            self._expect("GRAPH")
-            target = self._iri()
-        return Load(source, target, silent)
-
-    def _graph(self) -> GraphRef:
-        if self._word("DEFAULT"):
-            return DefaultGraph()
-        self._word("GRAPH")
-        return self._iri()
-
-    def _iri(self) -> NamedNode:
-        token = self._next()
-        if token.kind not in {"iri", "pname"}:
-            raise _NotAnUpdateError
-        (quad,) = read_quads(f"<urn:s> <urn:p> {token.text} .", self._used(self._at - 1), self._base_iri)
-        assert isinstance(quad.object, NamedNode)
-        return quad.object
-
-    def _template(self, *, variables: bool = True, blanks: bool = True) -> Template:
-        start = self._at
-        self._group()
-        body = sliced(self._sparql, self._tokens[start].end, self._tokens[self._at - 1].start)
-        template = Template.read(body, self._used(start), self._base_iri)
-        if (template.variables and not variables) or (template.blanks and not blanks):
-            raise _NotAnUpdateError
-        return template
-
-    def _group(self) -> None:
-        depth = 0
-        while True:
-            depth += {"{": 1, "}": -1}.get(self._next().text, 0)
-            if depth <= 0:
-                break
-        if self._tokens[self._at - 1].text != "}":
-            raise _NotAnUpdateError
-
-    def _text(self, start: int) -> str:
-        return sliced(self._sparql, self._tokens[start].start, self._tokens[self._at - 1].end)
-
-    def _used(self, start: int) -> str:
-        return self.prologue.used_by(self._tokens[start : self._at])
-
-    def _next(self) -> Token:
-        if self._at >= len(self._tokens):
-            raise _NotAnUpdateError
-        self._at += 1
-        return self._tokens[self._at - 1]
-
-    def _peek(self, word: str) -> bool:
-        return self._at < len(self._tokens) and self._tokens[self._at].is_word(word)
-
-    def _word(self, word: str) -> bool:
-        found = self._peek(word)
-        self._at += found
-        return found
-
-    def _expect(self, word: str) -> None:
-        if not self._word(word):
-            raise _NotAnUpdateError

@@ -24,12 +24,14 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, QuerySolutions
 from triplewire.broker.errors import RequestError, RequestTooLarge
 from triplewire.broker.readers.rehearsal import BLANK, NOTE, rehearsed
 from triplewire.broker.rights import ALL
-from triplewire.spu.analysis.ordering import ordered_pattern
+from triplewire.broker.sparql import placeholders
+from triplewire.broker.sparql.translation import translate_pattern
 
 from .canonical import check_lengths
 from .operations import All, Clear, Create, Data, Load, Modify, Transfer
 from .restriction import NOWHERE, only_named
 from .staged import StagedChanges
+from .templates import without_placeholders
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -45,7 +47,7 @@ if TYPE_CHECKING:
     Solution = Mapping[str, Term | None]
     Solve = Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]
 
-_UNBOUND = NamedNode("urn:x-triplewire:unbound")
+_UNBOUND = NamedNode(f"{placeholders.NAMESPACE}unbound")
 _BLANK_VARIABLE = "triplewire_blank_"
 
 
@@ -88,7 +90,7 @@ class UpdatePlan:
     ) -> None:
         """What whoever has these `rights` may not do has been taken out of the `operations` (`restriction`).
 
-        Without `solving` patterns are solved here, however long that takes.
+        `prologue` has the declarations that the rows of `solving` need. Without `solving` patterns are solved here, however long that takes.
         """
         self._solve, self._rehearse, self._pause, self._rows = solving or Solving(
             partial(solved, store), partial(rehearsed, store)
@@ -121,9 +123,12 @@ class UpdatePlan:
 
     def _rehearsal(self) -> dict[int, list[Solution]]:
         """Have Oxigraph carry the request out and take it back: the solutions that came by, by their operation's place."""
-        parts = [_written(number, one, self._base_iri) for number, one in enumerate(self._operations)]
+        parts = [_written(number, one) for number, one in enumerate(self._operations)]
+        base = next(
+            (one.prologue for one in self._operations if isinstance(one, Modify) and one.prologue), ""
+        )
         try:
-            rows = self._rehearse(f"{self._prologue} {' ; '.join(parts)}", {"base_iri": self._base_iri})
+            rows = self._rehearse(f"{base} {' ; '.join(parts)}", {"base_iri": self._base_iri})
         except RuntimeError as error:
             raise _failed(f"{error!s:.300}") from error
         noted: dict[int, list[Solution]] = defaultdict(list)
@@ -158,7 +163,7 @@ class UpdatePlan:
             (values,) = self._rehearsed[number]
         quads = operation.template.fill(values, DefaultGraph())
         if operation.insert:
-            self._staged.insert(quads)
+            self._staged.insert(without_placeholders(quads))
         else:
             self._staged.delete(quads)
 
@@ -171,7 +176,9 @@ class UpdatePlan:
         if delete is not None:
             self._staged.delete(quad for row in solutions for quad in delete.fill(row, default))
         if insert is not None:
-            self._staged.insert(quad for row in solutions for quad in insert.fill(row, default))
+            self._staged.insert(
+                without_placeholders(quad for row in solutions for quad in insert.fill(row, default))
+            )
 
     def _solutions(self, number: int, operation: Modify) -> Iterable[Solution]:
         if self._rehearsed is not None:
@@ -203,13 +210,11 @@ class UpdatePlan:
             options["named_graphs"] = list(operation.using_named)
         elif operation.with_graph is not None:
             options["default_graph"] = operation.with_graph
-        for where in [operation.where] if self._rows is None else self._rows.parts(operation.where):
-            joined = ordered_pattern(where, operation.prologue)
-            try:
-                found = self._solve(f"{operation.prologue} SELECT {names} WHERE {joined}", options)
-            except SyntaxError:  # perhaps Oxigraph reads the name of a prefix where we don't
-                found = self._solve(f"{self._prologue} SELECT {names} WHERE {where}", options)
-            for row in found:
+        translated = translate_pattern(operation.where)
+        for where in [translated] if self._rows is None else self._rows.parts(translated):
+            for row in self._solve(
+                f"{self._prologue} {operation.prologue} SELECT {names} WHERE {where}", options
+            ):
                 check_lengths(row)
                 yield dict(zip(variables, row, strict=False))
 
@@ -258,13 +263,13 @@ def _failed(reason: str) -> RequestError:
     return RequestError(f"the update failed: {reason}", code="update_failed")
 
 
-def _written(number: int, operation: Operation, base_iri: str) -> str:
+def _written(number: int, operation: Operation) -> str:
     """An operation as it stands in a rehearsal; `number` is its place in the request."""
     match operation:
         case Modify():
-            return _noting(number, operation, base_iri)
+            return _noting(number, operation)
         case Data(insert=True, template=template) if template.blanks:
-            return _noting(number, Modify(None, template, "{}"), base_iri)
+            return _noting(number, Modify(None, template, "{}"))
         case Data(insert, template):
             return f"{'INSERT' if insert else 'DELETE'} DATA {{ {template.text('')} }}"
         case Clear(target, drop, silent):
@@ -277,7 +282,7 @@ def _written(number: int, operation: Operation, base_iri: str) -> str:
             raise AssertionError("documents are fetched before a plan is made")
 
 
-def _noting(number: int, operation: Modify, base_iri: str) -> str:
+def _noting(number: int, operation: Modify) -> str:
     """The operation with a WHERE that makes its blank nodes and writes down each solution."""
     blanks = operation.insert.blanks if operation.insert is not None else ()
     made = [f"BIND({BLANK}({place}) AS ?{_BLANK_VARIABLE}{name[1:]})" for place, name in enumerate(blanks)]
@@ -291,19 +296,19 @@ def _noting(number: int, operation: Modify, base_iri: str) -> str:
         parts.append(f"DELETE {{ {operation.delete.text('')} }}")
     if operation.insert is not None:
         parts.append(f"INSERT {{ {operation.insert.text(_BLANK_VARIABLE)} }}")
-    using, where = _dataset(operation, base_iri)
-    where = ordered_pattern(where, operation.prologue)
+    using, where = _dataset(operation)
+    where = translate_pattern(where)
     parts += using
     parts.append(f"WHERE {{ {{ SELECT {names} WHERE {where} }} {' '.join(made)} {note} }}")
     return " ".join(parts)
 
 
-def _dataset(operation: Modify, base_iri: str) -> tuple[list[str], str]:
+def _dataset(operation: Modify) -> tuple[list[str], str]:
     """USING and USING NAMED, and the pattern."""
     default, named = operation.using, operation.using_named
     if operation.seen is not None:
         if DefaultGraph() in operation.seen.default:  # which USING has no name for
-            return [], only_named(operation.where, operation.prologue, base_iri, operation.seen.named)
+            return [], only_named(operation.where, operation.seen.named)
         default = tuple(graph for graph in operation.seen.default if isinstance(graph, NamedNode))
         default, named = default or (NOWHERE,), operation.seen.named
     using = [f"USING {graph}" for graph in default] + [f"USING NAMED {graph}" for graph in named]

@@ -23,15 +23,19 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.model import GraphEdit, GraphWrite, QuadDelta, Update
 from triplewire.broker.rights import ALL, name_of
-from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.long_texts import PIECE, sliced
-from triplewire.broker.sparql.prologues import declarations, with_one_prologue
+from triplewire.broker.sparql.prologue import (
+    DECLARATIONS,
+    declarations,
+    end_of_declarations,
+    read_declarations,
+)
 
 from .operations import All, Clear, Data, Load, Modify, OperationReader
 from .plan import Solving, UpdatePlan
 from .restriction import check, restricted
 from .staged import StagedChanges
-from .templates import PROLOGUE, Template, parsed_quads, plain_data
+from .templates import Template, parsed_quads, plain_data
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Mapping
@@ -45,12 +49,10 @@ if TYPE_CHECKING:
 
 # The body is cut at the text's last brace, so what has another operation in it is not plain.
 _PLAIN = re.compile(
-    rf"\s*+(?P<prologue>{PROLOGUE})"
+    f"(?P<prologue>{DECLARATIONS})"
     r"(?P<kind>INSERT|DELETE)\s+DATA\s*\{(?P<body>.*)\}\s*(?:;\s*)?",
     re.IGNORECASE | re.DOTALL,
 )
-_EXISTS = "urn:x-triplewire:only-parsed"
-_REACHES_OUT = re.compile("LOAD|SERVICE", re.IGNORECASE)
 
 
 class Planner:
@@ -68,7 +70,6 @@ class Planner:
         self._evaluators = evaluators
         self._pause = None if evaluators is None else evaluators.pause
         self._base_iri = base_iri
-        self._prefixes = dict(prefixes)
         self._declared = declarations(prefixes)
         self._reader = OperationReader(prefixes, base_iri)
 
@@ -95,31 +96,24 @@ class Planner:
 
         Raises:
             RequestError: it is no update, or one of its operations fails.
-            SyntaxError: Oxigraph's own, for the text as it is.
+            SyntaxError: Oxigraph's own, for a term or a pattern that it refuses.
         """
-        try:
-            read = self._reader.read(update.sparql)
-        except SparqlSyntaxError:
-            read = None
-        if read is None:
-            self._parse(with_one_prologue(update.sparql))
-            raise SparqlSyntaxError("Parsing failed: this form of update is not read here")
-        prologue, operations = read
+        operations = self._reader.read(update.sparql)
         is_hurried = self._evaluators is not None and self._evaluators.hurried
         if is_hurried and not all(isinstance(one, Data | Modify) for one in operations):
             raise NotAtOnce  # the others may go through all of a graph, or load one
         rights = update.rights
         judged = [restricted(_over(one, update), rights) for one in operations]
-        try:
-            ready = [self._ready(one) for one in judged]
-            solving = None
-            if self._evaluators is not None:
-                solve = self._evaluators.solver(update.sparql)
-                solving = Solving(solve, partial(solve, is_rehearsal=True), self._pause, rows)
-            return UpdatePlan(store, prologue, ready, self._base_iri, rights, solving).delta()
-        except SyntaxError:
-            self._parse(with_one_prologue(update.sparql))  # for the position in the sender's own text
-            raise
+        ready = [self._ready(one) for one in judged]
+        solving = None
+        if self._evaluators is not None:
+            solve = self._evaluators.solver(update.sparql)
+            solving = Solving(solve, partial(solve, is_rehearsal=True), self._pause, rows)
+        # The rows were not parsed, so their prefixed names need the declarations.
+        prologue = (
+            "" if rows is None else f"{self._declared} {update.sparql[: end_of_declarations(update.sparql)]}"
+        )
+        return UpdatePlan(store, prologue, ready, self._base_iri, rights, solving).delta()
 
     def _ready(self, operation: Operation) -> Operation:
         """LOAD becomes the data that it loads."""
@@ -158,7 +152,10 @@ class Planner:
             # As TriG: to make each quad again, in its graph, takes ten times as long as to parse it
             name = "" if write.graph is None else str(graph)
             with contextlib.closing(parsed_quads((name, "{", write.triples, "\n}"), self._base_iri)) as quads:
-                staged.insert(quads)
+                try:
+                    staged.insert(quads)
+                except SyntaxError as error:
+                    raise SparqlSyntaxError(f"Parsing failed: {error.msg:.300}") from error
         return staged.delta()
 
     def _whole(self, store: pyoxigraph.Store, write: GraphWrite) -> QuadDelta:
@@ -180,29 +177,11 @@ class Planner:
         staged = StagedChanges(store, update.rights, self._pause)
         try:
             (staged.insert if insert else staged.delete)(quads)
-        except SparqlSyntaxError:
+        except SyntaxError:
             return None
         finally:
             quads.close()
         return staged.delta()
-
-    def _parse(self, sparql: str) -> None:
-        """Have Oxigraph say what is wrong with a text, and carry out nothing of it.
-
-        Raises:
-            SyntaxError: with the position in this text.
-        """
-        # Parsed whole, but the first operation that is carried out fails.
-        start = _end_of_prologue(sparql)
-        failing = f"{sparql[:start]} CREATE GRAPH <{_EXISTS}> ; CREATE GRAPH <{_EXISTS}> ; {sparql[start:]}"
-        update = partial(pyoxigraph.Store().update, base_iri=self._base_iri, prefixes=self._prefixes)
-        with contextlib.suppress(RuntimeError, OSError):
-            try:
-                update(failing)
-            except SyntaxError:
-                if _REACHES_OUT.search(sparql) is not None:
-                    raise
-                update(sparql)
 
 
 def plain_data_quads(sparql: str, declared: str, base_iri: str) -> tuple[bool, list[Quad]] | None:
@@ -213,12 +192,12 @@ def plain_data_quads(sparql: str, declared: str, base_iri: str) -> tuple[bool, l
     found = _plain_data(sparql, declared, base_iri)
     try:
         return None if found is None else (found[0], list(found[1]))
-    except SparqlSyntaxError:
+    except SyntaxError:
         return None
 
 
 def _plain_data(sparql: str, declared: str, base_iri: str) -> tuple[bool, Generator[Quad]] | None:
-    """The same, with quads that are parsed as they are taken, and raise SparqlSyntaxError then."""
+    """The same, with quads that are parsed as they are taken, and raise SyntaxError then."""
     match = _PLAIN.fullmatch(sparql)
     body = plain_data(sliced(sparql, *match.span("body"))) if match is not None else None
     if match is None or body is None:
@@ -232,28 +211,14 @@ def _plain_data(sparql: str, declared: str, base_iri: str) -> tuple[bool, Genera
 
 @lru_cache(maxsize=8)
 def _names(declared: str) -> tuple[str, ...]:
-    return tuple(token.text for token in tokens(declared) if token.kind == "pname")
-
-
-def _end_of_prologue(sparql: str) -> int:
-    skip = 0
-    for token in tokens(sparql):
-        if skip:
-            skip -= 1
-        elif token.is_word("PREFIX"):
-            skip = 2
-        elif token.is_word("BASE", "VERSION"):
-            skip = 1
-        else:
-            return token.start
-    return len(sparql)
+    return tuple(f"{declaration.prefix}:" for declaration in read_declarations(declared))
 
 
 def _without_blanks(quads: Generator[Quad]) -> Generator[Quad]:
     with contextlib.closing(quads):
         for quad in quads:
             if BlankNode in map(type, (quad.subject, quad.object, quad.graph_name)):
-                raise SparqlSyntaxError("Parsing failed: DELETE DATA has a blank node")
+                raise SyntaxError("DELETE DATA has a blank node")
             yield quad
 
 

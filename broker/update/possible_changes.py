@@ -24,8 +24,9 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Candidates, GraphEdit, QuadPattern, Query
-from triplewire.broker.sparql.lexer import tokens
-from triplewire.broker.sparql.prologues import declarations
+from triplewire.broker.sparql.parser import parse_pattern
+from triplewire.broker.sparql.prologue import declarations
+from triplewire.broker.sparql.tree import VOLATILE_FUNCTIONS, Call, Group, Select, Service, walk
 
 from .canonical import canonical
 from .operations import All, Clear, Create, Data, Load, Modify, OperationReader, Transfer
@@ -41,7 +42,7 @@ if TYPE_CHECKING:
 NOTHING = Candidates(frozenset())
 _ANY = NamedNode("urn:x-triplewire:any")
 # What has other solutions each time, or may have.
-_VOLATILE = ("RAND", "UUID", "STRUUID", "NOW", "BNODE", "LIMIT", "OFFSET", "SAMPLE", "GROUP_CONCAT")
+_UNSETTLED_FUNCTIONS = VOLATILE_FUNCTIONS | {"NOW", "SAMPLE", "GROUP_CONCAT"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,10 +72,9 @@ class CandidateReader:
             plain = plain_data_quads(sparql, self._declared, self._base_iri)
             if plain is not None:
                 return Foreseen(self._quads(plain[1]))
-            read = self._reader.read(sparql)
+            return self._foreseen(self._reader.read(sparql))
         except (RequestError, SyntaxError, ValueError):
             return None
-        return None if read is None else self._foreseen(read[1])
 
     def graph(self, write: GraphWrite) -> Candidates:
         """What a Graph Store operation can change.
@@ -93,7 +93,10 @@ class CandidateReader:
     def question(self, foreseen: Foreseen, update: Update, most: int) -> Query | None:
         """The query for solutions that tell more, for at most `most` of them; None where none would, or means the same."""
         first = foreseen.first
-        if first is None or not first.variables or not _is_settled(first.where):
+        if first is None or not first.variables:
+            return None
+        pattern = parse_pattern(first.where)
+        if not _is_settled(pattern.root):
             return None
         default, named = update.using_graphs, update.using_named_graphs
         if default or named:
@@ -103,7 +106,7 @@ class CandidateReader:
             default = tuple(graph.value for graph in first.using)
             named = tuple(graph.value for graph in first.using_named)
         elif first.with_graph is not None:
-            if "GRAPH" in first.where.upper():  # a query that names its default graph has no other named ones
+            if pattern.graph_names:  # a query that names its default graph has no other named ones
                 return None
             default = (first.with_graph.value,)
         names = " ".join(f"?{name}" for name in first.variables)
@@ -203,13 +206,11 @@ def _united(each: Iterable[Candidates]) -> Candidates:
     return found
 
 
-def _is_settled(where: str) -> bool:
-    """Whether a pattern has the same solutions whenever it is asked, as far as one can tell."""
-    before = None
-    for token in tokens(where):
-        if token.is_word(*_VOLATILE, "SERVICE"):  # which the query would carry out a second time
-            return False
-        if token.text == "(" and before is not None and before.kind in {"iri", "pname"}:
-            return False  # a function that may do anything
-        before = token
-    return True
+def _is_settled(where: Group) -> bool:
+    """Check that a pattern has the same solutions whenever it is evaluated, and that evaluating it has no effects."""
+    return not any(
+        isinstance(node, Service)
+        or (isinstance(node, Select) and node.sliced)
+        or (isinstance(node, Call) and (node.name in _UNSETTLED_FUNCTIONS or node.is_extension))
+        for node in walk(where)
+    )

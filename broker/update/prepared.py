@@ -7,7 +7,6 @@ variables, and each quad to be written is four slots.  All else goes the longer 
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import filterfalse, islice
@@ -16,17 +15,19 @@ from typing import TYPE_CHECKING, Any
 
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
-from triplewire.broker.errors import SparqlSyntaxError
+from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Bindings, QuadDelta
+from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.budget import Rests
+from triplewire.broker.sparql.columns import star_columns
 from triplewire.broker.sparql.guard import JENA_MARKS
-from triplewire.broker.sparql.lexer import is_variable_name, shape
-from triplewire.broker.sparql.names import in_full
-from triplewire.broker.sparql.prologues import declarations
+from triplewire.broker.sparql.join_order import Position, pattern_score
+from triplewire.broker.sparql.parser import parse_query
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.shapes import Shape, shape
 
 from .canonical import may_change
-from .lookups import TRIPLES
-from .templates import Constant, Template, Variable, constant_node, mark
+from .templates import Constant, Template, Variable, constant_node
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
@@ -35,7 +36,6 @@ if TYPE_CHECKING:
 
     from triplewire.broker.config import SparqlConfig
     from triplewire.broker.model import Row, Term
-    from triplewire.broker.sparql.lexer import Shape
 
     from .lookups import Lookup
     from .templates import Place
@@ -45,12 +45,6 @@ if TYPE_CHECKING:
 # Quads that all looks together may find; what has more is for who can be ended.  Each of the few of a join is looked up by itself.
 _MOST, _FEW = 1000, 50
 _DEFAULT = DefaultGraph()
-_SELECT = re.compile(
-    r"\s*SELECT(?:\s*\*|(?P<names>(?:\s*[?$]\w+)+))\s*(?:WHERE\s*)?"
-    rf"\{{(?P<group>{TRIPLES})\}}\s*"
-    r"(?:ORDER\s+BY\s*[?$](?P<order>\w+)\s*)?",
-    re.IGNORECASE,
-)
 
 
 class _NotSimpleError(Exception):
@@ -253,7 +247,7 @@ class PreparedQuery:
 
     @classmethod
     def of(cls, template: Template, names: Sequence[str], order: str | None) -> PreparedQuery | None:
-        """Patterns that were read with marks in the places of their constants; no names are all.
+        """Patterns that were read with marks in the places of their constants.
 
         None where they are not so simple, or one would have to be looked up without a subject or an object.
         """
@@ -271,7 +265,7 @@ class PreparedQuery:
                 bound.update([place for place in quad if isinstance(place, Variable)])
         except _NotSimpleError:
             return None
-        asked = tuple(names) or template.variables
+        asked = tuple(names)
         if not {*asked, *([order] if order else ())} <= set(template.variables):
             return None
         slots = [layout.slot(Variable(name)) for name in asked]
@@ -322,17 +316,23 @@ class PreparedQuery:
 
 
 def _narrowness(quad: Sequence[Place], bound: Collection[Place]) -> int:
-    """How much is known of a pattern's subject, object and predicate; 0 where it could be anything."""
-    subject, predicate, object_ = [not isinstance(place, Variable) or place in bound for place in quad[:3]]
-    return 4 * subject + 2 * object_ + predicate if subject or object_ else 0
+    """Score a pattern for the order of look-ups. Return 0 if neither its subject nor its object is known."""
+    subject, predicate, object_ = [
+        Position.CONSTANT
+        if not isinstance(place, Variable)
+        else Position.BOUND
+        if place in bound
+        else Position.FREE
+        for place in quad[:3]
+    ]
+    return 0 if subject is object_ is Position.FREE else pattern_score(subject, predicate, object_)
 
 
 class PreparedQueries:
     """Remembers the forms of queries, for those that come after."""
 
     def __init__(self, config: SparqlConfig) -> None:
-        self._declared = tuple(config.prefixes.items())
-        self._prologue = declarations(config.prefixes)
+        self._defaults = Prologue.shared(config.base_iri, config.prefixes)
         self._base_iri = config.base_iri
         self._forms = lru_cache(maxsize=512)(self._read)
         self._rests = Rests()
@@ -340,7 +340,7 @@ class PreparedQueries:
 
     def answer(self, sparql: str, store: pyoxigraph.Store) -> Bindings | None:
         """The answer to a query; None where it is not so simple, or takes much."""
-        found = shape(in_full(sparql, self._declared)) if self._graphs_apart else None
+        found = shape(sparql, self._defaults) if self._graphs_apart else None
         query = None if found is None else self._forms(found[0])
         if found is None or query is None or self._rests.rests(query):
             return None
@@ -353,16 +353,32 @@ class PreparedQueries:
         return answer
 
     def _read(self, form: Shape) -> PreparedQuery | None:
-        between = form._replace(declarations="")
-        text = between.filled(mark(kind, number) for number, kind in enumerate(form.kinds))
-        found = _SELECT.fullmatch(text)
-        if found is None or "(" in found["group"] or "[" in found["group"]:
-            return None
-        names = re.findall(r"\w+", found["names"] or "")
-        if len(set(names)) < len(names) or not all(map(is_variable_name, names)):
-            return None
+        if form.between.count("{") > 2 or any(bracket in form.between for bracket in ("(", "[", "<<")):
+            return None  # no such query is prepared, and this one has not passed the guard
         try:
-            template = Template.read(found["group"], f"{self._prologue} {form.declarations}", self._base_iri)
-        except SparqlSyntaxError:
+            parsed = parse_query(form.example(), self._defaults, form.slots())
+        except RequestError:
             return None
-        return PreparedQuery.of(template, names, found["order"]) if template.quads else None
+        select = parsed.root
+        if (
+            not _is_plain_select(select)
+            or (template := Template.of_pattern(select.where, self._base_iri)) is None
+        ):
+            return None
+        if any(mark in "".join(parsed.pieces) for mark in JENA_MARKS):
+            return None  # the guard may refuse it
+        names = star_columns(parsed) if select.star else [item.variable for item in select.items]
+        order = [key.expression.name for key in select.order if isinstance(key.expression, tree.Variable)]
+        if not names or len(set(names)) < len(names):
+            return None
+        return PreparedQuery.of(template, names, order[0] if order else None)
+
+
+def _is_plain_select(select: tree.Select) -> bool:
+    """Check for a SELECT without round brackets that has no modifier but one sort key."""
+    return (
+        select.form == "SELECT"
+        and len(select.order) <= 1
+        and not (select.distinct or select.reduced or select.sliced or select.is_aggregate)
+        and not (select.default_graphs or select.named_graphs)
+    )

@@ -8,16 +8,17 @@ an update is refused.
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from pyoxigraph import DefaultGraph, NamedNode
 
-from triplewire.broker.errors import Forbidden, UnsupportedOperation
+from triplewire.broker.errors import Forbidden
 from triplewire.broker.rights import DEFAULT, name_of
-from triplewire.broker.sparql.lexer import splice, tokens
-from triplewire.broker.sparql.texts import resolved
+from triplewire.broker.sparql import placeholders
+from triplewire.broker.sparql.parser import Rewriter, parse_pattern
+from triplewire.broker.sparql.texts import named_node_of
+from triplewire.broker.sparql.tree import InGraph, walk
 
 from .operations import All, Clear, Create, Load, Modify, Seen, Transfer
 
@@ -25,15 +26,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from triplewire.broker.rights import Rights
-    from triplewire.broker.sparql.lexer import Token
 
     from .operations import GraphRef, Operation
 
-    Changes: TypeAlias = list[tuple[int, int, str]]
 
-# No graph is called so, and nobody can make one: nothing with a space in it is an IRI of a request.
-NOWHERE = NamedNode("urn:x-triplewire:nowhere")
-_GLUED = re.compile("graph", re.IGNORECASE)
+# Stands for a graph that the client may not read. It is always empty, because no client can know its random name.
+NOWHERE = NamedNode(f"{placeholders.NAMESPACE}nowhere")
 
 
 def restricted(operation: Operation, rights: Rights) -> Operation:
@@ -90,29 +88,23 @@ def _seen(operation: Modify, readable: frozenset[str]) -> Seen:
     )
 
 
-def only_named(where: str, prologue: str, base_iri: str, named: Iterable[NamedNode]) -> str:
-    """A pattern whose GRAPH sees these graphs only, the rest of the dataset being as it is.
+def only_named(where: str, named: Iterable[NamedNode]) -> str:
+    """Rewrite a pattern in normal spelling so that GRAPH sees only the `named` graphs.
 
     `VALUES ?g { .. } GRAPH ?g { P }` is `GRAPH ?g { P }` for those graphs, wherever it stands: a join is associative.
 
     Raises:
-        UnsupportedOperation: it can't be told where GRAPH stands.
+        SyntaxError: The name of a graph is not a valid IRI.
     """
-    known = frozenset(named)
-    values = " ".join(map(str, sorted(known, key=str)))
-    changes: Changes = []
-    before: Token | None = None
-    for token in tokens(where):
-        if before is not None and before.is_word("GRAPH"):
-            if token.kind == "variable":
-                changes.append((before.start, before.start, f" VALUES {token.text} {{ {values} }} "))
-            elif NamedNode(resolved(token, prologue, base_iri) or NOWHERE.value) not in known:
-                changes.append((token.start, token.end, f" {NOWHERE} "))
-        elif token.kind == "pname" and _GLUED.match(token.text) is not None:
-            # Oxigraph may read it as GRAPH and another name.
-            raise UnsupportedOperation(
-                f"{token.text:.100} begins like the keyword GRAPH: in an update with several operations, a client that "
-                "may not read all graphs has to use another prefix"
-            )
-        before = token
-    return splice(where, changes)
+    readable = frozenset(named)
+    values = " ".join(sorted(map(str, readable)))
+    parsed = parse_pattern(where)
+    rewriter = Rewriter(parsed)
+    for node in walk(parsed.root):
+        if not isinstance(node, InGraph):
+            continue
+        if isinstance(node.name, str):
+            rewriter.insert_before(node.start, f"VALUES ?{node.name} {{ {values} }}")
+        elif named_node_of(node.name.text) not in readable:
+            rewriter.replace(node.name.start, node.name.end, str(NOWHERE))
+    return rewriter.text()

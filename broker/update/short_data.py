@@ -16,10 +16,10 @@ from pyoxigraph import NamedNode, RdfFormat
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.rights import ALL, name_of
 from triplewire.broker.sparql.guard import JENA_MARKS
-from triplewire.broker.sparql.prologues import declarations
+from triplewire.broker.sparql.prologue import DECLARATIONS, declarations
 
 from .canonical import are_canonical, canonical
-from .templates import GRAPH, PROLOGUE
+from .templates import GRAPH
 
 if TYPE_CHECKING:
     from triplewire.broker.config import SparqlConfig
@@ -30,7 +30,7 @@ _SHORT = 32 * 1024
 _SPACE = r"[ \t\r\n]*+"
 _BLOCK = r"[^{}]*+\}"
 _INSERT = re.compile(
-    rf"{_SPACE}({PROLOGUE})INSERT[ \t\r\n]++DATA{_SPACE}"
+    rf"({DECLARATIONS})INSERT[ \t\r\n]++DATA{_SPACE}"
     rf"(?:(\{{{_BLOCK})|\{{{_SPACE}({GRAPH}{_BLOCK}){_SPACE}\.?{_SPACE}\}}){_SPACE};?{_SPACE}",
     re.IGNORECASE | re.ASCII,
 )

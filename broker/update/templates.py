@@ -1,17 +1,15 @@
-"""Quad templates and DATA blocks, read by Oxigraph's own TriG reader and filled in from solutions.
+"""Quad templates and data blocks: read by Oxigraph's TriG reader, and filled in from solutions.
 
-The quads of SPARQL differ from TriG in two small things: variables, which are written as marked IRIs, and the dot that
-SPARQL lets go before GRAPH and at the end.  So no grammar of terms is needed here, and a large DATA block is read at
-the speed of Oxigraph's reader.
+The parser writes each block as TriG, with placeholders for its variables (`sparql.update_parser`). So Oxigraph alone decides
+what each term is.
 
-A template may also be read with marks in the places of its constants (`mark`), once for all the texts that differ in
-nothing else; `Template.bind` puts theirs in.
+A template can also have placeholders for the constants of a shape. It is then read once for all texts of the shape, and
+`Template.bind` puts in the constants of each.
 """
 
 from __future__ import annotations
 
 import re
-import secrets
 from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -19,20 +17,15 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import pyoxigraph
 from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Triple
 
-from triplewire.broker.errors import SparqlSyntaxError
-from triplewire.broker.sparql.lexer import splice, tokens
+from triplewire.broker.errors import EngineError
+from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.long_texts import PIECE, Encoded, joined, mentions, occurrences, pieces
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 
     from triplewire.broker.model import GraphName, Term
-    from triplewire.broker.sparql.lexer import Token
 
-# Random, so that no data can name a variable.
-_MARK = f"urn:x-triplewire:{secrets.token_hex(8)}:"
-_CONSTANT_MARK = f"urn:x-triplewire:{secrets.token_hex(8)}:"
-_NUMBER_MARK = f"{_CONSTANT_MARK}number"
 # What is resolved, normalized or refused by Oxigraph's reader only: relative IRIs, dots as steps of a path, escapes.
 _ABSOLUTE = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")
 _NUMBERS = (
@@ -84,42 +77,9 @@ class Constant:
         return Literal(text, datatype=_DOUBLE)
 
 
-def mark(kind: str, number: int) -> str:
-    """What stands in a text in the place of its constant of a kind (see `lexer.Shape`)."""
-    match kind:
-        case "<":
-            return f"<{_CONSTANT_MARK}{number}>"
-        case '"':
-            return f'"{_CONSTANT_MARK}{number}"'
-        case "#":
-            return " "
-        case "0" | "+" | "-":  # a literal, as nothing may follow it that can't follow a number
-            return f'"{_CONSTANT_MARK}{number}"^^<{_NUMBER_MARK}>'
-    return kind
-
-
-_MARKED = re.compile(f'<{_CONSTANT_MARK}([0-9]+)>|"{_CONSTANT_MARK}([0-9]+)"(?:\\^\\^<{_NUMBER_MARK}>)?')
-
-
-def has_mark(text: str) -> bool:
-    """Whether a text has a constant's mark in it."""
-    return _CONSTANT_MARK in text
-
-
-def split_at_marks(text: str) -> list[str | int]:
-    """A text with marks as its parts, and the numbers of the constants that go between them."""
-    parts: list[str | int] = []
-    done = 0
-    for found in _MARKED.finditer(text):
-        parts += (text[done : found.start()], int(found[1] or found[2]))
-        done = found.end()
-    parts.append(text[done:])
-    return parts
-
-
 def constant_node(node: NamedNode) -> NamedNode | Constant:
     """A node, or the place that it marks."""
-    number = node.value.removeprefix(_CONSTANT_MARK)
+    number = node.value.removeprefix(placeholders.CONSTANT)
     return node if len(number) == len(node.value) else Constant(int(number))
 
 
@@ -147,18 +107,15 @@ class Template:
     blanks: tuple[str, ...]
 
     @classmethod
-    def read(cls, body: str, prologue: str, base_iri: str) -> Template:
-        """The template between the braces.
+    def read(cls, block: tree.QuadBlock, base_iri: str) -> Template:
+        """Read a block of the parser.
 
         Raises:
-            SparqlSyntaxError: Oxigraph's reader refuses it.
+            SyntaxError: Oxigraph's reader refuses a term.
         """
-        if mentions(body, *_DECLARING) and any(_is_directive(token) for token in tokens(body)):
-            raise SparqlSyntaxError("Parsing failed: a template has no declarations")
-        text = splice(body, _repairs(body))
         names: dict[str, str] = {}
         variables: dict[str, None] = {}
-        found: list[Any] = read_quads(text, prologue, base_iri)
+        found: list[Any] = list(parsed_quads(block.chunks, base_iri))
         # Equal terms are kept once
         place = lru_cache(maxsize=256)(partial(_place, names=names, variables=variables))
         for number, quad in enumerate(found):
@@ -169,6 +126,26 @@ class Template:
                 place(quad.graph_name),
             )
         return cls(tuple(found), tuple(variables), tuple(names.values()))
+
+    @classmethod
+    def of_pattern(cls, group: tree.Group, base_iri: str) -> Template | None:
+        """Read a group of plain triple patterns, which may be inside one GRAPH. Return None for any other group."""
+        opening = closing = ""
+        match group.elements:
+            case [tree.InGraph(name, inner)]:
+                opening, closing, group = f"GRAPH {_as_trig(name)} {{", "}", inner
+        match group.elements:
+            case [tree.Triples(items)] if all(map(_is_plain, items)):
+                triples = [
+                    f"{_as_trig(s)} {_as_trig(p.predicate)} {_as_trig(o)} . "
+                    for s, p, o in items
+                    if isinstance(p, tree.Link)
+                ]
+                try:
+                    return cls.read(tree.QuadBlock((opening, *triples, closing)), base_iri)
+                except SyntaxError:  # such as a literal subject, which only a pattern may have
+                    return None
+        return None
 
     @classmethod
     def of(cls, quads: Iterable[Quad], graph: GraphName) -> Template:
@@ -221,27 +198,42 @@ class Template:
         return " ".join(parts)
 
 
-def read_quads(text: str, prologue: str, base_iri: str) -> list[Quad]:
-    """TriG by Oxigraph's reader.
+def _is_plain(triple: tree.Triple) -> bool:
+    return isinstance(triple[1], tree.Link) and not any(isinstance(node, tree.TripleTerm) for node in triple)
+
+
+def _as_trig(node: tree.Node) -> str:
+    if isinstance(node, tree.Constant):
+        return node.text
+    assert isinstance(node, str), "see _is_plain"
+    return f"_:b{node.encode().hex()}" if node.startswith("_:") else placeholders.for_variable(node)
+
+
+def without_placeholders(quads: Iterable[Quad]) -> Iterator[Quad]:
+    """Pass quads on that are about to be stored.
 
     Raises:
-        SparqlSyntaxError: it refuses it.
+        EngineError: One has a placeholder in it. That is a fault of the broker, and must fail the update.
     """
-    return list(parsed_quads((prologue, "\n", text), base_iri))
+    for quad in quads:
+        if placeholders.NAMESPACE in str(quad):
+            raise EngineError("the update was not applied: it would have stored an internal placeholder")
+        yield quad
 
 
 def parsed_quads(texts: Sequence[str], base_iri: str) -> Generator[Quad]:
-    """The same of texts that follow each other, quad by quad; the thread that begins must finish or close it."""
-    try:
-        for quad in pyoxigraph.parse(  # noqa: UP028 - unlike `yield from`, it lets other threads go on
-            "".join(texts).encode() if sum(map(len, texts)) <= PIECE else Encoded(texts),  # type: ignore[arg-type]  # read() is enough
-            format=RdfFormat.TRIG,
-            base_iri=base_iri,
-            rename_blank_nodes=True,
-        ):
-            yield quad
-    except SyntaxError as error:
-        raise SparqlSyntaxError(f"Parsing failed: {error.msg:.300}") from error
+    """Read TriG that is given in several pieces. The thread that starts the generator must finish or close it.
+
+    Raises:
+        SyntaxError: Oxigraph's reader refuses the text.
+    """
+    for quad in pyoxigraph.parse(  # noqa: UP028 - unlike `yield from`, this lets other threads run
+        "".join(texts).encode() if sum(map(len, texts)) <= PIECE else Encoded(texts),  # type: ignore[arg-type]  # read() is enough
+        format=RdfFormat.TRIG,
+        base_iri=base_iri,
+        rename_blank_nodes=True,
+    ):
+        yield quad
 
 
 def plain_data(body: str) -> str | None:
@@ -259,14 +251,9 @@ def plain_data(body: str) -> str | None:
     return None
 
 
-# What may stand before the data of an update, and what begins a graph in it; both in any case.
-PROLOGUE = r"(?:PREFIX\s+[^\s:{}<>]*+:\s*<[^<>\s]*>\s*+|BASE\s*<[^<>\s]*>\s*+)*+"
+# The beginning of a graph in a data block, in any case.
 GRAPH = r"GRAPH\s*(?:<[^<>\s]*>|(?!_)[^\s<>{}\"'#:]*:[^\s<>{}\"'#]*)\s*\{"
 _ONE_GRAPH = re.compile(rf"\s*{GRAPH}", re.IGNORECASE)
-
-
-def _is_directive(token: Token) -> bool:
-    return token.is_word(*_DECLARING) or token.text.lower() in {"@prefix", "@base", "@version"}
 
 
 def _with_dot(body: str) -> str:
@@ -281,35 +268,9 @@ def _last(body: str) -> str:
     return (body[-PIECE:].rstrip() or body.rstrip())[-1:]
 
 
-def _repairs(body: str) -> list[tuple[int, int, str]]:
-    """Marks for variables, and the dots that TriG wants and SPARQL does not."""
-    changes: list[tuple[int, int, str]] = []
-    depth = 0
-    before_last, last, last_end = "", "", 0
-    for token in tokens(body):
-        if token.kind == "variable":
-            changes.append((token.start, token.end, f"<{_MARK}{token.text[1:]}>"))
-        elif depth == 0 and token.is_word("GRAPH") and last not in {"", ".", "}"}:
-            changes.append((token.start, token.start, " . "))
-        elif depth == 0 and token.text == "." and last == "}":
-            changes.append((token.start, token.end, " "))
-            continue
-        elif token.text in {"{", "}"}:
-            depth += 1 if token.text == "{" else -1
-        if token.kind == "variable" and last == "^^":
-            raise SparqlSyntaxError("Parsing failed: a variable can't be a datatype")
-        if token.text == "{" and before_last.upper() != "GRAPH":  # TriG lets GRAPH go
-            raise SparqlSyntaxError("Parsing failed: a group in a template needs GRAPH and its name")
-        before_last = last
-        last, last_end = token.text, token.end
-    if last not in {"", ".", "}"}:
-        changes.append((last_end, last_end, " . "))
-    return changes
-
-
 def _place(term: Term | DefaultGraph, names: dict[str, str], variables: dict[str, None]) -> Place:
-    if isinstance(term, NamedNode) and term.value.startswith(_MARK):
-        name = term.value.removeprefix(_MARK)
+    if isinstance(term, NamedNode) and term.value.startswith(placeholders.VARIABLE):
+        name = term.value.removeprefix(placeholders.VARIABLE)
         variables[name] = None
         return Variable(name)
     if isinstance(term, NamedNode):
@@ -327,15 +288,18 @@ def _place(term: Term | DefaultGraph, names: dict[str, str], variables: dict[str
 
 def _literal(term: Literal) -> Place:
     text = term.value  # each look is a copy
-    if not text.startswith(_CONSTANT_MARK):
+    if not text.startswith(placeholders.CONSTANT):
         return term
-    number, datatype = text.removeprefix(_CONSTANT_MARK), term.datatype
+    number, datatype = text.removeprefix(placeholders.CONSTANT), term.datatype
+    if datatype not in _IMPLIED and datatype.value.startswith(placeholders.NAMESPACE):
+        # Nothing would fill it in. Shapes exclude this case, and prepared updates rely on that.
+        raise EngineError("the update was not applied: a datatype is an internal placeholder")
     if term.language is not None:
         return Constant(int(number), None, term.language, term.direction)
     return Constant(int(number), None if datatype in _IMPLIED else datatype)
 
 
-_IMPLIED = {NamedNode("http://www.w3.org/2001/XMLSchema#string"), NamedNode(_NUMBER_MARK)}
+_IMPLIED = {NamedNode("http://www.w3.org/2001/XMLSchema#string"), NamedNode(placeholders.NUMBER_DATATYPE)}
 
 
 def _unquoted(text: str) -> str:

@@ -20,8 +20,8 @@ from dataclasses import dataclass, field
 from itertools import count, pairwise
 from typing import TYPE_CHECKING, TypeAlias
 
-from .outwards import Level, tie
-from .syntax import (
+from triplewire.broker.sparql.tree import (
+    VOLATILE_FUNCTIONS,
     Alternative,
     Bind,
     Closure,
@@ -33,26 +33,28 @@ from .syntax import (
     Minus,
     Negated,
     Optional,
-    Quoted,
     Sequence,
     Service,
     SubSelect,
     Triples,
+    TripleTerm,
     Union,
     Values,
     is_counted,
     needs_quad,
 )
 
+from .outwards import Level, tie
+
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
+    from triplewire.broker.sparql.tree import Element, Expression, Group, Node, Path, Select
+
     from .outwards import Tie
-    from .syntax import Element, Expression, Group, Node, Path, Select
 
 End: TypeAlias = "Node | None"
 Place: TypeAlias = "str | Constant | None"
-VOLATILE = frozenset({"RAND", "UUID", "STRUUID", "BNODE"})
 ORDERED = ("GROUP_CONCAT", "SAMPLE")
 # Of equal or of rounded numbers what comes out depends on who comes first, which is another for other keys.
 FICKLE = frozenset({"SUM", "AVG", "MIN", "MAX"})
@@ -162,7 +164,7 @@ class Reader:
         """WHERE and what is done with its solutions, but for the projection."""
         found = self._group(select.where, context, given)
         found.settle()
-        words, aggregated, keys = select.words, select.is_aggregate, set(select.group_keys)
+        words, aggregated, keys = select.functions, select.is_aggregate, set(select.group_keys)
         # Behind the grouping, an EXISTS sees nothing of a solution but its group's keys
         known = found.certain & keys if aggregated else found.certain
         for expression in select.expressions:
@@ -220,7 +222,9 @@ class Reader:
         known = found.certain if known is None else known
         found.mentioned |= expression.variables
         found.filtered |= expression.variables
-        found.volatile.update({f"{word}()": None for word in sorted(expression.words & VOLATILE)})
+        found.volatile.update(
+            {f"{word}()": None for word in sorted(expression.functions & VOLATILE_FUNCTIONS)}
+        )
         for group in expression.groups:
             part = self._group(group, context, given)
             part.settle(known)
@@ -270,7 +274,7 @@ class Reader:
             case SubSelect(select):
                 self._sub_select(select, found, context, given)
             case _:
-                raise AssertionError("FILTER waits for the end of its group")
+                raise AssertionError("FILTER waits for the end of its group, and LATERAL is not analysed")
 
     def _union(self, groups: list[Group], found: Found, context: Context, given: set[str]) -> None:
         parts = [self._group(group, context, given) for group in groups]
@@ -340,7 +344,7 @@ class Reader:
         found.needs_quad |= needs_quad(path)
         for end in (subject, object_):
             # A literal given as its subject is an error of the store's, not no row
-            if isinstance(end, Quoted):
+            if isinstance(end, TripleTerm):
                 found.unsafe |= end.variables
         for first, step, last in self._steps(path, subject, object_):
             found.ties += tie(first, step, last, context)
@@ -418,10 +422,10 @@ class Reader:
 
 
 def _names(node: Node) -> set[str]:
-    if isinstance(node, Quoted):
+    if isinstance(node, TripleTerm):
         return set(node.variables)
     return {node} if isinstance(node, str) else set()
 
 
 def _place(end: End) -> Place:
-    return None if isinstance(end, Quoted) or (isinstance(end, str) and end.startswith("_:")) else end
+    return None if isinstance(end, TripleTerm) or (isinstance(end, str) and end.startswith("_:")) else end

@@ -12,22 +12,28 @@ understood, `anything` is true, and whatever happens may change the answer.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
 from pyoxigraph import NamedNode, Variable
 
+from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.rights import DEFAULT, visible
-from triplewire.broker.sparql.lexer import Shape, shape
-from triplewire.broker.sparql.names import in_full
+from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.long_texts import mentions
+from triplewire.broker.sparql.ordering import restrictable
+from triplewire.broker.sparql.parser import Parsed, parse_query
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.shapes import MAX_SHAPED_CHARS, Shape, shape
+from triplewire.broker.sparql.tree import Constant, Feature, Filter, Select, TreeNode, walk
 
 from .algebra import UNGROUPED
-from .clock import compared
-from .occurrence import Graphs, Hop, Occurrence, Walk, stored_term
-from .ordering import ordered, restrictable
-from .syntax import Constant, NotUnderstood
+from .clock import Clock, clock_of, compared
+from .occurrence import Graphs, Hop, NotUnderstood, Occurrence, Walk, stored_term
 from .template import Template, lifting, template
 from .timing import timing
 
@@ -37,13 +43,13 @@ if TYPE_CHECKING:
     from pyoxigraph import Quad
 
     from triplewire.broker.model import QuadDelta, Term
+    from triplewire.broker.sparql.tree import Node
 
     from .algebra import Context, Pattern
     from .clock import Compared
     from .occurrence import Place
     from .outwards import Way
     from .rewriting import Aggregate
-    from .syntax import Node
     from .timing import Timing
 
 _LONGEST = 100_000  # reading takes about a second for a million
@@ -51,10 +57,10 @@ _NONE = frozenset[NamedNode]()
 
 
 class Restricted(NamedTuple):
-    """A query that is evaluated for some values of its keys, and the place in its text where they can be said."""
+    """A query to evaluate for some values of its keys, and whether they may be given as VALUES (`Dataset.evaluate`)."""
 
     query: Query
-    place: int | None
+    as_values: bool
 
 
 class BasicPattern(NamedTuple):
@@ -106,7 +112,7 @@ class Analysis:
     not_well_designed: tuple[Variable, ...] = ()
     _template: Template | None = field(default=None, repr=False, compare=False)
     _constants: tuple[str, ...] = field(default=(), repr=False, compare=False)
-    _prefixes: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    _defaults: Prologue | None = field(default=None, repr=False, compare=False)
 
     @property
     def anything(self) -> bool:
@@ -155,7 +161,30 @@ class Analysis:
     @property
     def compared(self) -> tuple[Compared, ...] | None:
         """What its FILTERs compare with NOW(); None where they do more than that."""
-        return compared(self.query.sparql)
+        if not any(isinstance(node, Filter) for node in self.nodes()):
+            return ()
+        return None if self._clock() is None else compared(self.parse())
+
+    @property
+    def features(self) -> frozenset[Feature]:
+        """The syntax beyond SPARQL 1.1 that the query uses; empty if it is not understood."""
+        return frozenset() if self._template is None else self._template.features
+
+    def nodes(self) -> Iterable[TreeNode]:
+        """Iterate over the tree of the query's shape, whose constants are placeholders."""
+        return () if self._template is None else walk(self._template.select)
+
+    def parse(self) -> Parsed[Select]:
+        """Parse the query itself, with its own constants. Raises RequestError unless it is understood."""
+        return parse_query(self.query.sparql, self._defaults)
+
+    def _clock(self) -> Clock | None:
+        sparql = self.query.sparql
+        if not mentions(sparql, "NOW"):
+            return None
+        return (_read_clock if len(sparql) <= MAX_SHAPED_CHARS else _read_clock.__wrapped__)(
+            sparql, self._defaults
+        )
 
     @property
     def aggregates(self) -> tuple[Aggregate, ...] | None:
@@ -195,7 +224,8 @@ class Analysis:
     @property
     def timing(self) -> Timing | None:
         """When time alone can change the answer; None: never."""
-        return timing(self.query.sparql, self._template, self.occurrences)
+        clock = self._clock()
+        return None if clock is None else timing(clock, self._template, self.occurrences)
 
     @property
     def is_plain(self) -> bool:
@@ -208,17 +238,15 @@ class Analysis:
             and not any(item.expression for item in self._template.select.items)
         )
 
-    def ordered(self, query: Query) -> Query:
-        """The same query, made of this one, as the store answers it best."""
-        return replace(query, sparql=ordered(query.sparql, self._prefixes))
-
     def restricted(self, query: Query, given: Iterable[Variable]) -> Restricted:
-        """The same for some values of `given`, and where in it they can be said (`model.Dataset.evaluate`)."""
+        """Rewrite a query that was derived from this one, so that its joins start from the `given` variables."""
         try:
-            text, place = restrictable(query.sparql, {key.value for key in given}, self._prefixes)
-        except NotUnderstood:
-            return Restricted(query, None)
-        return Restricted(replace(query, sparql=text), place)
+            rewritten = restrictable(parse_query(query.sparql, self._defaults), {key.value for key in given})
+        except RequestError:  # the store will report it
+            rewritten = None
+        if rewritten is None:
+            return Restricted(query, as_values=False)
+        return Restricted(replace(query, sparql=rewritten.sparql), rewritten.accepts_values)
 
     def explain_rows(self) -> str:
         """How its changed rows are found, in words, in one line."""
@@ -250,22 +278,27 @@ def analyse(
     union_default_graph: bool = False,
 ) -> Analysis:
     """What is known of a query that Oxigraph accepts; it never raises."""
-    declared = tuple((prefixes or {}).items())
-    names = tuple(name for name, _ in declared)
-    if len(query.sparql) > _LONGEST:
-        return Analysis(query, None, wellness=(f"not understood: more than {_LONGEST} characters",))
+    defaults = Prologue.shared(base_iri, prefixes)
     try:
-        text = in_full(query.sparql, declared)
-        form, constants = shape(text) or (Shape("", text, ()), ())
-        known = template(form, names)
-        if isinstance(known, str):
-            return Analysis(query, None, wellness=(known,))
-        prologue = "\n".join([*(f"PREFIX {name}: <{iri}>" for name, iri in declared), known.prologue])
-        return _Instance(
-            form, known, constants, query, base_iri, names, prologue, union_default_graph
-        ).analysis()
+        if len(query.sparql) > _LONGEST:
+            known: Template | str = f"not understood: more than {_LONGEST} characters"
+        else:
+            form, constants = shape(query.sparql, defaults) or (Shape.without_constants(query.sparql), ())
+            known = template(form, defaults)
+        if isinstance(known, Template):
+            return _Instance(form, known, constants, query, defaults, union_default_graph).analysis()
     except (NotUnderstood, ValueError) as reason:
-        return Analysis(query, None, wellness=(f"not understood: {reason}",))
+        known = f"not understood: {reason}"
+    return Analysis(query, None, wellness=(known,), _defaults=defaults)
+
+
+@lru_cache(maxsize=1024)
+def _read_clock(sparql: str, defaults: Prologue | None) -> Clock | None:
+    if len(sparql) <= _LONGEST:
+        with suppress(RequestError, RecursionError):
+            return clock_of(parse_query(sparql, defaults))
+    # Too long to analyse, or in the dialect of a remote endpoint.
+    return Clock(foreseen=False) if any(token.is_word("NOW") for token in tokens(sparql)) else None
 
 
 @dataclass(slots=True)
@@ -276,9 +309,7 @@ class _Instance:
     known: Template
     constants: tuple[str, ...]
     query: Query
-    base_iri: str | None
-    prefixes: tuple[str, ...]  # that are declared beforehand
-    prologue: str  # their declarations, and the query's own
+    defaults: Prologue
     union: bool
 
     def analysis(self) -> Analysis:
@@ -305,11 +336,11 @@ class _Instance:
             _variables(sorted(found.loose & found.certain)),
             known,
             self.constants,
-            self.prefixes,
+            self.defaults,
         )
 
     def _term(self, constant: Constant) -> Term:
-        return stored_term(self._text(constant), self.base_iri, self.prologue)
+        return stored_term(self._text(constant), self.known.base_iri)
 
     def _text(self, constant: Constant) -> str:
         return constant.text if constant.slot is None else self.constants[constant.slot] + constant.suffix
@@ -385,7 +416,7 @@ class _Instance:
 
     def _lifted(self) -> Lifted | None:
         texts = [self._text(constant) for constant in self.known.liftable]
-        found = lifting(self.form, self.prefixes, tuple(map(texts.index, texts)))
+        found = lifting(self.form, self.defaults, tuple(map(texts.index, texts)))
         if found is None:
             return None
         return Lifted(

@@ -7,22 +7,19 @@ named graphs is the engine's affair, unless graphs are said to be apart.
 from __future__ import annotations
 
 from dataclasses import replace
-from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from triplewire.broker.model import QueryForm
-from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.tree import Call, TreeNode, walk
 
 from .analysis import analyse
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
     from triplewire.broker.model import Query
 
     from .analysis import Analysis
-
-_CASTS = ("xsd:", "<http://www.w3.org/2001/XMLSchema#")
 
 
 def analyse_foreign(
@@ -36,24 +33,21 @@ def analyse_foreign(
     found = analyse(query, base_iri, prefixes, union_default_graph=not graphs_apart)
     if found.anything:
         return found
-    reasons = tuple(_reasons(query.sparql, found.form))
+    reasons = tuple(_reasons(found))
     return replace(found, volatile=reasons, wellness=(*found.wellness, *reasons)) if reasons else found
 
 
-def _reasons(sparql: str, form: QueryForm | None) -> list[str]:
+def _reasons(analysis: Analysis) -> list[str]:
     reasons = []
-    if form is QueryForm.DESCRIBE:
+    if analysis.form is QueryForm.DESCRIBE:
         reasons.append("DESCRIBE by another engine")
-    if "<<" in sparql or "{|" in sparql:
+    if analysis.features:
         reasons.append("triple terms in another engine")
-    if "(" in sparql and _calls(sparql):
+    # In the tree of the shape, the IRI of a cast is a placeholder. Only the query's own tree tells a cast from an extension.
+    if _calls_extension(analysis.nodes()) and _calls_extension(walk(analysis.parse().root)):
         reasons.append("a function of another engine")
     return reasons
 
 
-def _calls(sparql: str) -> bool:
-    """Whether there is a function by its name, or what looks like one."""
-    return any(
-        bracket.text == "(" and name.kind in {"iri", "pname"} and not name.text.startswith(_CASTS)
-        for name, bracket in pairwise(tokens(sparql))
-    )
+def _calls_extension(nodes: Iterable[TreeNode]) -> bool:
+    return any(isinstance(node, Call) and node.is_extension for node in nodes)

@@ -9,8 +9,6 @@ from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, QuerySolutions, Store, Variable
 
-from .syntax import NotUnderstood
-
 if TYPE_CHECKING:
     from triplewire.broker.model import GraphName, Term
 
@@ -20,6 +18,10 @@ _SIMPLE_IRI = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:[^\\]*>")
 _SIMPLE_STRING = re.compile(r'"[^"\\]*"')
 _EMPTY = Store()
 _ANY = NamedNode("urn:x-triplewire:any")
+
+
+class NotUnderstood(Exception):
+    """The query uses something that the analysis does not support, so any update may affect it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,8 +137,8 @@ class Occurrence:
         return {} if self.graphs.variable is None else {self.graphs.variable: graph}
 
 
-def stored_term(text: str, base_iri: str | None, prologue: str) -> Term:
-    """The term that `text` is behind these declarations, as the store holds it: `1.50` is held as `1.5`.
+def stored_term(text: str, base_iri: str | None) -> Term:
+    """Read a term without prefixed names, in the form that the store keeps: `1.50` becomes `1.5`.
 
     Raises:
         NotUnderstood: it is none.
@@ -145,13 +147,13 @@ def stored_term(text: str, base_iri: str | None, prologue: str) -> Term:
         return NamedNode(text[1:-1])
     if _SIMPLE_STRING.fullmatch(text):
         return Literal(text[1:-1])
-    return _held(text, base_iri, prologue)
+    return _held(text, base_iri)
 
 
 @lru_cache(maxsize=4096)
-def _held(text: str, base_iri: str | None, prologue: str) -> Term:
+def _held(text: str, base_iri: str | None) -> Term:
     try:
-        answer = _EMPTY.query(f"{prologue}\nSELECT ({text} AS ?term) {{}}", base_iri=base_iri)
+        answer = _EMPTY.query(f"SELECT ({text} AS ?term) {{}}", base_iri=base_iri)
     except (SyntaxError, ValueError, RuntimeError) as error:
         raise NotUnderstood(f"{text!r:.80} is no term") from error
     assert isinstance(answer, QuerySolutions), "it is a SELECT"

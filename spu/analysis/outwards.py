@@ -20,13 +20,14 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
-from .syntax import Alternative, Closure, Inverse, Link, Negated
+from triplewire.broker.sparql.tree import Alternative, Closure, Inverse, Link, Negated
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
+    from triplewire.broker.sparql.tree import Constant, Path
+
     from .algebra import Context
-    from .syntax import Constant, Path
 
     # Predicates, None being any, with whether they lead from object to subject.
     Predicates = tuple[tuple[Constant | None, bool], ...]

@@ -6,28 +6,40 @@ only has to be put together.
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
 from itertools import count, islice
 from typing import TYPE_CHECKING, NamedTuple
 
-from triplewire.broker.sparql.names import RDF_TYPE
-
-from .syntax import Constant, Filter, InGraph, Link, Quoted, Triples, Union, is_sequence
+from triplewire.broker.sparql.tree import (
+    MIRRORED_OPERATORS,
+    RDF_TYPE,
+    Call,
+    Constant,
+    Expression,
+    Filter,
+    InGraph,
+    Link,
+    Operation,
+    Term,
+    TermKind,
+    Triple,
+    Triples,
+    Union,
+    Variable,
+    is_sequence,
+    variables_of,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-    from .syntax import Group, Item, Node, Path, Select
+    from triplewire.broker.sparql.tree import Group, Item, Path, Select
 
     Change = tuple[int, int, str]
-    Triple = tuple[Node, Path, Node]
 
 _NOTHING = " (1 AS ?something)"
-_AGGREGATE = re.compile(
-    r"\(\s*(?P<function>COUNT|SUM|AVG|MIN|MAX)\s*\(\s*(?P<of>\*|[?$]\w+)\s*\)\s*AS\s*[?$]\w+\s*\)",
-    re.IGNORECASE,
-)
+_SIMPLE_AGGREGATES = frozenset({"COUNT", "SUM", "AVG", "MIN", "MAX"})
+_LIFTABLE_KINDS = frozenset({TermKind.IRI, TermKind.STRING, TermKind.NUMBER})
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +115,7 @@ class Aggregate(NamedTuple):
     of: str
 
 
-def aggregates(select: Select, text: str) -> tuple[Aggregate, ...] | None:
+def aggregates(select: Select) -> tuple[Aggregate, ...] | None:
     """Those of a query whose columns are group keys and such, and nothing else.
 
     None where there is more to it: DISTINCT, HAVING, a slice, an expression.
@@ -112,12 +124,15 @@ def aggregates(select: Select, text: str) -> tuple[Aggregate, ...] | None:
         return None
     found = []
     for item in select.items:
-        if item.expression is None:
-            continue
-        one = _AGGREGATE.fullmatch(text, item.start, item.end)
-        if one is None:
-            return None
-        found.append(Aggregate(item.variable, one["function"].upper(), one["of"].lstrip("?$")))
+        match item.expression:
+            case None:
+                pass
+            case Call("COUNT", [], distinct=False):
+                found.append(Aggregate(item.variable, "COUNT", "*"))
+            case Call(function, [Variable(name)], distinct=False) if function in _SIMPLE_AGGREGATES:
+                found.append(Aggregate(item.variable, function, name))
+            case _:
+                return None
     return tuple(found) if found and len(select.group_keys) == len(select.group_by) else None
 
 
@@ -131,20 +146,44 @@ def liftable(select: Select) -> list[Constant]:
     for (subject, path, object_), _ in _mandatory(select.where):
         if is_sequence(path):
             ends = (subject,) if _is_type(path) else (subject, object_)
-            found |= {end.start: end for end in ends if isinstance(end, Constant) and end.written}
+            found |= {
+                end.start: end for end in ends if isinstance(end, Constant) and end.kind in _LIFTABLE_KINDS
+            }
     return [found[start] for start in sorted(found) if start >= 0]
 
 
+class Comparison(NamedTuple):
+    """The condition `?variable operator number`, where the operator is one of < <= > >= =."""
+
+    variable: str
+    operator: str
+    constant: Constant
+
+
+def comparisons_of(expression: Expression) -> list[Comparison]:
+    """List the comparisons of a variable with a number that `&&` joins. The list is empty if there is anything else."""
+    comparisons = []
+    for condition in expression.conjuncts():
+        match condition:
+            case Operation([operator], [Variable(name), Term(number)]) if operator in MIRRORED_OPERATORS:
+                comparisons.append(Comparison(name, operator, number))
+            case Operation([operator], [Term(number), Variable(name)]) if operator in MIRRORED_OPERATORS:
+                comparisons.append(Comparison(name, MIRRORED_OPERATORS[operator], number))
+            case _:
+                return []
+    return comparisons if all(one.constant.kind is TermKind.NUMBER for one in comparisons) else []
+
+
 def liftable_filters(select: Select, bound: Collection[str]) -> list[Filter]:
-    """The query's own FILTERs that only compare what every solution has bound with numbers; not those of groups."""
+    """List the top-level FILTERs that only compare `bound` variables with numbers. A query with groups has none."""
     if select.is_aggregate:
         return []
     return [
         element
         for element in select.where.elements
         if isinstance(element, Filter)
-        and element.expression.comparisons
-        and all(comparison.variable in bound for comparison in element.expression.comparisons)
+        and (comparisons := comparisons_of(element.expression))
+        and all(comparison.variable in bound for comparison in comparisons)
     ]
 
 
@@ -174,24 +213,14 @@ def is_connected(where: Group, put: Mapping[int, str]) -> bool:
 
 
 def _variables(item: Triple, put: Mapping[int, str]) -> set[str]:
-    subject, path, object_ = item
-    found = set[str]()
-    for node in (subject, object_, path.predicate if isinstance(path, Link) else subject):
-        if isinstance(node, str):
-            found.add(node)
-        elif isinstance(node, Quoted):
-            found |= node.variables
-        elif node.start in put:
-            found.add(put[node.start])
-    return found
+    subject, _, object_ = item
+    constants = [node for node in (subject, object_) if isinstance(node, Constant)]
+    return variables_of(item) | {put[constant.start] for constant in constants if constant.start in put}
 
 
 def _is_type(path: Path) -> bool:
     """Whether it is `a`.  Classes stay: queries for other classes are others, and most subjects have one."""
-    match path:
-        case Link(Constant(text, slot=None)):  # other names in full have a slot (`names`)
-            return text == f"<{RDF_TYPE}>" or text.endswith(":type")
-    return False
+    return isinstance(path, Link) and isinstance(path.predicate, Constant) and path.predicate.text == RDF_TYPE
 
 
 def constant_items(select: Select) -> list[Item]:
@@ -199,13 +228,7 @@ def constant_items(select: Select) -> list[Item]:
     used = set[str]()
     for expression in [*(item.expression for item in select.items if item.expression), *select.having]:
         used |= expression.variables
-    return [
-        item
-        for item in select.items
-        if item.expression is not None
-        and isinstance(item.expression.only, Constant)
-        and item.variable not in used
-    ]
+    return [item for item in select.items if isinstance(item.expression, Term) and item.variable not in used]
 
 
 def fresh(number: int, taken: Iterable[str]) -> tuple[str, ...]:

@@ -7,23 +7,25 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
-from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.errors import QueryTooComplex, SparqlSyntaxError
+from triplewire.broker.sparql.parser import parse_query
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.shapes import Shape
+from triplewire.broker.sparql.tree import Feature, Filter, InGraph, Link, Term, Triples, TripleTerm
 
 from . import rewriting
 from .algebra import Reader
+from .occurrence import NotUnderstood
 from .outwards import way
-from .parser import Parser
-from .syntax import Filter, InGraph, Link, NotUnderstood, Quoted, Triples
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from triplewire.broker.sparql.lexer import Shape
+    from triplewire.broker.sparql.tree import Constant, Element, Group, Node, Path, Select
 
     from .algebra import Context, Found, Pattern
     from .outwards import Way
-    from .rewriting import Aggregate, Text
-    from .syntax import Comparison, Constant, Element, Group, Node, Path, Select
+    from .rewriting import Aggregate, Comparison, Text
 
 # What one triple pattern alone names may be a value that many have.
 _LEAF = 10
@@ -46,7 +48,10 @@ class Template:
 
     text: str
     holes: tuple[tuple[int, int, int], ...]
-    prologue: str
+    base_iri: str | None
+    features: frozenset[Feature]
+    variable_names: tuple[str, ...]  # all of the text
+    template_names: tuple[str, ...] | None  # those of the template, if CONSTRUCT has one of its own
     select: Select
     found: Found
     columns: tuple[str, ...]
@@ -60,7 +65,7 @@ class Template:
     @property
     def aggregates(self) -> tuple[Aggregate, ...] | None:
         """See `rewriting.aggregates`; lifted variables are group keys that the columns of a case do not show."""
-        return rewriting.aggregates(self.select, self.text)
+        return rewriting.aggregates(self.select)
 
     @property
     def triples(self) -> list[tuple[Node, Path, Node]] | None:
@@ -77,9 +82,7 @@ class Template:
 
     def asking(self, names: tuple[str, ...]) -> Text:
         """The shape as a SELECT with more columns."""
-        shown = self.visible
-        if self.select.template is not None:
-            shown = tuple(self.select.template)
+        shown = self.visible if self.template_names is None else self.template_names
         have = {"SELECT": self.columns, "CONSTRUCT": shown}.get(self.select.form, ())
         new = tuple(name for name in names if name not in have)
         return rewriting.cut(self.text, self.holes, rewriting.asking(self.select, new, shown))
@@ -96,27 +99,26 @@ class Template:
 
 
 @lru_cache(maxsize=1024)
-def template(shape: Shape, prefixes: tuple[str, ...]) -> Template | str:
+def template(shape: Shape, defaults: Prologue) -> Template | str:
     """What is known of the shape; words where it is not understood."""
     try:
-        return _template(shape, prefixes)
+        return _template(shape, defaults)
+    except SparqlSyntaxError as error:
+        return f"not understood: {error.reason}"
     except NotUnderstood as reason:
         return f"not understood: {reason}"
-    except RecursionError:
+    except (RecursionError, QueryTooComplex):
         return "not understood: it is nested too deep"
-    except (ValueError, LookupError, AssertionError) as error:  # a text that is no SPARQL
-        return f"not understood: {error}"
 
 
-def _template(shape: Shape, prefixes: tuple[str, ...]) -> Template:
-    examples = shape.examples()
-    text = shape.filled(examples)
-    holes = tuple(_holes(shape, examples))
-    parser = Parser(text, prefixes, {start: number for start, _, number in holes})
-    prologue = parser.prologue()
-    select = parser.query()
+def _template(shape: Shape, defaults: Prologue) -> Template:
+    parsed = parse_query(shape.example(), defaults, shape.slots())
+    if parsed.features & {Feature.LATERAL, Feature.REIFIER}:
+        raise NotUnderstood("LATERAL" if Feature.LATERAL in parsed.features else "a reifier or an annotation")
+    select = parsed.root
     found = Reader().query(select)
-    visible = _ordered(text, select, found.visible)
+    visible = tuple(name for name in parsed.variable_names(select.head[1]) if name in found.visible)
+    has_template = select.template is not None and not select.is_construct_where
     columns = rewriting.columns(select, visible)
     allowed = _allowed(select, found, columns)
     if found.varying:
@@ -131,9 +133,12 @@ def _template(shape: Shape, prefixes: tuple[str, ...]) -> Template:
     contexts = dict.fromkeys(pattern.context for pattern in found.patterns)
     contexts.update(dict.fromkeys(tie.context for one in ways if one is not None for tie in one.ties))
     return Template(
-        text,
-        holes,
-        prologue,
+        parsed.text,
+        tuple(shape.holes()),
+        parsed.prologue.base_iri,
+        frozenset(parsed.features),
+        tuple(parsed.variable_names()),
+        tuple(parsed.variable_names(*select.head)) if has_template else None,
         select,
         found,
         columns,
@@ -147,12 +152,12 @@ def _template(shape: Shape, prefixes: tuple[str, ...]) -> Template:
 
 
 @lru_cache(maxsize=1024)
-def lifting(shape: Shape, prefixes: tuple[str, ...], alike: tuple[int, ...]) -> Lifting | None:
+def lifting(shape: Shape, defaults: Prologue, alike: tuple[int, ...]) -> Lifting | None:
     """The shape's lifting, where there is one; `alike` tells of each liftable constant the first that is equal to it.
 
     What is named twice stays one: two variables in its place would be a product.
     """
-    of = template(shape, prefixes)
+    of = template(shape, defaults)
     assert isinstance(of, Template), "it was understood"
     select, found = of.select, of.found
     if select.form not in {"SELECT", "ASK"} or found.reasons or found.volatile:
@@ -162,15 +167,13 @@ def lifting(shape: Shape, prefixes: tuple[str, ...], alike: tuple[int, ...]) -> 
     if not (constants or filters) or any(pattern.closure for pattern in found.patterns):
         return None
     firsts = list(dict.fromkeys(alike))
-    fresh = rewriting.fresh(
-        len(firsts), (token.text[1:] for token in tokens(of.text) if token.kind == "variable")
-    )
+    fresh = rewriting.fresh(len(firsts), of.variable_names)
     put = {constants[number].start: fresh[firsts.index(first)] for number, first in enumerate(alike)}
     if not rewriting.is_connected(select.where, put):
         return None
     dropped = rewriting.constant_items(select) if select.form == "SELECT" else []
     changes = [(constant.start, constant.end, f" ?{put[constant.start]} ") for constant in constants]
-    comparisons = [comparison for one in filters for comparison in one.expression.comparisons]
+    comparisons = [comparison for one in filters for comparison in rewriting.comparisons_of(one.expression)]
     compared = tuple(dict.fromkeys(comparison.variable for comparison in comparisons))
     changes += [(one.start, one.end, " . " if one.after_triples else " ") for one in filters]
     have = of.columns if select.form == "SELECT" else ()
@@ -179,7 +182,7 @@ def lifting(shape: Shape, prefixes: tuple[str, ...], alike: tuple[int, ...]) -> 
     if select.grouped:
         more = "".join(f" ?{name}" for name in fresh)
         changes.append((select.group_end, select.group_end, f"{more} "))
-    same = {item.variable: item.expression.only for item in dropped if item.expression}
+    same = {item.variable: item.expression.constant for item in dropped if isinstance(item.expression, Term)}
     columns = tuple(same.get(name) or name for name in have)
     return Lifting(
         rewriting.cut(of.text, of.holes, changes),
@@ -219,21 +222,9 @@ def _without_filters(group: Group) -> list[Element]:
 
 
 def _is_plain(subject: Node, path: Path, object_: Node) -> bool:
-    return isinstance(path, Link) and not isinstance(subject, Quoted) and not isinstance(object_, Quoted)
-
-
-def _holes(shape: Shape, examples: list[str]) -> Iterator[tuple[int, int, int]]:
-    place = len(shape.declarations)
-    for number, (between, example) in enumerate(zip(shape.between.split("\0"), examples, strict=False)):
-        place += len(between)
-        yield place, place + len(example), number
-        place += len(example)
-
-
-def _ordered(text: str, select: Select, visible: set[str]) -> tuple[str, ...]:
-    """The variables that `*` stands for, as they appear."""
-    names = (token.text[1:] for token in tokens(text, select.head[1]) if token.kind == "variable")
-    return tuple(dict.fromkeys(name for name in names if name in visible))
+    return (
+        isinstance(path, Link) and not isinstance(subject, TripleTerm) and not isinstance(object_, TripleTerm)
+    )
 
 
 def _allowed(select: Select, found: Found, columns: tuple[str, ...]) -> set[str]:

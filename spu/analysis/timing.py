@@ -2,27 +2,27 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
 from pyoxigraph import Variable
 
-from .clock import clock_of
-from .syntax import (
+from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.tree import (
     Alternative,
     Bind,
+    Call,
     Closure,
     Filter,
     InGraph,
     Inverse,
     Minus,
     Optional,
-    Quoted,
     Sequence,
     Service,
     SubSelect,
     Triples,
+    TripleTerm,
     Union,
     Values,
 )
@@ -31,14 +31,11 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator
 
     from triplewire.broker.model import Term
+    from triplewire.broker.sparql.tree import Expression, Group, Path, Select
 
-    from .clock import Period
+    from .clock import Clock, Period, Turning
     from .occurrence import Occurrence
-    from .syntax import Expression, Group, Path, Select
     from .template import Template
-
-
-_CHOICE = re.compile(r"\(\s*(?:MAX|MIN|SAMPLE)\s*\(\s*[?$](\w+)\s*\)\s*AS\s", re.IGNORECASE)
 
 
 class Provenance:
@@ -47,8 +44,7 @@ class Provenance:
     Names that stand for several things are taken together.
     """
 
-    def __init__(self, select: Select, text: str) -> None:
-        self._text = text
+    def __init__(self, select: Select) -> None:
         self._from: dict[str, set[str]] = {}  # what one variable has from others
         self._elsewhere: set[str] = set()
         self._select(select)
@@ -71,14 +67,14 @@ class Provenance:
             self._expression(expression)
         for item in select.named:
             if item.expression is not None:
-                chosen = _CHOICE.match(self._text, item.start)
-                self._assign(item.variable, chosen[1] if chosen is not None else item.expression.only)
+                self._assign(item.variable, item.expression)
 
-    def _assign(self, variable: str, value: object) -> None:
-        if isinstance(value, str):
-            self._from.setdefault(variable, set()).add(value)
-        else:
-            self._elsewhere.add(variable)
+    def _assign(self, variable: str, expression: Expression) -> None:
+        match expression:
+            case tree.Variable(source) | Call("MAX" | "MIN" | "SAMPLE", [tree.Variable(source)]):
+                self._from.setdefault(variable, set()).add(source)
+            case _:
+                self._elsewhere.add(variable)
 
     def _expression(self, expression: Expression) -> None:
         for group in expression.groups:
@@ -94,7 +90,7 @@ class Provenance:
                     self._expression(expression)
                 case Bind(expression, variable):
                     self._expression(expression)
-                    self._assign(variable, expression.only)
+                    self._assign(variable, expression)
                 case Optional(inner) | Minus(inner) | InGraph(_, inner):
                     self._group(inner)
                 case Union(groups):
@@ -109,7 +105,7 @@ class Provenance:
 def _odd(subject: object, path: Path, object_: object) -> Iterator[str]:
     """The variables that can have other values here than objects of quads that a pattern meets."""
     for end in (subject, object_):
-        if isinstance(end, Quoted):
+        if isinstance(end, TripleTerm):
             yield from end.variables
         elif isinstance(end, str) and _repeats(path):
             yield end
@@ -144,6 +140,7 @@ class Timing:
     foreseen: bool = True
     # The time is also asked for outside of the WHERE: groups can change whose solutions stay
     outside: bool = False
+    turnings: frozenset[Turning] = frozenset()  # the comparisons, by the variables that the query names
 
     @property
     def is_by_times(self) -> bool:
@@ -151,12 +148,9 @@ class Timing:
         return self.foreseen and not self.periods
 
 
-def timing(sparql: str, known: Template | None, occurrences: Iterable[Occurrence]) -> Timing | None:
-    """None where the answer does not depend on the time; `known` is None where the query is not understood."""
-    clock = clock_of(sparql)
-    if clock is None:
-        return None
-    provenance = None if known is None else Provenance(known.select, known.text)
+def timing(clock: Clock, known: Template | None, occurrences: Iterable[Occurrence]) -> Timing:
+    """Find the stored times that a query's uses of NOW() depend on. `known` is None if the query is not understood."""
+    provenance = None if known is None else Provenance(known.select)
     names: set[str] = set()
     foreseen = clock.foreseen
     for turning in clock.turnings:
@@ -165,8 +159,8 @@ def timing(sparql: str, known: Template | None, occurrences: Iterable[Occurrence
         names |= found or frozenset()
     sources = sources_of(names, occurrences)
     later = frozenset(turning.after for turning in clock.turnings) if sources else frozenset[int]()
-    outside = known is None or "NOW" in known.select.words
-    return Timing(frozenset(names), sources, later, clock.periods, foreseen, outside)
+    outside = known is None or "NOW" in known.select.functions
+    return Timing(frozenset(names), sources, later, clock.periods, foreseen, outside, clock.turnings)
 
 
 def sources_of(names: Collection[str], occurrences: Iterable[Occurrence]) -> tuple[Source, ...]:

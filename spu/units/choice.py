@@ -87,7 +87,7 @@ def chosen(analysis: Analysis, analyse: Analyse, most_rows: int) -> Choice | Non
 
 
 def _sliced(analysis: Analysis, analyse: Analyse, most_rows: int) -> Choice | None:
-    parts = without_slice(analysis.query.sparql)
+    parts = without_slice(analysis.parse())
     if parts is None:
         return None
     text, part = parts
@@ -170,5 +170,5 @@ def _is_mostly_keyed(analysis: Analysis) -> bool:
         and not analysis.wellness
         and any(one.columns for one in analysis.occurrences)
         and not any(one.closure and one.is_any for one in analysis.occurrences)
-        and "<<" not in analysis.query.sparql
+        and not analysis.features
     )

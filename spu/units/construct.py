@@ -18,18 +18,19 @@ from typing import TYPE_CHECKING
 from pyoxigraph import BlankNode, NamedNode, Triple
 
 from triplewire.broker.errors import RequestError
-from triplewire.broker.model import Bindings, Query
-from triplewire.broker.sparql.lexer import splice, tokens
+from triplewire.broker.model import Bindings, Query, QueryForm
+from triplewire.broker.sparql import placeholders
+from triplewire.broker.sparql.lexer import splice
+from triplewire.broker.sparql.parser import Rewriter, parse_query
+from triplewire.broker.sparql.texts import query_form
+from triplewire.broker.sparql.tree import variables_in_scope
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from triplewire.broker.model import Dataset, Row, Term
-    from triplewire.broker.sparql.lexer import Token
 
-_MARK = "urn:x-triplewire:variable:"
 TRIPLE_VARS = ("subject", "predicate", "object")
-_MAKERS = frozenset({"[", "(", "<<", "{|", "~"})  # each makes a blank node, or can
 
 
 class Template:
@@ -59,26 +60,25 @@ class Template:
 
 def taken_apart(query: Query) -> tuple[Query, Template] | None:
     """A CONSTRUCT query as the query for its solutions, and its template; None where it can't be read."""
-    found = list(tokens(query.sparql))
-    start = next((place for place, token in enumerate(found) if token.is_word("CONSTRUCT")), len(found))
-    opening = next((place for place in range(start, len(found)) if found[place].text == "{"), len(found))
-    if opening == len(found):
+    if query_form(query.sparql) is not QueryForm.CONSTRUCT:
         return None
-    closing = _closing(found, opening)
-    inner = found[opening + 1 : closing]
-    used = {token.text[1:]: None for token in inner if token.kind == "variable"}
-    names = " ".join(f"?{name}" for name in used) or f"(1 AS ?{_unused(found)})"
-    # CONSTRUCT WHERE { .. } has its template in its pattern, which stays
-    end = found[closing].end if opening == start + 1 else found[start].end
-    select = splice(query.sparql, [(found[start].start, end, f"SELECT {names}")])
-    marks = [
-        (token.start, token.end, f"<{_MARK}{token.text[1:]}>") for token in inner if token.kind == "variable"
-    ]
-    body = splice(query.sparql[: found[closing].start], marks)[found[opening].start :]
-    template = f"{query.sparql[: found[start].start]}CONSTRUCT {body}\n}} WHERE {{}}"
-    has_blanks = any(token.kind == "bnode" or token.text in _MAKERS for token in inner)
-    solutions = replace(query, sparql=select)
-    return solutions, Template(Query(template), tuple(used), has_blanks=has_blanks)
+    try:
+        parsed = parse_query(query.sparql)
+    except RequestError:
+        return None
+    select, block = parsed.root, parsed.root.template
+    assert block is not None, "it is a CONSTRUCT"
+    names = parsed.variable_names(block.start, block.end)
+    columns = " ".join(f"?{name}" for name in names) or f"(1 AS ?{next(parsed.unused_names('solution'))})"
+    solutions = splice(query.sparql, [(*select.head, f" SELECT {columns} ")])
+    rewriter = Rewriter(parsed)
+    for token in parsed.variables:
+        rewriter.replace(token.start, token.end, placeholders.for_variable(token.text[1:]))
+    template = (
+        f"{query.sparql[: select.head[0]]}CONSTRUCT {rewriter.spelling(block.start, block.end)} WHERE {{}}"
+    )
+    has_blanks = any(name.startswith("_:") for name in variables_in_scope(block))
+    return replace(query, sparql=solutions), Template(Query(template), tuple(names), has_blanks=has_blanks)
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,8 +131,8 @@ def _numbered(template: tuple[Row, ...]) -> tuple[Row, ...]:
 
 
 def _value(place: Term | None, values: Mapping[str, Term | None], seed: str) -> Term | None:
-    if isinstance(place, NamedNode) and place.value.startswith(_MARK):
-        return values.get(place.value.removeprefix(_MARK))
+    if isinstance(place, NamedNode) and place.value.startswith(placeholders.VARIABLE):
+        return values.get(place.value.removeprefix(placeholders.VARIABLE))
     if isinstance(place, BlankNode):
         digest = hashlib.blake2b(f"{place.value} {seed}".encode(), digest_size=16)
         return BlankNode(f"c{digest.hexdigest()}")
@@ -149,21 +149,4 @@ def _is_triple(terms: Row) -> bool:
         isinstance(subject, NamedNode | BlankNode)
         and isinstance(predicate, NamedNode)
         and object_ is not None
-    )
-
-
-def _closing(found: list[Token], place: int) -> int:
-    """The brace that closes the one at `place`; where there is none, the last token."""
-    depth = 0
-    for end in range(place, len(found)):
-        depth += {"{": 1, "}": -1}.get(found[end].text, 0)
-        if depth == 0:
-            return end
-    return len(found) - 1
-
-
-def _unused(found: list[Token]) -> str:
-    taken = {token.text[1:] for token in found if token.kind == "variable"}
-    return next(
-        name for name in (f"solution{number}" for number in range(len(found) + 1)) if name not in taken
     )

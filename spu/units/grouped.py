@@ -17,6 +17,8 @@ from pyoxigraph import Variable
 
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Bindings, BindingsDelta, QueryForm
+from triplewire.broker.sparql.long_texts import mentions
+from triplewire.broker.sparql.parser import parse_query
 
 from .best import Unknown
 from .keyed import Costs
@@ -46,7 +48,7 @@ class _Asked(NamedTuple):
 
     whole: Query
     query: Query
-    place: int | None
+    as_values: bool
 
 
 class Loaded(NamedTuple):
@@ -75,13 +77,13 @@ class GroupedSpu(ShapedSpu):
         self._given = tuple(key for key in self._keys if general.may_be_given([key]))
         given = (*self._lifted, *self._given)
         rows = general.asking(keys)
-        self._rows = _Asked(general.ordered(rows), *general.restricted(rows, given))
+        self._rows = _Asked(rows, *general.restricted(rows, given))
         self._measured = self._rows
         if self._measures is not None:
             names = [key.value for key in keys]
             by = f"GROUP BY {' '.join(map(str, keys))}" if names else ""
             measured = general.regrouped(self._measures.columns(names), by)
-            self._measured = _Asked(general.ordered(measured), *general.restricted(measured, given))
+            self._measured = _Asked(measured, *general.restricted(measured, given))
             self._own = len(names) + len(self._measures.aggregates)  # columns before the measures
         self._kept: dict[Case, dict[Key, Group]] = {}
         # Of cases that are wanted, and about to be loaded.
@@ -101,7 +103,8 @@ class GroupedSpu(ShapedSpu):
         except RequestError:
             dataset.evaluate(query)  # what is wrong is told of the sender's own text
             raise
-        return Loaded(groups, dataset.evaluate(query) if "ORDER" in query.sparql.upper() else None)
+        is_ordered = mentions(query.sparql, "ORDER") and parse_query(query.sparql).root.order
+        return Loaded(groups, dataset.evaluate(query) if is_ordered else None)
 
     def take(self, case: Case, loaded: Loaded, dataset: Dataset) -> Bindings:
         """See `ShapedSpu`."""
@@ -233,7 +236,7 @@ class GroupedSpu(ShapedSpu):
         constants = dict(zip(self._lifted, case.constants, strict=True))
         known = [{**constants, **keys} for keys in given]
         if known[0]:
-            answer = dataset.evaluate(asked.query, known, asked.place)  # type: ignore[arg-type]  # certain, so bound
+            answer = dataset.evaluate(asked.query, known, asked.as_values)  # type: ignore[arg-type]  # certain, so bound
         else:
             answer = dataset.evaluate(asked.whole)
         places = {name: place for place, name in enumerate(answer.vars)}

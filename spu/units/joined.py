@@ -22,6 +22,7 @@ from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.errors import OverBudget, RequestTooLarge
 from triplewire.broker.model import new_bag
+from triplewire.broker.sparql.join_order import Position, pattern_score
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -40,9 +41,6 @@ if TYPE_CHECKING:
     # Changed quads by their subjects: predicate, object, and what they can be put into.
     Changed: TypeAlias = dict[Subject, list[tuple[Term, Term, list["_Start"]]]]
 
-# How much a known place narrows a look-up: subjects have few quads, predicates many.  What a variable stands for is met
-# by few; an object that the pattern itself names may be a class, which all things have.
-_SUBJECT, _OBJECT, _NAMED, _PREDICATE = 8, 4, 3, 2
 # A subject's quads are read all at once, where there are no more, and several patterns are about it.
 _MUCH = 32
 _AT_ONCE = 1024  # changed quads, where those of a subject need not be together
@@ -510,9 +508,8 @@ def _unknown(
 
 
 def _narrowing(pattern: Pattern, known: set[int]) -> int:
-    subject, predicate, object_ = pattern
-    found = _SUBJECT if subject.slot < 0 or subject.slot in known else 0
-    found += _PREDICATE if predicate.slot < 0 or predicate.slot in known else 0
-    if object_.slot < 0:
-        return found + _NAMED
-    return found + _OBJECT if object_.slot in known else found
+    subject, predicate, object_ = [
+        Position.CONSTANT if place.slot < 0 else Position.BOUND if place.slot in known else Position.FREE
+        for place in pattern
+    ]
+    return pattern_score(subject, predicate, object_)

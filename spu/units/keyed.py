@@ -37,7 +37,7 @@ class KeyedRows:
         keys = dict.fromkeys(key for one in analysis.occurrences for key in one.columns)
         self._analysis = analysis
         asked = analysis.asking(tuple(keys))
-        self._whole = analysis.ordered(asked)
+        self._whole = asked
         self._restricted = lru_cache(maxsize=None)(partial(analysis.restricted, asked))  # by what is given
         first = analysis.occurrences[0].subject if analysis.occurrences else None
         is_one = all(one.subject == first and first in one.keys for one in analysis.occurrences)
@@ -99,8 +99,8 @@ class KeyedRows:
         # A row that agrees with several keys counts once; keys over the same variables have no row in common.
         done: list[tuple[tuple[int, ...], set[tuple[Term, ...]]]] = []
         for names, given in alike.items():
-            query, place = self._restricted(names)
-            answer = dataset.evaluate(query, given, place)
+            query, as_values = self._restricted(names)
+            answer = dataset.evaluate(query, given, as_values)
             self.places = {name: place for place, name in enumerate(answer.vars)}
             for row in answer.rows:
                 if not any(tuple([row[place] for place in places]) in terms for places, terms in done):

@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from pyoxigraph import Literal
 
 from triplewire.broker.model import Bindings, BindingsDelta, QueryForm
-from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.parser import Parsed
+from triplewire.broker.sparql.tree import Select, SortKey, Variable
 
 from .best import KEPT, Best, Unknown, kind_of
 from .shaped import ShapedSpu, picker
@@ -35,23 +36,21 @@ class Slice(NamedTuple):
     limit: int
 
 
-def without_slice(sparql: str) -> tuple[str, Slice] | None:
-    """The query without its slice, and that; None where it orders by more, or by nothing."""
-    found = list(tokens(sparql))
-    closing = max((place for place, token in enumerate(found) if token.text == "}"), default=-1)
-    if closing < 0:
+def without_slice(parsed: Parsed[Select]) -> tuple[str, Slice] | None:
+    """Split a query into its text without modifiers and its slice, if it has only ORDER BY one variable and LIMIT."""
+    select = parsed.root
+    if (
+        select.limit is None
+        or select.offset is not None
+        or select.grouped
+        or select.having
+        or select.values_after
+    ):
         return None
-    match [token.text.upper() for token in found[closing + 1 :]]:
-        case ["ORDER", "BY", "DESC", "(", name, ")", "LIMIT", limit]:
-            greatest = True
-        case ["ORDER", "BY", "ASC", "(", name, ")", "LIMIT", limit] | ["ORDER", "BY", name, "LIMIT", limit]:
-            greatest = False
-        case _:
-            return None
-    variable = next((token.text[1:] for token in found[closing + 1 :] if token.kind == "variable"), None)
-    if variable is None or name[1:] != variable.upper() or not limit.isdecimal():
-        return None
-    return sparql[: found[closing].end], Slice(variable, greatest, int(limit))
+    match select.order:
+        case [SortKey(Variable(name), descending)]:
+            return parsed.text[: select.where_end], Slice(name, descending, int(select.limit.text))
+    return None
 
 
 class Loaded(NamedTuple):
@@ -73,9 +72,9 @@ class SlicedSpu(ShapedSpu):
         self._slice = part
         order = f"{'DESC' if part.greatest else 'ASC'}(?{part.variable})"
         best = f"{rows.query.sparql} ORDER BY {order} LIMIT {part.limit + KEPT}"
-        self._asked = rows.ordered(replace(rows.query, sparql=best))
+        self._asked = replace(rows.query, sparql=best)
         kind = kind_of(part.variable)
-        self._kinds = rows.ordered(rows.regrouped(f"(MIN({kind}) AS ?least) (MAX({kind}) AS ?greatest)"))
+        self._kinds = rows.regrouped(f"(MIN({kind}) AS ?least) (MAX({kind}) AS ?greatest)")
         self._answer: Bindings | None = None
         self._best: Best[Row] | None = None
         self._missed: Counter[Row] = Counter()

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING
 
 from pyoxigraph import Literal, QuerySolutions, Store
 
-from triplewire.broker.sparql.now import as_of
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.translation import translate_query
 from triplewire.spu.moments import exactly
 from triplewire.spu.numbers import OPERATORS
 
@@ -90,7 +91,7 @@ def _asked(terms: list[Term], condition: Compared, now: int) -> set[Term | None]
     """What Oxigraph says of them; by their numbers, as it writes some in another way."""
     name = condition.variable
     values = " ".join(f"({number} {term})" for number, term in enumerate(terms))
-    text = f"SELECT ?_{name} {{ VALUES (?_{name} ?{name}) {{ {values} }} FILTER({condition.text}) }}"
-    answer = _EMPTY.query(as_of(text, now))
+    query = translate_query(f"SELECT ?_{name} {{ FILTER({condition.text}) }}", Prologue.shared())
+    answer = _EMPTY.query(query.text(now, f"VALUES (?_{name} ?{name}) {{ {values} }}"))
     assert isinstance(answer, QuerySolutions), "it is a SELECT"
     return {terms[int(number.value)] for (number,) in answer}

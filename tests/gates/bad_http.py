@@ -60,12 +60,12 @@ QUERIES = [
     ("unclosed string", "SELECT * { ?s ?p 'x }", PARSING),
     ("unclosed IRI", "SELECT * { ?s <http://ex/p ?o }", PARSING),
     ("space in an IRI", "SELECT * { <http://e x/> ?p ?o }", PARSING),
-    ("unknown prefix", "SELECT * { ?s nope:p ?o }", "Prefix not found"),
+    ("unknown prefix", "SELECT * { ?s nope:p ?o }", "nope: is not declared"),
     ("bad escape", r"SELECT * { ?s ?p '\q' }", PARSING),
     ("escaped surrogate", r"SELECT * { ?s ?p '\uD800' }", "Parsing failed"),
     ("two queries", "ASK {} ASK {}", PARSING),
     ("negative limit", "SELECT * { ?s ?p ?o } LIMIT -1", PARSING),
-    ("endless limit", "SELECT * { ?s ?p ?o } LIMIT 99999999999999999999999999", PARSING),
+    ("endless limit", "SELECT * { ?s ?p ?o } LIMIT 99999999999999999999999999", "limit"),
     ("ungrouped variable", "SELECT ?s (COUNT(*) AS ?n) { ?s ?p ?o } GROUP BY ?p", "Parsing failed"),
     ("name given twice", "SELECT (1 AS ?x) (2 AS ?x) {}", "Parsing failed"),
     ("bound already", "SELECT * { ?s ?p ?o BIND(1 AS ?o) }", "Parsing failed"),
@@ -85,7 +85,7 @@ QUERIES = [
 ]
 UPDATES = [
     ("one word", "INSERT", PARSING),
-    ("a query", "SELECT * { ?s ?p ?o }", "an update is expected here"),
+    ("a query", "SELECT * { ?s ?p ?o }", "this is a query"),
     ("variable in data", "INSERT DATA { ?s ?p ?o }", PARSING),
     ("literal subject", "INSERT DATA { 'x' <p> <o> }", PARSING),
     ("blank node to delete", "DELETE DATA { _:b <p> <o> }", "Parsing failed"),

@@ -110,7 +110,7 @@ CASES = [
     query("empty", "", "Parsing failed"),
     query("one word", "SELECT", "line 1, column"),
     query("unclosed", "SELECT * { ?s ?p ?o", "line 1, column"),
-    query("unknown prefix", "SELECT * { ?s nope:p ?o }", "Prefix not found"),
+    query("unknown prefix", "SELECT * { ?s nope:p ?o }", "nope: is not declared"),
     query("nul", "ASK {}\0", "Parsing failed"),
     query("an update", "INSERT DATA { <s> <p> 1 }", "this is an update, where a query is expected"),
     query("SERVICE", "ASK { SERVICE <http://ex/> {} }", "sparql.service_hosts", "unsupported"),

@@ -226,8 +226,8 @@ def test_a_heavy_query_does_not_keep_others_from_being_answered(broker, sparql):
 @pytest.mark.parametrize(
     ("query", "says"),
     [
-        ("SELECT * {\n ?s nope:p ?o }", "Prefix not found"),
-        ("SELECT * {\n\n  FILTER( }", "expected"),
+        ("SELECT * {\n ?s nope:p ?o }", "nope: is not declared"),
+        ("SELECT * {\n\n  FILTER( }", "not closed"),
         ("SELECT\n*", "expected"),
     ],
 )

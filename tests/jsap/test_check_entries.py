@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from support.syntax_errors import key_phrase
 
 from triplewire.broker.sparql.lexer import splice
 from triplewire.jsap.check_entries import entry_problems, source_offset
@@ -15,7 +16,7 @@ NAMESPACES = {**KNOWN_NAMESPACES, "ex": "http://example.org/#"}
 
 def _problems(sparql, bindings=None, *, is_update=False):
     found = entry("E", {"sparql": sparql, "forcedBindings": bindings or {}}, "E")
-    return [str(problem) for problem in entry_problems(found, NAMESPACES, is_update=is_update)]
+    return [key_phrase(str(problem)) for problem in entry_problems(found, NAMESPACES, is_update=is_update)]
 
 
 @pytest.mark.parametrize(
@@ -118,7 +119,7 @@ def test_undeclared_prefixes():
     assert _problems("SELECT *\n{?s exx:p foo:q, exx:r . ?s }") == [
         "error: E.sparql, line 2, column 5: the prefix exx: is not declared; did you mean ex?",
         "error: E.sparql, line 2, column 11: the prefix foo: is not declared",
-        "error: E.sparql, line 2, column 29: not SPARQL near '}'",
+        "error: E.sparql, line 2, column 29: expected",
     ]
     assert _problems("PREFIX foo: <urn:foo> ASK {?s foo:p ex:q, xsd:int}") == []
 
@@ -132,7 +133,7 @@ def test_undeclared_prefixes():
         ("PREFIX a: <b> # c", True, ["error: E.sparql: there is no update in it"]),
         ("...", False, ["error: E.sparql: there is no query in it"]),
         ("INSERT DATA {<a> <b> ?c, ?d}", True, [
-            "error: E.sparql: Variables are not allowed in INSERT DATA: no value for ?c, ?d"]),
+            "error: E.sparql, line 1, column 22: cannot have variables: ?c"]),
     ],
 )  # fmt: skip
 def test_texts_of_the_wrong_kind(sparql, is_update, expected):
@@ -145,7 +146,7 @@ def test_places_are_those_of_the_source():
     bindings = {"v": {"type": "uri", "value": "http://example.org/a/long/one"}, "n": {"type": "bnode"}}
     assert _problems("SELECT ?v {?v ex:p ?o\n. ?v ex:q}", bindings) == [
         "warning: E.forcedBindings.n: ?n does not occur in the text",
-        "error: E.sparql, line 2, column 10: not SPARQL near '}'",
+        "error: E.sparql, line 2, column 10: expected",
     ]
     assert _problems("SELECT * {?s ex:p ?o FILTER(sameTerm(?n, ?o))}", {"n": {"type": "bnode"}}) == [
         "error: E.forcedBindings.n: SPARQL can't name a blank node: _:sample would match any term; give the node an "

@@ -6,6 +6,7 @@ import pytest
 from pyoxigraph import Store
 
 from triplewire.broker.errors import ProfileError
+from triplewire.broker.sparql.prologue import end_of_declarations
 from triplewire.broker.sparql.texts import first_word
 from triplewire.jsap import prologue
 
@@ -67,14 +68,14 @@ def test_a_prefix_declared_between_operations_is_declared_too_late_for_the_first
         ("ASK {}", 0, "ASK"),
         ("PREFIX a: <urn:a> ask {}", 17, "ASK"),
         ("BASE <urn:a>\n#c\nPREFIX : <b>\ninsert data {}", 28, "INSERT"),
-        ("PREFIX", 6, ""),
+        ("PREFIX", 0, "PREFIX"),
         ("{", 0, ""),
         ("", 0, ""),
     ],
 )
 def test_where_the_prologue_ends(text, end, word):
     """After the last declaration; then comes the first word."""
-    assert prologue.end(text) == end
+    assert end_of_declarations(text) == end
     assert first_word(text) == word
 
 

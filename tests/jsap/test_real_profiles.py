@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from support.requirements import JSAP_DATA
+from support.syntax_errors import key_phrase
 
 from triplewire.jsap import Profile, check
 from triplewire.jsap.check_entries import query_fault, sample_values, update_fault
@@ -13,12 +14,12 @@ FILES = sorted(path.relative_to(JSAP_DATA).as_posix() for path in JSAP_DATA.rglo
 pytestmark = pytest.mark.needs_data("jsap")
 
 WRONG = {
-    "error: updates.WRONG.sparql, line 1, column 39: not SPARQL near '}} WHERE {GRAPH <http://sepate'",
-    "error: queries.WRONG.sparql, line 1, column 45: not SPARQL near '\"ვაიმეე\"}}'",
+    "error: updates.WRONG.sparql, line 1, column 39: expected",
+    "error: queries.WRONG.sparql, line 1, column 45: expected",
 }
 INCLUDED_WRONG = {
-    "error: updates.WRONG.sparql, line 1, column 38: not SPARQL near '} WHERE {?y ?z}'",
-    "error: queries.WRONG.sparql, line 1, column 46: not SPARQL near '\"ვაიმეე\"}}'",
+    "error: updates.WRONG.sparql, line 1, column 38: expected",
+    "error: queries.WRONG.sparql, line 1, column 46: expected",
 }
 NO_HOST = "warning: host: missing; operations can't be sent anywhere"
 
@@ -35,9 +36,11 @@ def _wrong_case(*places):
     return {f"warning: {place}.datatype: {meant}" for place in places}
 
 
-def _no_value(**updates):
-    reason = "Variables are not allowed in INSERT DATA: no value for"
-    return {f"error: updates.{name}.sparql: {reason} {names}" for name, names in updates.items()}
+def _no_value(*places):
+    return {
+        f"error: updates.{name}.sparql, line 1, column {column}: cannot have variables: {variable}"
+        for name, column, variable in places
+    }
 
 
 EXPECTED = {
@@ -64,10 +67,10 @@ EXPECTED = {
     },
     "irrigation.jsap": {
         *_no_value(
-            ADD_METEO_LOCATION="?sensorId",
-            SET_BULK_RECORD_COUNT="?count",
-            uploadCriteriaSensorData="?date, ?sensorId",
-            **{"https://tools.vaimee.com/updates#bridge": "?g, ?o, ?p, ?s"},
+            ("ADD_METEO_LOCATION", 410, "?sensorId"),
+            ("SET_BULK_RECORD_COUNT", 78, "?count"),
+            ("uploadCriteriaSensorData", 100, "?sensorId"),
+            ("https://tools.vaimee.com/updates#bridge", 20, "?g"),
         ),
         *_wrong_case(
             "updates.UPDATE_UNIT_SENSOR_TIME.forcedBindings.time",
@@ -105,7 +108,7 @@ def test_all_files_are_known():
 @pytest.mark.parametrize("name", FILES)
 def test_what_is_wrong_is_told(name):
     """Exactly that, and nothing else."""
-    assert {str(problem) for problem in check(JSAP_DATA / name)} == EXPECTED[name]
+    assert {key_phrase(str(problem)) for problem in check(JSAP_DATA / name)} == EXPECTED[name]
 
 
 @pytest.mark.parametrize("name", FILES)

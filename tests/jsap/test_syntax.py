@@ -72,20 +72,20 @@ def test_the_network_is_never_reached(listener):
 @pytest.mark.parametrize(
     ("text", "reason", "line", "column"),
     [
-        ("SELECT * {?s ?p}", "not SPARQL near '}'", 1, 16),
-        ("SELECT *\n{?s ?p ?o\n ?x}", "not SPARQL near '?x}'", 3, 2),
-        ('SELECT * {?s ?p "ვაიმეე" ?x ?y ?z}', "not SPARQL near '?x ?y ?z}'", 1, 26),
-        ("SELECT * {?s a:b ?o}", "Prefix not found near 'a:b ?o}'", 1, 14),
-        ("SELECT * {?s <http://[> ?o}", "IRI parsing failed near '<http://[> ?o}'", 1, 14),
-        ("FOO", "not SPARQL near 'FOO'", 1, 1),
-        ("SELECT * {SERVICE <urn:s> {?s ?p}}", "not SPARQL near '}}'", 1, 33),
-        ("SELECT * {", "not SPARQL at its end", 1, 11),
+        ("SELECT * {?s ?p}", "expected", 1, 16),
+        ("SELECT *\n{?s ?p ?o\n ?x}", "dot is missing", 3, 2),
+        ('SELECT * {?s ?p "ვაიმეე" ?x ?y ?z}', "dot is missing", 1, 26),
+        ("SELECT * {?s a:b ?o}", "a: is not declared", 1, 14),
+        ("SELECT * {?s <http://[> ?o}", "IRI is not valid", 1, 14),
+        ("FOO", "FOO", 1, 1),
+        ("SELECT * {SERVICE <urn:s> {?s ?p}}", "expected", 1, 33),
+        ("SELECT * {", "not closed", 1, 10),
     ],
 )
 def test_where_a_query_is_wrong(text, reason, line, column):
-    """The reason quotes what stands there."""
+    """The fault names the mistake and its position."""
     fault = query_fault(text)
-    assert fault.reason == reason
+    assert reason in fault.reason
     assert place(text, fault.offset) == (line, column)
 
 
@@ -94,7 +94,7 @@ def test_where_a_query_is_wrong(text, reason, line, column):
     [
         ("INSERT DATA {<a> <b>}", 20),
         ("PREFIX a: <urn:a>\nINSERT DATA {a:a <b>}", 38),
-        ("BASE <urn:x> BASE", 17),
+        ("BASE <urn:x> BASE", 13),
         ("BASE <urn:x>\n# comment\nINSERT DATE {}", 30),
         ("INSERT DATA {<a> <b> <c>} ; FOO", 28),
         ("SELECT * {}", 0),
@@ -106,19 +106,18 @@ def test_where_an_update_is_wrong(text, offset):
 
 
 @pytest.mark.parametrize(
-    ("text", "reason"),
+    ("text", "reason", "offset"),
     [
-        ("INSERT DATA {<a> <b> ?c} \n", "Variables are not allowed in INSERT DATA"),
-        ("DELETE DATA {<a> <b> _:c}", "Variables and blank nodes are not allowed in DELETE DATA"),
-        (
-            "INSERT DATA {_:b <p> 1} ; INSERT DATA {_:b <p> 2}",
-            "The blank node _:b cannot be shared by multiple blocks",
-        ),
+        ("INSERT DATA {<a> <b> ?c} \n", "variables", 21),
+        ("DELETE DATA {<a> <b> _:c}", "blank node", 21),
+        ("INSERT DATA {_:b <p> 1} ; INSERT DATA {_:b <p> 2}", "blank node _:b", 39),
     ],
 )
-def test_what_is_wrong_with_the_whole(text, reason):
-    """Then there is no place."""
-    assert update_fault(text) == (reason, None)
+def test_term_that_data_cannot_have(text, reason, offset):
+    """The fault points at the term."""
+    fault = update_fault(text)
+    assert reason in fault.reason
+    assert fault.offset == offset
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from support.equivalence import Disagreement, Judged
 from support.stores import PROLOGUE
 
 from triplewire.broker.model import BindingsDelta, Query, Update
-from triplewire.spu.analysis import algebra
+from triplewire.spu.analysis import algebra, rewriting
 from triplewire.spu.analysis import template as templates
 from triplewire.spu.analysis.analysis import Analysis, Restricted
 from triplewire.spu.analysis.occurrence import Graphs
@@ -144,7 +144,8 @@ def blank_nodes_are_no_keys(monkeypatch):
 
 def columns_are_sorted(monkeypatch):
     """`SELECT *` as Oxigraph has it."""
-    monkeypatch.setattr(templates, "_ordered", lambda _, __, visible: tuple(sorted(visible)))
+    columns = rewriting.columns
+    monkeypatch.setattr(rewriting, "columns", lambda select, visible: columns(select, tuple(sorted(visible))))
 
 
 def each_quad_counts_its_rows(monkeypatch):
@@ -161,8 +162,8 @@ def each_key_counts_its_rows(monkeypatch):
     def wrong(self, dataset):
         bag = Counter()
         for keys in self._keys:
-            query, place = self._restricted(tuple(keys))
-            answer = dataset.evaluate(query, [keys], place)
+            query, as_values = self._restricted(tuple(keys))
+            answer = dataset.evaluate(query, [keys], as_values)
             self.places = {name: place for place, name in enumerate(answer.vars)}
             bag.update(answer.rows)
         return bag

@@ -21,8 +21,9 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import ProtocolError, QueryTooComplex, RequestError
 from triplewire.broker.model import Query
 from triplewire.broker.sparql.guard import check_query, check_update
-from triplewire.broker.sparql.lexer import shape, tokens
-from triplewire.broker.sparql.prologues import with_one_prologue
+from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.shapes import shape
 from triplewire.broker.sparql.texts import own_dataset, query_form
 from triplewire.broker.update.operations import OperationReader
 from triplewire.broker.update.possible_changes import CandidateReader
@@ -283,18 +284,18 @@ def check_analysis(text: str) -> None:
     """Nothing that a query says makes its analysis raise; nor anything that is no query, which never gets there."""
     query = Query(text)
     query_form(text)
-    own_dataset(text, BASE, PREFIXES)
+    with suppress(RequestError):
+        own_dataset(text, Prologue.shared(BASE, PREFIXES))
     for analysis in (analyse(query, BASE, PREFIXES), analyse_foreign(query, BASE, PREFIXES)):
         assert analysis.explain_rows()
 
 
 def check_operations(text: str) -> None:
     """An update is read or not; what it could change is known or not."""
-    with_one_prologue(text)
     for reader in (OperationReader(PREFIXES, BASE), CandidateReader(PREFIXES, BASE, graphs_apart=True)):
         try:
             _ = reader.read(text) if isinstance(reader, OperationReader) else reader.update(text)
-        except RequestError:
+        except (RequestError, SyntaxError):  # the store translates Oxigraph's refusal of a term
             continue
 
 

@@ -74,10 +74,10 @@ class Impatient:
         evaluate = self.store.evaluators.evaluate
         here = partial(evaluated, ask=self.store._here)
 
-        def sometimes(question, given, place):
+        def sometimes(question, given, as_values):
             if self.rng.random() < self.impatience:
                 raise OverBudget("the dice say so")
-            return evaluate(question, given, place) if forks else here(question, given, place)
+            return evaluate(question, given, as_values) if forks else here(question, given, as_values)
 
         self.store.evaluators.evaluate = sometimes
 

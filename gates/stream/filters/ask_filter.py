@@ -2,7 +2,7 @@
 
 Nothing can stop a query once Oxigraph has it, so only those are taken of which it is known beforehand what they cost at
 most: groups of triple patterns, OPTIONAL, UNION, MINUS, FILTER with EXISTS and with functions that do not make texts
-longer, and paths without brackets.  Left out is what makes values out of values (BIND, VALUES, sub-SELECT, REPLACE...:
+longer, and paths that repeat single predicates.  Left out is what makes values out of values (BIND, VALUES, sub-SELECT, REPLACE...:
 forty CONCATs of a text with itself fill any memory), and what reaches beyond the item (SERVICE, GRAPH).
 
 What is left tries each pattern with each triple, at most: n triples and k patterns are n**k steps of about 0.3 us each.
@@ -14,30 +14,35 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from pyoxigraph import QueryBoolean, Store
+from pyoxigraph import Store
 
-from triplewire.broker.errors import MalformedRequest
+from triplewire.broker.errors import MalformedRequest, SparqlSyntaxError
+from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.guard import check_query
-from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.parser import parse_query
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.translation import translate_query
+from triplewire.broker.sparql.validation import check_syntax
 
 if TYPE_CHECKING:
     from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.sparql.lexer import Token
 
     from .filters import ParsedItem
 
 MOST_STEPS = 1_000_000
-_WORDS = """
-    A ABS AND ASK BASE BOUND CEIL COALESCE CONTAINS DATATYPE DAY EXISTS FALSE FILTER FLOOR HOURS IF IN ISBLANK ISIRI
-    ISLITERAL ISNUMERIC ISURI LANG LANGMATCHES LCASE MINUS MINUTES MONTH NOT NOW OPTIONAL PREFIX REGEX ROUND SAMETERM
-    SECONDS STR STRAFTER STRBEFORE STRENDS STRLEN STRSTARTS SUBSTR TRUE TZ UCASE UNION WHERE YEAR
+_FUNCTION_NAMES = """
+    ABS BOUND CEIL COALESCE CONTAINS DATATYPE DAY FLOOR HOURS IF IN ISBLANK ISIRI ISLITERAL ISNUMERIC ISURI LANG LANGMATCHES
+    LCASE MINUTES MONTH NOW REGEX ROUND SAMETERM SECONDS STR STRAFTER STRBEFORE STRENDS STRLEN STRSTARTS SUBSTR TZ UCASE YEAR
 """
-_ALLOWED = frozenset(_WORDS.split())
-_OPENERS = frozenset({"(", "{", "["})
-_CLOSERS = frozenset({")", "}", "]"})
-_TRIPLE_TERMS = frozenset({"<<", "<<(", ">>", ")>>", "{|", "|}", "~"})
-_TERMS = frozenset({"variable", "iri", "pname", "bnode", "string", "number"})
-_PATH = frozenset({"/", "|", "*", "+", "?", "^"})
+_ALLOWED_FUNCTIONS = frozenset({*_FUNCTION_NAMES.split(), "NOT IN"})
+_REFUSED_PATTERNS = {
+    tree.Bind: "BIND",
+    tree.InGraph: "GRAPH",
+    tree.Lateral: "LATERAL",
+    tree.Service: "SERVICE",
+    tree.SubSelect: "SELECT",
+    tree.Values: "VALUES",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,57 +70,53 @@ def ask_of(text: str, limits: LimitsConfig) -> Ask:
         RequestError: it is no ASK, has something that is left out here, or is too complex.
     """
     check_query(text, limits)
-    patterns = _Patterns()
-    for token in tokens(text):
-        patterns.take(token)
+    defaults = Prologue.shared()
     try:
-        answer = Store().query(text)
-    except SyntaxError as error:
-        raise MalformedRequest(f"ask is not SPARQL: {error.msg:.300}") from error
+        parsed = parse_query(text, defaults)
+        patterns = _count_patterns(parsed.root, parsed.features)
+        check_syntax(text, defaults, update=False)
+        translated = translate_query(text, defaults).text()
+        Store().query(translated)
+    except SparqlSyntaxError as error:
+        raise MalformedRequest(f"ask is not SPARQL: {error.description}") from error
     except (ValueError, RuntimeError) as error:
         raise MalformedRequest(f"ask can't be evaluated: {error!s:.300}") from error
-    if not isinstance(answer, QueryBoolean):
+    return Ask(translated, max(1, patterns))
+
+
+def _count_patterns(query: tree.Select, features: set[tree.Feature]) -> int:
+    """Count the triple patterns of an ASK, and refuse everything whose cost cannot be bounded."""
+    if query.form != "ASK":
         raise MalformedRequest("ask must be a query of the form ASK")
-    return Ask(text, max(1, patterns.count))
+    if query.is_aggregate or query.order or query.sliced or query.default_graphs or query.named_graphs:
+        raise _not_allowed("a clause other than WHERE")
+    count = 0
+    for node in tree.walk(query):
+        if type(node) in _REFUSED_PATTERNS:
+            raise _not_allowed(_REFUSED_PATTERNS[type(node)])
+        if (
+            isinstance(node, tree.Call)
+            and node.name not in _ALLOWED_FUNCTIONS
+            and not node.name.startswith("<")
+        ):
+            raise _not_allowed(node.name)
+        if isinstance(node, tree.Triples):
+            count += sum(_count_steps(path) for _, path, _ in node.items)
+    if features:
+        raise _not_allowed("a triple term or a reifier")
+    return count
 
 
-class _Patterns:
-    """Counts triple patterns: never less than there are."""
+def _count_steps(path: tree.Path) -> int:
+    match path:
+        case tree.Sequence(parts) | tree.Alternative(parts):
+            return sum(map(_count_steps, parts))
+        case tree.Closure(tree.Link() | tree.Negated() as inner) | tree.Inverse(inner):
+            return 1 + _count_steps(inner)
+        case tree.Closure():
+            raise _not_allowed("repeating a path of several steps")
+    return 1
 
-    def __init__(self) -> None:
-        self.count = 0
-        self._open: list[str] = [""]
-        self._last = ""
-        self._last_kind = ""
 
-    def take(self, token: Token) -> None:
-        """The next token."""
-        text = token.text
-        if token.kind == "word" and (word := text.upper()) not in _ALLOWED:
-            raise MalformedRequest(f"ask: {word:.40} is not allowed here: what it costs could not be bounded")
-        if text in _TRIPLE_TERMS:
-            raise MalformedRequest(f"ask: {text} is not read here")
-        if token.kind in _TERMS or (token.kind == "word" and text.upper() in {"TRUE", "FALSE"}):
-            self._term()
-        elif token.kind == "symbol":
-            self._symbol(text)
-        self._last, self._last_kind = text.upper(), token.kind
-
-    def _term(self) -> None:
-        # Triples after a FILTER or an OPTIONAL need no dot before them
-        self.count += self._open[-1] == "{" and self._last in {"{", ".", "}", ")"}
-
-    def _symbol(self, symbol: str) -> None:
-        top = self._open[-1]
-        if symbol in _OPENERS:
-            if symbol == "(" and top in {"{", "["} and (self._last_kind != "word" or self._last == "A"):
-                raise MalformedRequest("ask: lists, and brackets in paths, are not read here")
-            if symbol == "[":
-                self._term()  # it may be what a triple is about
-                self.count += 1
-            self._open.append(symbol)
-        elif symbol in _CLOSERS:
-            if len(self._open) > 1:
-                self._open.pop()
-        elif (symbol in {";", ","} or symbol in _PATH) and top != "(":
-            self.count += 1
+def _not_allowed(what: str) -> MalformedRequest:
+    return MalformedRequest(f"ask: {what} is not allowed here: what it costs could not be bounded")

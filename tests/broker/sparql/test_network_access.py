@@ -34,6 +34,8 @@ QUERIES = [
     "PREFIX ex: <URL> SELECT * { SERVICE SILENTex:a{ ?s ?p ?o } }",
     "PREFIX : <URL> SELECT * { SERVICE:a{ ?s ?p ?o } }",
     "PREFIX ex: <URL> SELECT * { ?s ?p trueSERVICEex:a{ ?s ?p ?o } }",
+    "PREFIX : <URL> SELECT * { FILTER(1<2)SERVICE:a#>\n{ ?s ?p ?o } }",
+    "PREFIX ex: <URL> SELECT * { ?s ?p true.SERVICEex:a{ ?s ?p ?o } }",
     "BASE <URL> SELECT * { SERVICE <a> { ?s ?p ?o } }",
     "SELECT * { SERVICE ?g { ?s ?p ?o } VALUES ?g { <URL> } }",
 ]

@@ -10,7 +10,9 @@ from support.running import RunningBroker
 from support.sparql import Sparql
 from support.subscriber import Subscriber, values
 
+from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.sorting import by_kind_first, sorts
+from triplewire.broker.sparql.translation import translate_query
 
 NUMBERS = Random(1).sample(range(300), 300)
 MIXED = {
@@ -38,9 +40,10 @@ def test_values_of_one_kind_keep_their_order(order, around):
         f"SELECT ?v {{ VALUES ?v {{ {' '.join(map(str, NUMBERS))} 1.5 2.5e0 <urn:a> }} }} {order}"
     )
     store = pyoxigraph.Store()
-    assert sorts(text)
-    assert by_kind_first(text) != text
-    assert list(store.query(by_kind_first(text))) == list(store.query(text))
+    translated = translate_query(text, Prologue.shared()).text()
+    assert sorts(translated)
+    assert by_kind_first(translated) != translated
+    assert list(store.query(by_kind_first(translated))) == list(store.query(text))
 
 
 @pytest.mark.parametrize("kind", MIXED)

@@ -96,10 +96,10 @@ def test_the_columns_of_select_star(memory):
 @pytest.mark.parametrize(
     ("text", "line", "column"),
     [
-        ("SELECT * { ?s ?p }", 1, 19),
-        ("SELECT ?x\n{ ?s ?p ?o\n  FILTER( }", 3, 12),
-        ("SELECT * {\n ?s nope:p ?o }", 2, 11),
-        ("ASK { ?s ?p ?o ", 1, 16),
+        ("SELECT * { ?s ?p }", 1, 18),
+        ("SELECT ?x\n{ ?s ?p ?o\n  FILTER( }", 3, 9),
+        ("SELECT * {\n ?s nope:p ?o }", 2, 5),
+        ("ASK { ?s ?p ?o ", 1, 5),
     ],
 )
 def test_a_syntax_error_has_its_place(memory, text, line, column):
@@ -142,7 +142,7 @@ def test_a_text_on_the_wrong_path_is_told_so(memory):
     """An update where a query is expected, and the other way round."""
     with pytest.raises(SparqlSyntaxError, match="this is an update, where a query is expected"):
         memory.evaluate(Query("INSERT DATA {}"))
-    with pytest.raises(SparqlSyntaxError, match="an update is expected here"):
+    with pytest.raises(SparqlSyntaxError, match="this is a query"):
         memory.apply(Update("SELECT * {}"))
 
 
@@ -266,14 +266,13 @@ def test_terms_are_given_as_values_where_there_is_a_place_for_them():
     store = embedded()
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1, 'x' . :b :p 1 . _:n :p 1 }}"))
     text = f"{PROLOGUE}SELECT ?s ?o {{ ?s :p ?o }}"
-    place = text.index("{ ?s") + 1
     everything = store.evaluate(Query(text)).rows
     assert len(everything) == 4
     for name, column in (("s", 0), ("o", 1)):
         for term in {row[column] for row in everything}:
             expected = sorted(str(row) for row in everything if row[column] == term)
-            for at in (place, None):
-                found = store.evaluate(Query(text), [{Variable(name): term}], at)
+            for as_values in (True, False):
+                found = store.evaluate(Query(text), [{Variable(name): term}], as_values)
                 assert sorted(map(str, found.rows)) == expected
     asked = []
     query = store.dataset.store.query
@@ -281,7 +280,7 @@ def test_terms_are_given_as_values_where_there_is_a_place_for_them():
         query=lambda text, **options: asked.append((text, options)) or query(text)
     )
     for term in (NamedNode(f"{EX}a"), BlankNode("n")):
-        store.evaluate(Query(text), [{Variable("s"): term}], place)
+        store.evaluate(Query(text), [{Variable("s"): term}], as_values=True)
     assert f"VALUES (?s) {{ (<{EX}a>) }}" in asked[0][0]
     assert "substitutions" not in asked[0][1]
     assert asked[1][1]["substitutions"] == {Variable("s"): BlankNode("n")}

@@ -21,9 +21,7 @@ from support.deltas import EX, examples
 from support.sparql_strategies import PROLOGUE, updates
 
 from triplewire.broker.errors import SparqlSyntaxError
-from triplewire.broker.sparql.lexer import shape, tokens
-from triplewire.broker.sparql.names import in_full
-from triplewire.broker.sparql.prologues import with_one_prologue
+from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.update import operations
 from triplewire.broker.update.operations import (
     All,
@@ -43,8 +41,7 @@ DEFAULT = DefaultGraph()
 
 
 def read(text):
-    found = read_operations(PROLOGUE + text, {}, BASE)
-    return None if found is None else found[1]
+    return read_operations(PROLOGUE + text, {}, BASE)
 
 
 def one(text):
@@ -87,12 +84,12 @@ def test_data(word, insert):
 
 
 def test_a_modification():
-    """Its pattern is text with the braces, its dataset are terms."""
+    """The pattern is text in normal spelling, and the dataset consists of terms."""
     operation = one(
-        "WITH :g DELETE { ?s :p ?o } INSERT { ?s :q ?x } USING :h USING NAMED <n> WHERE { ?s :p ?o # }\n '}' }"
+        "WITH :g DELETE { ?s :p ?o } INSERT { ?s :q ?x } USING :h USING NAMED <n> WHERE { ?s :p ?o # }\n , '}' }"
     )
     assert isinstance(operation, Modify)
-    assert operation.where == "{ ?s :p ?o # }\n '}' }"
+    assert operation.where == f"{{ ?s <{EX}p> ?o , '}}' }}"
     assert operation.variables == ("s", "o", "x")
     assert (operation.with_graph, operation.using, operation.using_named) == (
         G,
@@ -105,21 +102,17 @@ def test_delete_where_is_its_own_template():
     """The pattern and what is deleted are one text."""
     operation = one("DELETE WHERE { ?s :p ?o . GRAPH ?g { ?o ?q 1 } }")
     assert operation.insert is None
-    assert operation.where == "{ ?s :p ?o . GRAPH ?g { ?o ?q 1 } }"
+    assert operation.where == f"{{ ?s <{EX}p> ?o . GRAPH ?g {{ ?o ?q 1 }} }}"
     assert set(operation.variables) == {"s", "o", "g", "q"}
 
 
-def test_only_the_declarations_that_a_pattern_needs():
-    """A base always, a prefix where its name occurs: also where only Oxigraph sees a name."""
-    text = """BASE <http://b/> PREFIX a: <http://a/> PREFIX b: <b#> PREFIX c: <http://c/> PREFIX x: <http://x/>
-        DELETE { ?s a:p ?o } INSERT { ?s b:p ?o } WHERE { ?s b:q ?o FILTER(?o<c:a&&x:b>?s) }"""
-    prologue, (operation,) = read_operations(text, {"d": "http://d/"}, BASE)
-    assert (
-        operation.prologue
-        == "BASE <http://b/> PREFIX b: <http://b/b#> PREFIX c: <http://c/> PREFIX x: <http://x/>"
-    )
-    assert "PREFIX d: <http://d/>" in prologue
-    assert "PREFIX a: <http://a/>" in prologue
+def test_pattern_needs_no_declaration_but_the_base():
+    """Names are written in full, also between `<` and `>`. IRI() still needs the base."""
+    text = """BASE <http://b/> PREFIX a: <http://a/> PREFIX b: <b#> PREFIX c: <http://c/>
+        DELETE { ?s a:p ?o } INSERT { ?s b:p ?o } WHERE { ?s b:q ?o FILTER(?o<c:a&&d:b>?s) }"""
+    (operation,) = read_operations(text, {"d": "http://d/"}, BASE)
+    assert operation.prologue == "BASE <http://b/>"
+    assert operation.where == "{ ?s <http://b/b#q> ?o FILTER ( ?o < <http://c/a> && <http://d/b> > ?s ) }"
 
 
 # --- how many there are -----------------------------------------------------------------------------------------
@@ -133,12 +126,13 @@ def test_as_many_as_there_are_between_semicolons(text):
     for token in tokens(text):
         depth += {"{": 1, "}": -1}.get(token.text, 0)
         count += depth == 0 and token.text == ";"
-    found = read_operations(text, {}, BASE)
-    if found is None:  # two operations that have the label of a blank node in common
+    try:
+        found = read_operations(text, {}, BASE)
+    except SparqlSyntaxError:  # two operations that have the label of a blank node in common
         with pytest.raises(SyntaxError):
             Store().update(text, base_iri=BASE)
     else:
-        assert len(found[1]) == count
+        assert len(found) == count
 
 
 @pytest.mark.parametrize(
@@ -179,14 +173,11 @@ def test_how_many(text, count):
     ],
 )
 def test_what_has_no_place_is_no_update(text):
-    """None, or an error of a template; Oxigraph refuses each of them too."""
+    """Oxigraph refuses each of these texts too."""
     with pytest.raises(SyntaxError):
         Store().update(PROLOGUE + text, base_iri=BASE)
-    try:
-        found = read(text)
-    except SparqlSyntaxError:
-        return
-    assert found is None
+    with pytest.raises(SparqlSyntaxError):
+        read(text)
 
 
 @pytest.mark.parametrize(
@@ -232,35 +223,31 @@ def quads_of(template):
 
 
 def comparable(found):
-    """What was read, but for the declarations of patterns: a mark may seem to need more of them."""
+    """Reduce operations to values that can be compared."""
     parts = []
-    for operation in found[1] if found is not None else ():
+    for operation in found:
         if isinstance(operation, Data):
             parts.append((operation.insert, quads_of(operation.template)))
         elif isinstance(operation, Modify):
-            words = [
-                token.text for token in tokens(operation.where)
-            ]  # where there was a comment there may be a space
             graphs = (operation.with_graph, operation.using, operation.using_named)
-            parts.append((quads_of(operation.delete), quads_of(operation.insert), words, graphs))
+            parts.append((quads_of(operation.delete), quads_of(operation.insert), operation.where, graphs))
         else:
             parts.append(operation)
-    return None if found is None else parts
+    return parts
 
 
 def expected(text):
-    """Read anew; names may be in full or not."""
-    text = in_full(text, (("", EX),))
+    """Read the text without the cache of shapes."""
     try:
-        return comparable(read_operations(with_one_prologue(text), {"": EX}, BASE))
-    except SparqlSyntaxError:
+        return comparable(read_operations(text, {"": EX}, BASE))
+    except (SparqlSyntaxError, SyntaxError):
         return None
 
 
 def got(reader, text):
     try:
         return comparable(reader.read(text))
-    except SparqlSyntaxError:
+    except (SparqlSyntaxError, SyntaxError):
         return None
 
 
@@ -322,27 +309,27 @@ def test_a_shape_is_read_once(monkeypatch):
     reader = OperationReader({"": EX}, BASE)
     text = "INSERT {{ ?o <http://x/p> {} }} WHERE {{ ?o <http://x/p> {} }}".format
     first = reader.read(text("'a'", "1"))
-    monkeypatch.setattr(operations, "tokens", None)
+    monkeypatch.setattr(operations, "parse_update", None)
     assert reader.read(text("'a'", "1")) == first
-    (_, (operation,)) = reader.read(text('"b"', "2"))
+    (operation,) = reader.read(text('"b"', "2"))
     assert operation.where == "{ ?o <http://x/p> 2 }"
     assert [quad.object for quad in operation.insert.fill({"o": A}, DEFAULT)] == [Literal("b")]
     monkeypatch.undo()
-    (_, (operation,)) = reader.read(text(r"'\u0041'", "2"))
+    (operation,) = reader.read(text(r"'\u0041'", "2"))
     assert [quad.object for quad in operation.insert.fill({"o": A}, DEFAULT)] == [Literal("A")]
 
 
 def test_what_is_remembered_has_an_end(monkeypatch):
     """The shapes that were used last stay; long texts are not remembered."""
-    monkeypatch.setattr(operations, "_SHAPES", 2)
+    monkeypatch.setattr(operations, "_MAX_CACHED_SHAPES", 2)
     reader = OperationReader({"": EX}, BASE)
-    texts = [f"INSERT {{ ?s ?{name} 1 }} WHERE {{ ?s ?{name} 1 }}" for name in "abc"]
+    texts = [f"INSERT {{ :s ?{name} 1 }} WHERE {{ :s ?{name} 1 }}" for name in "abc"]
     for number in (0, 1, 0, 2):
         reader.read(PROLOGUE + texts[number])
-    shapes = [shape(PROLOGUE + text)[0] for text in texts]
-    assert list(reader._shapes) == [shapes[0], shapes[2]]
-    reader.read(f"INSERT {{ ?s <p> '{'x' * 5000}' }} WHERE {{ ?s <p> 1 }}")
-    assert len(reader._shapes) == 2
+    long_text = f"INSERT {{ :s :p '{'x' * 5000}' }} WHERE {{ :s :p 1 }}"
+    reader.read(long_text)
+    assert [reader.prepared(PROLOGUE + text) is not None for text in texts] == [True, False, True]
+    assert reader.prepared(long_text) is None
 
 
 @given(st.text("<>\"'#^+-.019 ,(){};?a:\\\n@_", max_size=30))

@@ -53,10 +53,14 @@ def test_a_subscriber_gets_each_row_of_a_large_change_once(fresh_broker):
         httpx.post(f"{fresh_broker.http}/update", data={"update": update}, timeout=60).raise_for_status()
         heard.hear(subscriber.hear(30)["notification"])
         assert heard.rows.total() == 100
-        assert heard.rows == bag(httpx.get(f"{fresh_broker.http}/query", params={"query": query}).json())
+        assert heard.rows == bag(
+            httpx.get(f"{fresh_broker.http}/query", params={"query": query}, timeout=30).json()
+        )
         update = "DROP ALL ; INSERT DATA { <urn:s> <urn:r> 7 . <urn:a> <urn:p> <urn:b> . <urn:b> <urn:q> 1 }"
         httpx.post(f"{fresh_broker.http}/update", data={"update": update}, timeout=60).raise_for_status()
         heard.hear(subscriber.hear(30)["notification"])
     assert heard.rows.total() == 1
-    assert heard.rows == bag(httpx.get(f"{fresh_broker.http}/query", params={"query": query}).json())
-    assert httpx.get(f"{fresh_broker.http}/health").json()["dataset"]["quads"] == 3
+    assert heard.rows == bag(
+        httpx.get(f"{fresh_broker.http}/query", params={"query": query}, timeout=30).json()
+    )
+    assert httpx.get(f"{fresh_broker.http}/health", timeout=30).json()["dataset"]["quads"] == 3

@@ -12,8 +12,7 @@ from support.examples import examples
 from support.sparql_strategies import PROLOGUE, data_blocks, updates
 from w3c.isomorphism import isomorphic
 
-from triplewire.broker.errors import BrokerError
-from triplewire.broker.sparql.prologues import with_one_prologue
+from triplewire.broker.errors import BrokerError, SparqlSyntaxError
 from triplewire.broker.update.operations import OperationReader
 from triplewire.broker.update.plan import Solving, UpdatePlan
 
@@ -25,10 +24,9 @@ DATA = """
                   GRAPH <g> { <a> <v> 9 . _:x <q> <a> } } ; CREATE GRAPH <e>"""
 
 
-def planned(store: Store, text: str):
-    """The delta; None where the text is no update by our reading."""
-    read = READER.read(text)
-    return None if read is None else UpdatePlan(store, *read, BASE).delta()
+def planned(store: Store, text: str, solving: Solving | None = None):
+    """Return the delta of an update."""
+    return UpdatePlan(store, "", READER.read(text), BASE, solving=solving).delta()
 
 
 def copy_of(store: Store) -> Store:
@@ -43,11 +41,11 @@ def rows(quads) -> list:
     return [(quad.subject, quad.predicate, quad.object, quad.graph_name) for quad in quads]
 
 
-def check(store: Store, text: str) -> None:
+def check(store: Store, text: str, for_oxigraph: str | None = None) -> None:
     """The plan's delta turns the dataset into what `Store.update` makes of it; it is minimal; nothing is written."""
     reference, before, graphs = copy_of(store), set(store), set(store.named_graphs())
     try:
-        reference.update(with_one_prologue(text), base_iri=BASE)
+        reference.update(for_oxigraph or text, base_iri=BASE)
     except (SyntaxError, RuntimeError) as error:
         failed: Exception | None = error
     else:
@@ -100,7 +98,6 @@ UPDATES = [
     "MOVE SILENT <nope> TO <g>",
     "MOVE <nope> TO <g>",
     "COPY DEFAULT TO <e> ; ADD <e> TO <g> ; DROP GRAPH <e> ; CREATE GRAPH <e>",
-    "INSERT DATA { <a> <b> 1 } ; PREFIX x: <http://x/> INSERT { ?s x:b ?o } WHERE { ?s <b> ?o }",
     "",
     "INSERT DATA { <a> <b> <c> } ;",
 ]
@@ -127,14 +124,22 @@ def test_each_form_of_update(text):
     check(store, text)
 
 
+def test_declarations_between_operations():
+    """Oxigraph reads declarations only at the start of a request."""
+    store = Store()
+    store.update(DATA, base_iri=BASE)
+    first, second = "INSERT DATA { <a> <b> 1 } ;", "INSERT { ?s x:b ?o } WHERE { ?s <b> ?o }"
+    check(store, f"{first} PREFIX x: <http://x/> {second}", f"PREFIX x: <http://x/> {first} {second}")
+
+
 @pytest.mark.parametrize("text", REFUSED)
 def test_what_is_not_an_update_has_no_plan(text):
     """Where TriG is laxer than SPARQL, the plan is not."""
     store = Store()
     with pytest.raises(SyntaxError):
         store.update(text, base_iri=BASE)
-    with suppress(BrokerError):
-        assert planned(store, text) is None
+    with pytest.raises(SparqlSyntaxError):
+        planned(store, text)
 
 
 @settings(max_examples=examples(600), deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -215,10 +220,8 @@ def test_what_is_looked_up_is_what_oxigraph_finds(data, texts):
     )
     text = declared + " ; ".join(texts)
     check(store, text)
-    read = READER.read(text)
-    if read is not None:
-        with suppress(SyntaxError):
-            UpdatePlan(store, *read, BASE, solving=Solving(asked_nothing, asked_nothing)).delta()
+    with suppress(SparqlSyntaxError):  # two blocks of data have a blank node label in common
+        planned(store, text, Solving(asked_nothing, asked_nothing))
 
 
 def test_a_graph_without_a_pattern_is_not_overlooked():

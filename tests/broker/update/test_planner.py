@@ -7,7 +7,7 @@ import pytest
 from pyoxigraph import Store
 
 from triplewire.broker.dataset.delta_writer import write_delta
-from triplewire.broker.errors import MalformedRequest
+from triplewire.broker.errors import MalformedRequest, SparqlSyntaxError
 from triplewire.broker.model import Update
 from triplewire.broker.update.planner import Planner
 
@@ -137,24 +137,26 @@ def test_data_is_read_as_oxigraph_reads_it(text):
 
 
 @pytest.mark.parametrize(
-    "text",
+    ("before", "mistake"),
     [
-        "INSERT DATA { :a :p ?x }",
-        "DELETE DATA { _:x :p 1 }",
-        "INSERT DATA { PREFIX x: <http://x/> x:a x:b x:c }",
-        "INSERT DATA { :g { :a :b :c } }",
-        "INSERT DATA { :a :p 1 } SELECT",
-        "INSERT DATA { :a :p 1",
-        "CREATE GRAPH :new ; INSERT { :a } WHERE {}",
+        ("INSERT DATA { :a :p ", "?x }"),
+        ("DELETE DATA { ", "_:x :p 1 }"),
+        ("INSERT DATA { ", "PREFIX x: <http://x/> x:a x:b x:c }"),
+        ("INSERT DATA { :g ", "{ :a :b :c } }"),
+        ("INSERT DATA { :a :p 1 } ", "SELECT"),
+        ("INSERT DATA ", "{ :a :p 1"),
+        ("CREATE GRAPH :new ; INSERT { :a ", "} WHERE {}"),
+        ("BASE ", "<http://[> INSERT DATA { <a> <p> 1 }"),
     ],
 )
-def test_what_oxigraph_refuses_is_refused_in_its_words(text):
-    """With the position in the sender's own text."""
-    with pytest.raises(SyntaxError) as expected:
-        Store().update(PROLOGUE + text)
-    with pytest.raises(SyntaxError) as caught:
-        changed_by(Update(PROLOGUE + text))
-    assert str(caught.value) == str(expected.value)
+def test_what_oxigraph_refuses_is_a_syntax_error(before, mistake):
+    """The error has the position in the client's own text."""
+    text = PROLOGUE + before + mistake
+    with pytest.raises(SyntaxError):
+        Store().update(text)
+    with pytest.raises(SparqlSyntaxError) as caught:
+        changed_by(Update(text))
+    assert caught.value.offset == len(PROLOGUE + before)
 
 
 @pytest.mark.parametrize(
@@ -169,7 +171,7 @@ def test_what_oxigraph_refuses_is_refused_in_its_words(text):
 )
 def test_a_text_costs_no_more_than_its_length(start, piece, end):
     """Each text looks like plain data until its end. Quadratic work would hit the test timeout."""
-    with pytest.raises(SyntaxError):
+    with pytest.raises(SparqlSyntaxError):
         changed_by(Update(start + piece * 500_000 + end))
 
 
@@ -205,7 +207,7 @@ def test_a_planner_remembers_no_constants():
             write_delta(ours, planner.update(ours, Update(update)))
             theirs.update(update, base_iri="http://localhost/")
             assert set(ours) == set(theirs)
-        with pytest.raises(SyntaxError):
+        with pytest.raises(SparqlSyntaxError):
             planner.update(ours, Update(text("'a literal'", 1, 2) + "nonsense"))
 
 
@@ -223,8 +225,6 @@ def test_the_place_of_an_error_is_that_of_the_text():
     planner = Planner("http://localhost/", {}, lambda _: [])
     text = "INSERT {{ <http://x/s> <http://x/p> {} }} WHERE {{ ?s <http://x/p> {} FILTER(?t) ?x }}".format
     for first, second in (("1", "2"), ("'long'", "'longer'"), ("22", "333")):
-        with pytest.raises(SyntaxError) as expected:
-            pyoxigraph.Store().update(text(first, second))
-        with pytest.raises(SyntaxError) as caught:
+        with pytest.raises(SparqlSyntaxError) as caught:
             planner.update(pyoxigraph.Store(), Update(text(first, second)))
-        assert str(caught.value) == str(expected.value)
+        assert (caught.value.line, caught.value.column) == (1, len(text(first, second)))

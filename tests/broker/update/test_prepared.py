@@ -12,7 +12,8 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.model import Update
-from triplewire.broker.sparql.texts import with_ordered_star
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.translation import translate_query
 from triplewire.broker.update.planner import Planner
 from triplewire.broker.update.prepared import PreparedQueries
 
@@ -58,7 +59,7 @@ def test_a_query_is_answered_as_by_oxigraph(quads, patterns, all_of_them, in_gra
     store = store_of(quads)
     found = PreparedQueries(SparqlConfig()).answer(text, store)
     if found is not None:
-        expected = store.query(with_ordered_star(text, "http://localhost/", ()))
+        expected = store.query(translate_query(text, Prologue.shared("http://localhost/")).text())
         assert found.vars == tuple(one.value for one in expected.variables)
         assert Counter(found.rows) == Counter(map(tuple, expected))
 

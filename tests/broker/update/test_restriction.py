@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from support.stores import PROLOGUE, ask, embedded, fill
 
-from triplewire.broker.errors import Forbidden, GraphNotFound, RequestError, UnsupportedOperation
+from triplewire.broker.errors import Forbidden, GraphNotFound, RequestError
 from triplewire.broker.model import GraphEdit, GraphWrite, Update
 from triplewire.broker.rights import DEFAULT, Rights
 from triplewire.broker.update.restriction import NOWHERE, only_named
@@ -124,7 +124,7 @@ def test_counts_tell_nothing_either(store):
     assert ask(store, "SELECT ?n { :c :n ?n }") == ["2"]
 
 
-@pytest.mark.parametrize("name", ["GRAPH:h", "graph:x", "GRAPHex:h"])
+@pytest.mark.parametrize("name", ["graph:x", "GRAPHex:h"])
 def test_a_name_that_the_store_may_read_as_the_keyword_is_refused(store, name):
     """`GRAPHex:h { .. }` is GRAPH and a name for Oxigraph, a name for the standard."""
     prefixes = "PREFIX ex: <http://example.org/> PREFIX graph: <http://example.org/> PREFIX GRAPHex: <urn:> "
@@ -136,17 +136,25 @@ def test_a_name_that_the_store_may_read_as_the_keyword_is_refused(store, name):
     assert ask(store, "SELECT ?o { :copy :p ?o }") == []
 
 
-def test_what_is_refused_is_told():
-    """With the name that is in the way."""
-    with pytest.raises(UnsupportedOperation, match="graphs:a"):
-        only_named("{ ?s ?p graphs:a }", "", "http://localhost/", ())
+@pytest.mark.parametrize(("name", "copied"), [("GRAPH:h", []), ("GRAPH:g", ["1"])])
+def test_keyword_joined_to_a_name_is_restricted_too(store, name, copied):
+    """Without a prefix called GRAPH, this is the keyword and the name of a graph."""
+    change(store, f"INSERT DATA {{ :x :q 7 }} ; INSERT {{ :copy :p ?o }} WHERE {{ {name} {{ :a :p ?o }} }}")
+    assert ask(store, "SELECT ?o { :copy :p ?o }") == copied
+
+
+def test_prefix_that_begins_like_the_keyword_is_accepted(store):
+    """The store only gets the name in full."""
+    change(
+        store,
+        "PREFIX graphs: <urn:> INSERT DATA { :x :q graphs:a } ; INSERT { ?s :r 8 } WHERE { ?s :q graphs:a }",
+    )
+    assert ask(store, "SELECT ?o { :x :r ?o }") == ["8"]
 
 
 def test_the_pattern_with_its_graphs():
     """Variables have the graphs as their values, and other names lead nowhere."""
-    text = only_named(
-        "{ GRAPH ?g { ?s ?p 'GRAPH ?x' } GRAPH :h {} GRAPH :g {} }", PROLOGUE, "http://localhost/", {NOWHERE}
-    )
+    text = only_named(f"{{ GRAPH ?g {{ ?s ?p 'GRAPH ?x' }} GRAPH <{H}> {{ }} GRAPH <{G}> {{ }} }}", {NOWHERE})
     assert f"VALUES ?g {{ {NOWHERE} }} GRAPH ?g" in " ".join(text.split())
     assert text.count(str(NOWHERE)) == 3
     assert "'GRAPH ?x'" in text

@@ -11,22 +11,27 @@ from support.deltas import EX, XSD, examples
 from support.sparql_strategies import PROLOGUE, data_blocks
 
 from triplewire.broker.errors import SparqlSyntaxError
-from triplewire.broker.sparql.lexer import shape
-from triplewire.broker.update.templates import (
-    Constant,
-    Template,
-    mark,
-    plain_data,
-    read_quads,
-    split_at_marks,
-)
+from triplewire.broker.sparql import placeholders
+from triplewire.broker.sparql.parser import parse_update
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.shapes import shape
+from triplewire.broker.update.templates import Constant, Template, parsed_quads, plain_data
 
 BASE = "http://localhost/"
 A, B, G = (NamedNode(f"{EX}{name}") for name in "abg")
 
 
+def inserting(body):
+    return f"{PROLOGUE} INSERT {{ {body}\n}} WHERE {{}}"
+
+
+def template_of(update, slots=None):
+    (operation,) = parse_update(update, Prologue(BASE), slots).root
+    return Template.read(operation.insert, BASE)
+
+
 def read(body):
-    return Template.read(body, PROLOGUE, BASE)
+    return template_of(inserting(body))
 
 
 def filled(body, default=None, **values):
@@ -102,7 +107,7 @@ def test_where_trig_is_laxer_it_is_not(body):
     """What SPARQL does not read is refused."""
     with pytest.raises(SyntaxError):
         pyoxigraph.Store().update(f"{PROLOGUE} INSERT {{ {body} }} WHERE {{}}", base_iri=BASE)
-    with pytest.raises(SparqlSyntaxError, match="Parsing failed"):
+    with pytest.raises(SparqlSyntaxError):
         read(body)
 
 
@@ -228,12 +233,16 @@ def test_what_is_plain(body, plain):
     assert plain_data(body) == plain
 
 
-def test_reading_refuses_in_our_words():
-    """Oxigraph's error is a SparqlSyntaxError, never longer than a line or two."""
-    with pytest.raises(SparqlSyntaxError, match="Parsing failed") as caught:
-        read_quads("<a> <b>" + "x" * 5000, "", BASE)
+def test_syntax_error_is_short():
+    """The message does not repeat a long token."""
+    with pytest.raises(SparqlSyntaxError) as caught:
+        read("<a> <b>" + "x" * 5000)
     assert len(str(caught.value)) < 400
-    assert read_quads("<a> x:b 1 .", "PREFIX x: <y/>", BASE) == [
+
+
+def test_trig_is_read_in_pieces_against_the_base():
+    """Declarations may stand in an earlier piece."""
+    assert list(parsed_quads(("PREFIX x: <y/> ", "<a> x:b 1 ."), BASE)) == [
         Quad(NamedNode(f"{BASE}a"), NamedNode(f"{BASE}y/b"), Literal(1))
     ]
 
@@ -293,23 +302,24 @@ def test_binding_puts_each_constant_in_its_place():
         "?s {} {}@en . GRAPH {} {{ _:x :b {} }} ?s :b <<( {} :b ?o )>>, {}^^<http://x/date>, <<( :a :b {} )>>"
     )
     constants = ["<http://x/p>", "'t'", "<http://x/g>", "1.5", "<http://x/s>", '"2026-01-01"', "-7"]
-    marks = [mark(kind, number) for number, kind in enumerate('<"<0<"-')]
-    assert read(body.format(*marks)).bind(constants) == read(body.format(*constants))
+    text = inserting(body.format(*constants))
+    update_shape, found = shape(text)
+    assert set(constants) <= set(found)
+    assert template_of(update_shape.example(), update_shape.slots()).bind(found) == template_of(text)
 
 
-@pytest.mark.parametrize("kind", ["<", '"', "0", "+", "#", "^^<http://x/t>"])
-def test_a_text_comes_apart_at_its_marks(kind):
-    """With numbers where the constants go; comments are spaces, and a datatype is no constant."""
-    text = f"a {mark(kind, 12)} b"
-    expected = {"#": ["a   b"], "^": ["a ^^<http://x/t> b"]}.get(kind[0], ["a ", 12, " b"])
-    assert split_at_marks(text) == expected
+@pytest.mark.parametrize("kind", ["iri", "string", "number"])
+def test_text_is_split_at_its_placeholders(kind):
+    """The number of the constant takes the place of each."""
+    assert placeholders.split_at_constants(f"a {placeholders.for_constant(kind, 12)} b") == ("a ", 12, " b")
 
 
 @pytest.mark.parametrize(
     "body", ["{} :b :c", ":a {} :c", ":a :b 'x'^^{}", "GRAPH {} {{ :a :b :c }}", ":a :b {}@en"]
 )
 def test_a_number_is_marked_as_what_can_stand_there(body):
-    """Where a number may not be, its mark may not either."""
-    for text in ("5", mark("0", 0)):
+    """Where a number may not be, its placeholder may not either."""
+    text = inserting(body.format("5"))
+    for slots in (None, {text.rindex("5"): 0}):
         with pytest.raises(SparqlSyntaxError):
-            read(body.format(text))
+            template_of(text, slots)

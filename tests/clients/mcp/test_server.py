@@ -159,8 +159,8 @@ async def test_mistakes_say_what_and_where(connected):
     async with connected() as agent:
         held = (await agent.client.list_resources()).resources
         said = await agent.refused("query", sparql="SELECT ?s WHERE { ?s ?p")
-        assert "line 1, column 24" in said
-        assert "expected one of" in said
+        assert "line 1, column 17" in said
+        assert "not closed" in said
         assert "line 1, column" in await agent.refused("update", sparql="INSERT { }")
         assert "Parsing failed" in await agent.refused("subscribe", sparql="SELECT")
         assert (await agent.client.list_resources()).resources == held

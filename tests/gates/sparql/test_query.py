@@ -179,8 +179,8 @@ def test_a_syntax_error_tells_line_column_and_what_stands_there(sparql):
     assert response.headers["content-type"] == "application/json; charset=utf-8"
     assert response.json()["error"] == "parsing failed"
     assert response.json()["status_code"] == 400
-    assert "line 2, column 12, near '?z }'" in response.json()["error_description"]
-    assert "Prefix not found" in response.json()["error_description"]
+    assert "line 2, column 6," in response.json()["error_description"]
+    assert "nope: is not declared" in response.json()["error_description"]
 
 
 def test_a_body_that_no_query_can_have_is_not_read():

@@ -153,9 +153,8 @@ def test_the_keys_of_each_occurrence(text, expected):
             "SAMPLE depends on the order of evaluation",
         ),
         ("DESCRIBE :a", "DESCRIBE"),
-        ("SELECT * { ?s :p ?o LATERAL { ?s :q ?x } }", "not understood: no pattern at 'LATERAL'"),
-        ("SELECT * { ?s :p ?o {| :q ?x |} }", "not understood: an annotation at '{|'"),
-        ("SELECT * { ?s :p ?o FILTER(?s<?o&&?s>?o) }", "not understood: a comparison or an IRI at '?o'"),
+        ("SELECT * { ?s :p ?o LATERAL { ?s :q ?x } }", "not understood: LATERAL"),
+        ("SELECT * { ?s :p ?o {| :q ?x |} }", "not understood: a reifier or an annotation"),
     ],
 )
 def test_why_a_query_is_evaluated_fully(text, reason):
@@ -164,6 +163,10 @@ def test_why_a_query_is_evaluated_fully(text, reason):
     assert reason in found.wellness
     assert found.explain_rows().startswith("full: ")
     assert not any(o.keys for o in found.occurrences)
+
+
+def test_comparisons_without_spaces_are_not_an_iri():
+    assert keys_of("SELECT * { ?s :p ?o FILTER(?s<?o&&?s>?o) }") == ["o s"]
 
 
 def test_what_is_not_understood_is_touched_by_anything():
@@ -248,6 +251,7 @@ def test_a_shape_is_parsed_once():
     for number in range(50):
         of(text.format(number, number))
     assert template.cache_info().misses == 1
+    assert template.cache_info().hits >= 49
 
 
 # --- the applications -------------------------------------------------------------------------------------------------

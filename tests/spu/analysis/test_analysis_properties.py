@@ -43,7 +43,8 @@ from support.sparql_strategies import (
 from w3c.manifests import cases, path_of
 
 from triplewire.broker.model import Bindings, QuadDelta, Query, QueryForm
-from triplewire.broker.sparql.texts import with_ordered_star
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.translation import translate_query
 from triplewire.spu.analysis import analyse
 from triplewire.spu.numbers import asked
 from triplewire.spu.units.construct import StableConstruct
@@ -122,16 +123,16 @@ class World:
             options["use_default_graph_as_union"] = True
         return options
 
-    def evaluate(self, query: Query) -> Bindings:
+    def evaluate(self, query: Query, values: str = "") -> Bindings:
         try:
-            return self.restricted(query)
+            return self.restricted(query, values)
         except RuntimeError as error:
             if "not a valid RDF 1.2 term" in str(error):
                 raise Unanswerable from error
             raise
 
-    def restricted(self, query: Query, **more) -> Bindings:
-        text = with_ordered_star(query.sparql, self.base_iri, ())  # as the broker's store has them
+    def restricted(self, query: Query, values: str = "", **more) -> Bindings:
+        text = translate_query(query.sparql, Prologue.shared(self.base_iri)).text(values=values)
         answer = self.store.query(text, **self.options(query), **more)
         if isinstance(answer, QueryBoolean):
             return Bindings(("boolean",), ((Literal(bool(answer)),),))
@@ -228,15 +229,12 @@ def check_restricted(world: World, found, met, draw, query):
     COUNTED["restricted evaluations with rows"] += bool(expected)
     assert some.vars == full.vars
     assert some.bag() == expected, f"{keys}: {wide.sparql}"
-    assert world.evaluate(found.ordered(wide)).bag() == full.bag()
-    query, place = found.restricted(wide, tuple(keys))
+    query, as_values = found.restricted(wide, tuple(keys))
     assert world.restricted(query, substitutions=keys).bag() == expected, query.sparql
-    if place is not None and keys and not any(isinstance(term, BlankNode | Triple) for term in keys.values()):
+    if as_values and keys and not any(isinstance(term, BlankNode | Triple) for term in keys.values()):
         values = f" VALUES ({' '.join(map(str, keys))}) {{ ({' '.join(map(str, keys.values()))}) }} "
-        text = query.sparql[:place] + values + query.sparql[place:]
-        said = Query(text, wide.default_graphs, wide.named_graphs)
         COUNTED["said as VALUES"] += 1
-        assert world.evaluate(said).bag() == expected, said.sparql
+        assert world.evaluate(query, values).bag() == expected, f"{values}: {query.sparql}"
 
 
 def check_lifted(world: World, query: Query, found, before):
@@ -443,8 +441,6 @@ def test_what_changes_an_answer_is_met_and_keyed():
 # --- the W3C's queries --------------------------------------------------------------------------------------------
 
 CASES = [case for case in cases("QueryEvaluationTest", "CSVResultFormatTest") if "/service/" not in case.name]
-# Oxigraph accepts `true` and `false` in lower case only.
-REFUSED_BY_THE_STORE = {"sparql10/expr-builtin/case-insensitive-booleans"}
 
 
 def world_of(case) -> World:
@@ -477,10 +473,6 @@ def test_the_suites_queries_are_understood_soundly(case):
     """On their own data, with random changes of it."""
     world = world_of(case)
     query = Query(case.text)
-    if case.name in REFUSED_BY_THE_STORE:
-        with pytest.raises(SyntaxError):
-            world.bag(query)
-        return
     world.bag(query)  # `check` passes over a query that the store cannot evaluate
     draw = random.Random(case.name)
     there = sorted(world.quads, key=str) or POOL
@@ -493,8 +485,5 @@ def test_the_suites_queries_are_understood_soundly(case):
 @pytest.mark.needs_data("w3c")
 def test_all_of_the_suites_queries_are_understood():
     """No query that the store accepts makes the analysis fall back to assuming nothing."""
-    accepted = [case for case in CASES if case.name not in REFUSED_BY_THE_STORE]
-    assert accepted
-    assert [
-        case.name for case in accepted if analyse(Query(case.text), case.sparql, {})._template is None
-    ] == []
+    assert CASES
+    assert [case.name for case in CASES if analyse(Query(case.text), case.sparql, {})._template is None] == []

@@ -4,10 +4,19 @@ from __future__ import annotations
 
 import pytest
 
+from triplewire.broker.model import Query
+from triplewire.broker.sparql.parser import parse_query
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.spu.analysis import analyse
 from triplewire.spu.analysis.clock import Clock, Period, Turning, clock_of, compared
 
 MINUTE = 60 * 10**9
 FIVE = '"PT5M"^^xsd:duration'
+XSD = "http://www.w3.org/2001/XMLSchema#"
+
+
+def parsed(text):
+    return parse_query(text, Prologue(None, {"": "urn:", "xsd": XSD, "x": XSD}))
 
 
 @pytest.mark.parametrize(
@@ -26,7 +35,7 @@ FIVE = '"PT5M"^^xsd:duration'
 )
 def test_a_comparison_turns_at_a_moment(condition, later):
     """From whichever side it is said."""
-    found = clock_of(f"SELECT ?s {{ ?s :p ?t FILTER({condition}) }}")
+    found = clock_of(parsed(f"SELECT ?s {{ ?s :p ?t FILTER({condition}) }}"))
     assert found == Clock(frozenset({Turning("t", later)}))
 
 
@@ -41,7 +50,7 @@ def test_a_comparison_turns_at_a_moment(condition, later):
 )
 def test_it_may_be_said_elsewhere(text):
     """By a name, of a group, inside EXISTS."""
-    assert clock_of(text) == Clock(frozenset({Turning("t", 5 * MINUTE)}))
+    assert clock_of(parsed(text)) == Clock(frozenset({Turning("t", 5 * MINUTE)}))
 
 
 @pytest.mark.parametrize(
@@ -56,7 +65,7 @@ def test_it_may_be_said_elsewhere(text):
 )
 def test_a_part_of_the_date_changes_when_a_period_begins(condition, period):
     """And not before."""
-    assert clock_of(f"ASK {{ ?s :p ?day FILTER({condition}) }}") == Clock(periods=frozenset({period}))
+    assert clock_of(parsed(f"ASK {{ ?s :p ?day FILTER({condition}) }}")) == Clock(periods=frozenset({period}))
 
 
 @pytest.mark.parametrize(
@@ -72,20 +81,26 @@ def test_a_part_of_the_date_changes_when_a_period_begins(condition, period):
         "SELECT ?s { ?s :p ?t FILTER(SECONDS(NOW()) > 30) }",
         "SELECT ?s { ?s :p ?t FILTER(?t IN (NOW())) }",
         "SELECT ?s { ?s :p ?t FILTER(COALESCE(?t, NOW()) > ?u) }",
-        "SELECT ?s { ?s :p ?t FILTER(NOW(",
-        "SELECT NOW",
     ],
 )
 def test_what_can_not_be_foreseen(text):
     """It is said to be so, and nothing is raised."""
-    found = clock_of(text)
+    found = clock_of(parsed(text))
     assert found is not None
     assert not found.foreseen
 
 
+@pytest.mark.parametrize("text", ["SELECT ?s { ?s ?p ?t FILTER(NOW(", "SELECT NOW"])
+def test_text_that_does_not_parse_is_not_foreseen(text):
+    """It may be in the dialect of a remote endpoint, so the analysis raises nothing."""
+    timing = analyse(Query(text)).timing
+    assert timing is not None
+    assert not timing.foreseen
+
+
 def test_other_queries_do_not_read_it():
     """Whatever they name."""
-    assert clock_of("SELECT ?now { ?now :now 'NOW()' }") is None
+    assert clock_of(parsed("SELECT ?now { ?now :now 'NOW()' }")) is None
 
 
 @pytest.mark.parametrize(
@@ -103,17 +118,15 @@ def test_other_queries_do_not_read_it():
         ("FILTER(?t < ?u)", None),
         ("FILTER(HOURS(NOW()) > 3)", None),
         ("FILTER EXISTS { ?s :q ?u FILTER(?t < NOW()) }", None),
-        ("FILTER(?t < NOW()", None),
     ],
 )
 def test_filters_that_only_compare_times(filters, found):
     """Each as `?variable operator NOW() - after`."""
-    told = compared(f"SELECT ?s {{ ?s :p ?t ; :q ?u {filters} }}")
+    told = compared(parsed(f"SELECT ?s {{ ?s :p ?t ; :q ?u {filters} }}"))
     assert (told if told is None else [one[:3] for one in told]) == found
 
 
 def test_a_comparison_says_itself_without_prefixes():
     """For a store that knows none."""
-    (found,) = compared("ASK { ?s ?p ?t FILTER(x:dateTime(?t) < NOW() - 'PT1S'^^x:duration) }")
-    xsd = "http://www.w3.org/2001/XMLSchema#"
-    assert found.text.split() == f"<{xsd}dateTime> ( ?t ) < NOW ( ) - 'PT1S'^^<{xsd}duration>".split()
+    (found,) = compared(parsed("ASK { ?s ?p ?t FILTER(x:dateTime(?t) < NOW() - 'PT1S'^^x:duration) }"))
+    assert "".join(found.text.split()) == f"(<{XSD}dateTime>(?t)<NOW()-'PT1S'^^<{XSD}duration>)"

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 from pyoxigraph import Store
 
-from triplewire.spu.analysis.clock import nanoseconds, subtracted
-from triplewire.spu.analysis.ordering import ordered
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.translation import translate_query
+from triplewire.spu.analysis.clock import nanoseconds
 
 XSD = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>"
 
@@ -37,13 +38,15 @@ def test_what_is_added_is_subtracted(name, kind):
     store = Store()
     store.update(f'{XSD} INSERT DATA {{ <urn:s> <urn:p> "2020-12-24T18:40:00Z"^^xsd:dateTime }}')
     text = f'{XSD} SELECT (?{name} + "PT5M"^^xsd:{kind} AS ?later) {{ ?s ?p ?{name} }}'
-    ((found,),) = store.query(ordered(text))
+    ((found,),) = store.query(translate_query(text, Prologue.shared()).text())
     assert found is not None
     assert found.value == "2020-12-24T18:45:00Z"
 
 
-def test_strings_stay():
-    """And what is subtracted."""
-    text = "SELECT (\"+ 'P1D'^^xsd:duration\" AS ?x) (?t - 'P1D'^^xsd:duration AS ?y) (?t + 'P1D' AS ?z) {}"
-    assert subtracted(text) == text
-    assert subtracted("?t +'-P1D'^^xsd:duration") == "?t - 'P1D'^^xsd:duration"
+def test_strings_and_differences_are_not_rewritten():
+    """A plus sign in a string is no sum, and a plain string is no duration."""
+    text = f"{XSD} SELECT (\"+ 'P1D'^^xsd:duration\" AS ?x) (?t - 'P1D'^^xsd:duration AS ?y) (?t + 'P1D' AS ?z) {{}}"
+    translated = translate_query(text, Prologue.shared()).text()
+    assert "( \"+ 'P1D'^^xsd:duration\" AS ?x )" in translated
+    assert "( ?t - 'P1D'^^<http://www.w3.org/2001/XMLSchema#duration> AS ?y )" in translated
+    assert "( ?t + 'P1D' AS ?z )" in translated

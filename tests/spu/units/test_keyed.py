@@ -108,10 +108,10 @@ class Watched:
     def match(self):
         return self.store.match
 
-    def evaluate(self, query, given=None, place=None):
+    def evaluate(self, query, given=None, as_values=False):
         self.given += [None] if given is None else given
         self._now += self._seconds[1] if given is None else self._seconds[0] * len(given)
-        return self.store.evaluate(query, given, place)
+        return self.store.evaluate(query, given, as_values)
 
     def perf_counter(self):
         return self._now

@@ -16,6 +16,7 @@ from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import Subscriptions
 from triplewire.broker.model import Query, Subscribe, Update
+from triplewire.broker.sparql.parser import parse_query
 from triplewire.spu.analysis.analysis import analyse
 from triplewire.spu.units.choice import chosen
 from triplewire.spu.units.sliced import Slice, SlicedSpu, without_slice
@@ -126,12 +127,11 @@ def test_a_row_that_ties_stays_as_long_as_it_is_there():
         ("SELECT * { ?s :p ?v } ORDER BY DESC(?v + 1) LIMIT 3", None),
         ("SELECT * { ?s :p ?v } ORDER BY ?v LIMIT 3 OFFSET 1", None),
         ("SELECT * { ?s :p ?v } LIMIT 3", None),
-        ("nonsense", None),
     ],
 )
 def test_what_is_read_of_a_slice(text, part):
     """One variable and a number; nothing else."""
-    found = without_slice(text)
+    found = without_slice(parse_query(text))
     assert (found and found[1]) == part
 
 

@@ -66,8 +66,6 @@ def test_without_rdf_nothing_passes():
         "ASK { ?s ?p ?o FILTER(REPLACE(STR(?o), '.', '$0$0') = '') }",
         "ASK { ?s ?p ?o FILTER(ENCODE_FOR_URI(STR(?o)) = '') }",
         "ASK { ?s ?p ?o FILTER(<urn:f>(?o)) }",
-        "ASK { ?s ?p (1 2 3) }",
-        "ASK { ?s a (1 2 3) }",
         "ASK { ?s (<urn:p>|<urn:q>)* ?o }",
         "ASK { << ?s ?p ?o >> ?q ?v }",
         "ASK { ?s ?p ?o } GROUP BY ?s",
@@ -84,6 +82,8 @@ def test_what_is_refused(text):
 @pytest.mark.parametrize(
     ("text", "least"),
     [
+        ("ASK { ?s ?p (1 2 3) }", 7),
+        ("ASK { ?s a (1 2 3) }", 7),
         ("ASK { ?s ?p ?o }", 1),
         ("ASK { ?s ?p ?o . }", 1),
         ("ASK { ?s ?p ?o . ?o ?q ?r }", 2),

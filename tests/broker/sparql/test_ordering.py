@@ -14,8 +14,8 @@ from support.examples import examples
 from support.stores import EX, PROLOGUE
 
 from triplewire.broker.model import Query
-from triplewire.spu.analysis.ordering import ordered, restrictable
-from triplewire.spu.analysis.syntax import NotUnderstood
+from triplewire.broker.sparql.ordering import order_exists_patterns, restrictable
+from triplewire.broker.sparql.parser import Rewriter, parse_query
 from triplewire.spu.units.construct import StableConstruct
 
 RELAXED = settings(max_examples=examples(1500), deadline=None, suppress_health_check=list(HealthCheck))
@@ -55,6 +55,18 @@ absent = st.builds(
     st.sampled_from(["?a", "?a", "?b", "?s"]),
     st.sampled_from(["", "", "?s :next ?n"]),
 )
+
+
+def normal_spelling(text):
+    return Rewriter(parse_query(text)).text()
+
+
+def ordered(text):
+    """Return the query with its EXISTS patterns ordered, or the same text if nothing is rewritten."""
+    parsed = parse_query(text)
+    rewriter = Rewriter(parsed)
+    order_exists_patterns(parsed, rewriter)
+    return rewriter.text() if rewriter.is_edited else text
 
 
 def says_the_same_twice(text):
@@ -129,11 +141,8 @@ def test_it_is_the_same_without_what_could_be_given(text, seed):
     if plain is None or "LIMIT" in text or "CONSTRUCT" in text:
         return
     names = [name for name in ("s", "v", "n", "o", "r") if draw.random() < 0.5]
-    try:
-        found = restrictable(text, names)
-    except NotUnderstood:
-        return
-    assert answered(store, found.sparql) == plain
+    found = restrictable(parse_query(text), names)
+    assert found is None or answered(store, found.sparql) == plain
 
 
 @pytest.mark.parametrize(
@@ -156,4 +165,6 @@ def test_it_is_the_same_without_what_could_be_given(text, seed):
 )
 def test_what_is_written(text, found):
     """From what is known on; None where it stays as it is."""
-    assert ordered(PROLOGUE + text) == PROLOGUE + (text if found is None else found)
+    assert ordered(PROLOGUE + text) == (
+        PROLOGUE + text if found is None else normal_spelling(PROLOGUE + found)
+    )

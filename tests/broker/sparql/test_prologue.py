@@ -5,14 +5,24 @@ from __future__ import annotations
 import pytest
 from pyoxigraph import Store
 
-from triplewire.broker.sparql.lexer import tokens
-from triplewire.broker.sparql.prologues import Prologue, with_one_prologue
+from triplewire.broker.errors import SparqlSyntaxError
+from triplewire.broker.model import Update
+from triplewire.broker.sparql.parser import Rewriter, parse_query, parse_update
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.update.planner import Planner
+
+BASE = "http://base/"
+
+
+def planned_quads(text):
+    """Return the quads that the broker inserts into an empty store for this request."""
+    return Planner(BASE, {}, lambda _: []).update(Store(), Update(text)).inserted
 
 
 def quads_after(*updates):
     store = Store()
     for update in updates:
-        store.update(update, base_iri="http://base/")
+        store.update(update, base_iri=BASE)
     return set(store)
 
 
@@ -50,7 +60,7 @@ def quads_after(*updates):
 )
 def test_one_request_is_the_same_as_its_operations_in_turn(together, apart):
     """Each operation sees the declarations that stand before it."""
-    assert quads_after(with_one_prologue(together)) == quads_after(*apart)
+    assert planned_quads(together) == quads_after(*apart)
 
 
 @pytest.mark.parametrize(
@@ -58,27 +68,20 @@ def test_one_request_is_the_same_as_its_operations_in_turn(together, apart):
     [
         "PREFIX ex: <http://x/> INSERT DATA { ex:a ex:b 1 } ; INSERT DATA { ex:a ex:b 2 }",
         "INSERT DATA { <a> <b> '; PREFIX ex: <x>' }",
-        "SELECT",
         "",
     ],
 )
-def test_other_texts_stay_as_they_are(text):
-    """What Oxigraph reads is not touched."""
-    assert quads_or_error(with_one_prologue(text)) == quads_or_error(text)
-
-
-def quads_or_error(text):
-    try:
-        return quads_after(text)
-    except SyntaxError as error:
-        return str(error)
+def test_request_with_one_prologue_means_what_oxigraph_reads(text):
+    """A declaration inside a string declares nothing."""
+    assert planned_quads(text) == quads_after(text)
 
 
 def test_lines_remain():
-    """Oxigraph's errors name the sender's lines."""
+    """Errors name the client's lines."""
     text = "INSERT DATA { <a> <b> 1 } ;\nPREFIX ex: <http://x/>\nINSERT DATA { ex:a\nex:b }"
-    with pytest.raises(SyntaxError, match="error at 4:"):
-        Store().update(with_one_prologue(text), base_iri="http://base/")
+    with pytest.raises(SparqlSyntaxError) as caught:
+        planned_quads(text)
+    assert caught.value.line == 4
 
 
 @pytest.mark.parametrize(
@@ -94,7 +97,7 @@ def test_lines_remain():
 )
 def test_a_text_costs_no_more_than_its_length(text):
     """Quadratic work on these texts would hit the test timeout."""
-    assert "INSERT DATA" in with_one_prologue(text(300_000))
+    assert parse_update(text(300_000), Prologue(BASE)).root
 
 
 def test_a_prefix_may_be_declared_again_and_again():
@@ -104,14 +107,13 @@ def test_a_prefix_may_be_declared_again_and_again():
         f"PREFIX {name} <http://x/{number}/> INSERT DATA {{ {name}s {name}p {number} }}"
         for number, name in enumerate(declared)
     ]
-    assert quads_after(with_one_prologue(" ; ".join(updates))) == quads_after(*updates)
+    assert planned_quads(" ; ".join(updates)) == quads_after(*updates)
 
 
 def prologue(*declarations):
     """One with these PREFIX and BASE declarations, over a prefix of the settings."""
-    made = Prologue({"set": "http://set/"}, "http://base/x")
-    for name, iri in declarations:
-        made.prefix(name, iri) if name else made.base(iri)
+    made = Prologue("http://base/x", {"set": "http://set/"})
+    made.read(" ".join(f"PREFIX {name} {iri}" if name else f"BASE {iri}" for name, iri in declarations))
     return made
 
 
@@ -120,40 +122,38 @@ def test_all_of_a_prologue():
     made = prologue(
         ("a:", "<a#>"), ("", "<http://b/c>"), ("b:", "<d/>"), ("", "<e/>"), ("c:", "<>"), ("a:", "<a>")
     )
-    assert made.text == (
-        "BASE <http://b/e/> PREFIX set: <http://set/> PREFIX a: <http://b/e/a> PREFIX b: <http://b/d/> "
-        "PREFIX c: <http://b/e/>"
-    )
-    assert prologue().text == " PREFIX set: <http://set/>"
+    assert made.base_declaration == "BASE <http://b/e/>"
+    assert made.prefixes == {
+        "set": "http://set/",
+        "a": "http://b/e/a",
+        "b": "http://b/d/",
+        "c": "http://b/e/",
+    }
+    assert (prologue().base_declaration, prologue().prefixes) == ("", {"set": "http://set/"})
 
 
 @pytest.mark.parametrize(
-    ("text", "names"),
+    ("pattern", "spelling"),
     [
-        ("?s ?p 1", ""),
-        ("a:x b:y 'c:z'", "a b"),
-        ("a:x a:y", "a"),
-        (": :x", ""),
-        ("unknown:x", ""),
-        ("ab:x", "ab b"),
-        ("?o<a:x&&b:y>?s", "a b"),
-        ("<http://x/>", ""),
-        ("# a:x", ""),
+        ("a:x b:y 'c:z'", "<http://a/x> <http://b/y> 'c:z'"),
+        ("?s ab:x 1", "?s <http://ab/x> 1"),
+        ("FILTER(?o<a:x&&b:y>?s)", "FILTER ( ?o < <http://a/x> && <http://b/y> > ?s )"),
+        ("?s <a:x> 1 # a:x", "?s <a:x> 1"),
     ],
 )
-def test_what_a_text_needs_of_a_prologue(text, names):
-    """Each prefix that it names, by any reading of it; the base always."""
-    made = prologue(("", "<http://b/>"), *((f"{name}:", f"<http://{name}/>") for name in ("a", "b", "ab")))
-    expected = [f"PREFIX {name}: <http://{name}/>" for name in sorted(names.split())]
-    assert made.used_by(tokens(text)) == " ".join(["BASE <http://b/>", *expected])
+def test_names_are_expanded_wherever_they_are_terms(pattern, spelling):
+    """Strings, IRIs and comments contain no names."""
+    made = prologue(*((f"{name}:", f"<http://{name}/>") for name in ("a", "b", "ab")))
+    assert Rewriter(parse_query(f"ASK {{ {pattern}\n}}", made)).text() == f"ASK {{ {spelling} }}"
 
 
 def test_an_iri_that_is_none_stays():
     """Oxigraph will say what is wrong with it."""
     made = prologue(("a:", "<http://[>"), ("b:", "<//[>"))
-    assert "PREFIX a: <http://[> PREFIX b: <//[>" in made.text
+    assert (made.expand("a:"), made.expand("b:")) == ("<http://[>", "<//[>")
 
 
 def test_a_long_name_costs_no_more_than_its_length():
     """Looking up every suffix of the name would hit the test timeout."""
-    assert prologue().used_by(tokens(f"{'a' * 3_000_000}:b")) == ""
+    with pytest.raises(SparqlSyntaxError):
+        parse_query(f"ASK {{ ?s ?p {'a' * 900_000}:b }}", prologue())

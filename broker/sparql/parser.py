@@ -1,0 +1,164 @@
+"""The parser for queries and updates (SPARQL 1.1, SPARQL 1.2's triple terms and reifiers, and LATERAL).
+
+It is a recursive descent parser in layers, each a subclass of the one before: terms (`term_parser`), triples and paths
+(`triple_parser`), expressions (`expression_parser`), patterns and queries (`query_parser`), updates (`update_parser`).
+
+Besides the tree, parsing yields the *normal spelling* of every token: absolute IRIs instead of prefixed names, `?` for `$`,
+keywords in upper case, no comments, and one space between tokens. `Rewriter` edits and joins these. Oxigraph reads a few
+valid spellings wrongly and refuses others, so it is only given the normal one.
+
+The parser checks the grammar. Oxigraph checks the rest, such as the scopes of variables and the insides of IRIs and strings;
+`validation` explains its refusals.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from triplewire.broker.errors import QueryTooComplex, SparqlSyntaxError
+
+from .diagnosis import refuse_file_name
+from .lexer import Token
+from .prologue import Prologue
+from .term_parser import UndeclaredPrefix
+from .tree import Constant, Feature, Group, Select, UpdateOperation
+from .update_parser import UpdateParser
+
+_MAX_RETRIED_CHARS = 1_000_000  # to parse a longer text twice would delay its error by seconds
+_Root = TypeVar("_Root")
+_Root_co = TypeVar("_Root_co", covariant=True)
+
+
+@dataclass(frozen=True, slots=True)
+class Parsed(Generic[_Root_co]):
+    """A parsed text: its tree, and facts that the parser collected on the way."""
+
+    text: str
+    root: _Root_co
+    prologue: Prologue  # as it is at the end of the text
+    variables: list[Token]  # every occurrence, in order, except in the templates of updates
+    graph_names: list[str | Constant]  # each variable and IRI that follows GRAPH, once
+    features: set[Feature]
+    starts: list[int]
+    pieces: list[str]
+
+    def variable_names(self, start: int = 0, end: int | None = None) -> list[str]:
+        """List the variables between two offsets, in order of first appearance."""
+        end = len(self.text) if end is None else end
+        return list(dict.fromkeys(token.text[1:] for token in self.variables if start <= token.start < end))
+
+    def unused_names(self, stem: str) -> Iterator[str]:
+        """Yield variable names that the text does not use."""
+        taken, number = set(self.variable_names()), 0
+        while True:
+            if f"{stem}{number}" not in taken:
+                yield f"{stem}{number}"
+            number += 1
+
+
+def parse_query(
+    text: str, defaults: Prologue | None = None, slots: Mapping[int, int] | None = None
+) -> Parsed[Select]:
+    """Parse a query.
+
+    Args:
+        text: The query. Check its limits with `guard` first.
+        defaults: The base IRI and the prefixes that need no declaration. None means that they are unknown: then prefixed
+            names with an undeclared prefix are accepted and keep their spelling.
+        slots: If the text is the example of a shape, its `Shape.slots`.
+
+    Raises:
+        SparqlSyntaxError: The text is not a query.
+        QueryTooComplex: It is nested too deeply for the parser, or too long with its names written in full.
+    """
+    return _parse(text, defaults, slots, UpdateParser.query)
+
+
+def parse_update(
+    text: str, defaults: Prologue | None = None, slots: Mapping[int, int] | None = None
+) -> Parsed[list[UpdateOperation]]:
+    """Parse an update request. The arguments and errors are those of `parse_query`."""
+    return _parse(text, defaults, slots, UpdateParser.update)
+
+
+def parse_pattern(text: str) -> Parsed[Group]:
+    """Parse a group graph pattern in normal spelling, such as the WHERE clause of an update."""
+    return _parse(text, None, None, UpdateParser.group)
+
+
+def _parse(
+    text: str,
+    defaults: Prologue | None,
+    slots: Mapping[int, int] | None,
+    rule: Callable[[UpdateParser], _Root],
+) -> Parsed[_Root]:
+    def attempt(undeclared: UndeclaredPrefix) -> Parsed[_Root]:
+        parser = UpdateParser(text, defaults or Prologue(), slots or {}, undeclared)
+        try:
+            root = rule(parser)
+        except RecursionError:
+            raise QueryTooComplex("the text is nested too deeply to be parsed (limits.nesting)") from None
+        graph_names = list(parser.graph_names.values())
+        return Parsed(
+            text,
+            root,
+            parser.prologue,
+            parser.variables,
+            graph_names,
+            parser.features,
+            parser.starts,
+            parser.pieces,
+        )
+
+    refuse_file_name(text)
+    try:
+        return attempt(UndeclaredPrefix.KEEP if defaults is None else UndeclaredPrefix.REFUSE)
+    except SparqlSyntaxError as error:
+        if len(text) > _MAX_RETRIED_CHARS:
+            raise
+        # Oxigraph reads `a:Room` as `a :Room`, and applications rely on it.
+        try:
+            return attempt(UndeclaredPrefix.SPLIT)
+        except SparqlSyntaxError:
+            raise error from None
+
+
+class Rewriter:
+    """The normal spelling of a parsed text, with edits. All offsets refer to the original text.
+
+    An edit that covers earlier edits replaces them. To keep them, build its text with `spelling`, and edit from the inside out.
+    """
+
+    def __init__(self, parsed: Parsed[object]) -> None:
+        self._starts = parsed.starts
+        self._pieces = list(parsed.pieces)
+        self._base_declaration = parsed.prologue.base_declaration
+        self.is_edited = False
+
+    def spelling(self, start: int, end: int) -> str:
+        """Return the current text of the tokens between two offsets."""
+        return " ".join(filter(None, self._pieces[self._index(start) : self._index(end)]))
+
+    def replace(self, start: int, end: int, text: str) -> None:
+        """Replace the tokens that begin between two offsets. There must be at least one."""
+        first, last = self._index(start), self._index(end)
+        self._pieces[first:last] = [text, *[""] * (last - first - 1)]
+        self.is_edited = True
+
+    def insert_before(self, offset: int, text: str) -> None:
+        """Insert text before the token that begins at `offset`."""
+        self.replace(offset, offset + 1, f"{text} {self.spelling(offset, offset + 1)}")
+
+    def insert_after(self, offset: int, text: str) -> None:
+        """Insert text after the token that begins at `offset`."""
+        self.replace(offset, offset + 1, f"{self.spelling(offset, offset + 1)} {text}")
+
+    def text(self) -> str:
+        """Return the whole edited text. It needs no prefixes."""
+        return " ".join(filter(None, [self._base_declaration, *self._pieces]))
+
+    def _index(self, offset: int) -> int:
+        return bisect_left(self._starts, offset)

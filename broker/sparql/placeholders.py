@@ -1,0 +1,50 @@
+"""IRIs and literals that stand for something else while a text is being processed.
+
+All of them lie in a namespace that is chosen at random when the process starts and is never shown to a client. So a
+client's own data cannot be mistaken for a placeholder, and no client can create a graph with such a name.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+from collections.abc import Sequence
+from typing import TypeAlias
+
+NAMESPACE = f"urn:x-triplewire:{secrets.token_hex(16)}:"
+VARIABLE = f"{NAMESPACE}variable:"  # followed by the variable's name
+CONSTANT = f"{NAMESPACE}constant:"  # followed by the constant's number in its shape
+NUMBER_DATATYPE = f"{NAMESPACE}number"
+
+# Pieces of text, and between them the numbers of the constants that belong there.
+TextParts: TypeAlias = tuple[str | int, ...]
+
+_CONSTANTS = re.compile(f'<{CONSTANT}([0-9]+)>|"{CONSTANT}([0-9]+)"(?:\\^\\^<{NUMBER_DATATYPE}>)?')
+
+
+def for_variable(name: str) -> str:
+    """Write a variable as an IRI, for Oxigraph's TriG reader."""
+    return f"<{VARIABLE}{name}>"
+
+
+def for_constant(kind: str, number: int) -> str:
+    """Write the placeholder for an IRI, a string or a number. It is valid wherever the constant is a term."""
+    if kind == "iri":
+        return f"<{CONSTANT}{number}>"
+    string = f'"{CONSTANT}{number}"'
+    return string if kind == "string" else f"{string}^^<{NUMBER_DATATYPE}>"
+
+
+def split_at_constants(text: str) -> TextParts:
+    """Split a text at the placeholders of its constants."""
+    parts: list[str | int] = []
+    position = 0
+    for match in _CONSTANTS.finditer(text):
+        parts += (text[position : match.start()], int(match[1] or match[2]))
+        position = match.end()
+    return (*parts, text[position:])
+
+
+def fill(parts: TextParts, constants: Sequence[str]) -> str:
+    """Join the parts of a text, with these constants between them."""
+    return "".join([part if isinstance(part, str) else constants[part] for part in parts])

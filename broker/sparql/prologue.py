@@ -1,0 +1,150 @@
+"""The reader of BASE, PREFIX and VERSION declarations, and the resolution of names against them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from functools import lru_cache
+from typing import NamedTuple
+
+import pyoxigraph
+
+from .lexer import IRI, tokens
+
+WELL_KNOWN_PREFIXES = {
+    "rdf": "http://www.w3.org/1999/02/22-rdf-syntax-ns#",
+    "rdfs": "http://www.w3.org/2000/01/rdf-schema#",
+    "owl": "http://www.w3.org/2002/07/owl#",
+    "xsd": "http://www.w3.org/2001/XMLSchema#",
+    "foaf": "http://xmlns.com/foaf/0.1/",
+    "dcterms": "http://purl.org/dc/terms/",
+    "schema": "http://schema.org/",
+    "skos": "http://www.w3.org/2004/02/skos/core#",
+    "sosa": "http://www.w3.org/ns/sosa/",
+}
+
+_GAP = r"(?:[ \t\r\n]++|\#[^\r\n]*+)*+"
+# The prefix is checked by `_is_prefix`: the standard's character classes take long to compile.
+_DECLARATION_SYNTAX = (
+    rf"(?ai:PREFIX){_GAP}({{}}[^:<>{{{{}}}}()\"'#\\ \t\r\n]*+):{_GAP}({{}}{{iri}})"
+    rf"|(?ai:BASE){_GAP}({{}}{{iri}})"
+    rf"""|(?ai:VERSION){_GAP}(?:"[^"\\\r\n]*+"|'[^'\\\r\n]*+')"""
+)
+_DECLARATION = re.compile(f"{_GAP}({_DECLARATION_SYNTAX.format('', '', '', iri=IRI)})")
+# A regular expression without groups for all declarations at the start of a text, and the space around them.
+DECLARATIONS = f"(?:{_GAP}(?:{_DECLARATION_SYNTAX.format('?:', '?:', '?:', iri=IRI)}))*+{_GAP}"
+_PLAIN_PREFIX = re.compile(r"(?:[A-Za-z][A-Za-z0-9_-]*)?")
+_SCHEME = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")
+
+
+class Declaration(NamedTuple):
+    """One declaration and its position. BASE has no prefix; VERSION has neither a prefix nor an IRI."""
+
+    prefix: str | None  # without its colon
+    iri: str | None  # as written, with its angle brackets
+    start: int
+    end: int
+
+
+def read_declarations(text: str, start: int = 0) -> Iterator[Declaration]:
+    """Yield the well-formed declarations that follow each other from `start` on."""
+    while (match := _DECLARATION.match(text, start)) and (match[2] is None or _is_prefix(match[2])):
+        start = match.end()
+        yield Declaration(match[2], match[3] or match[4], match.start(1), start)
+
+
+def end_of_declarations(text: str) -> int:
+    """Return the offset after the declarations at the start of `text`."""
+    return max((declaration.end for declaration in read_declarations(text)), default=0)
+
+
+def has_scheme(iri: str) -> bool:
+    """Check whether an IRI in angle brackets is absolute."""
+    return _SCHEME.match(iri) is not None
+
+
+def is_iri_reference(iri: str) -> bool:
+    """Check whether an IRI in angle brackets is valid. It may be relative."""
+    try:
+        pyoxigraph.NamedNode(iri[1:-1])  # the usual case, and much faster than the Turtle reader
+    except ValueError:
+        return _resolve(iri, "http://localhost/") is not None
+    return True
+
+
+def _resolve(iri: str, base_iri: str) -> str | None:
+    # Python's urljoin loses an empty fragment, but <r#> must stay a namespace.
+    try:
+        (quad,) = pyoxigraph.parse(
+            f"<urn:s> <urn:p> {iri} .", format=pyoxigraph.RdfFormat.TURTLE, base_iri=base_iri
+        )
+    except (SyntaxError, ValueError):
+        return None
+    return str(quad.object)
+
+
+def _is_prefix(name: str) -> bool:
+    if _PLAIN_PREFIX.fullmatch(name):
+        return True
+    return [token[:2] for token in tokens(f"{name}:")] == [("pname", f"{name}:")]
+
+
+class Prologue:
+    """The base IRI and the prefixes that are in force at some point of a text.
+
+    Prologues are compared by identity. Use `Prologue.shared` for one that is a key of caches, and `copy` before changing it.
+    """
+
+    def __init__(self, base_iri: str | None = None, prefixes: Mapping[str, str] | None = None) -> None:
+        self.base_iri = base_iri
+        self.prefixes = dict(prefixes or {})  # names have no colon, IRIs no brackets
+        self.declares_base = False
+
+    @staticmethod
+    def shared(base_iri: str | None = None, prefixes: Mapping[str, str] | None = None) -> Prologue:
+        """Return the one instance for these defaults. The caller must not change it."""
+        return _shared_prologue(base_iri, tuple((prefixes or {}).items()))
+
+    def copy(self) -> Prologue:
+        """Return a prologue with the same defaults, to which a text's own declarations can be added."""
+        return Prologue(self.base_iri, self.prefixes)
+
+    def read(self, text: str, start: int = 0) -> int:
+        """Apply the declarations at `start`, and return the offset after them."""
+        for declaration in read_declarations(text, start):
+            start = declaration.end
+            if declaration.iri is None:
+                continue
+            iri = self.resolve(declaration.iri)[1:-1]
+            if declaration.prefix is None:
+                self.base_iri, self.declares_base = iri, True
+            else:
+                self.prefixes[declaration.prefix] = iri
+        return start
+
+    def resolve(self, iri: str) -> str:
+        """Resolve an IRI in angle brackets against the base. An invalid IRI is returned unchanged."""
+        if self.base_iri is None or has_scheme(iri):
+            return iri
+        return _resolve(iri, self.base_iri) or iri
+
+    def expand(self, name: str) -> str | None:
+        """Write a prefixed name as an IRI in angle brackets. Return None if its prefix is not declared."""
+        prefix, _, local = name.partition(":")
+        namespace = self.prefixes.get(prefix)
+        return None if namespace is None else "<" + namespace + local.replace("\\", "") + ">"
+
+    @property
+    def base_declaration(self) -> str:
+        """The text's own BASE declaration, with an absolute IRI; empty if it has none."""
+        return f"BASE <{self.base_iri}>" if self.declares_base else ""
+
+
+@lru_cache(maxsize=64)
+def _shared_prologue(base_iri: str | None, prefixes: tuple[tuple[str, str], ...]) -> Prologue:
+    return Prologue(base_iri, dict(prefixes))
+
+
+def declarations(prefixes: Mapping[str, str]) -> str:
+    """Write PREFIX declarations, on one line."""
+    return " ".join(f"PREFIX {name}: <{iri}>" for name, iri in prefixes.items())

@@ -1,0 +1,224 @@
+"""The parser's layer for triples, property paths and the reifiers of SPARQL 1.2. See `parser` for the whole."""
+
+from __future__ import annotations
+
+from .term_parser import IRI_STARTS, LITERAL_STARTS, TermParser
+from .tree import (
+    RDF,
+    RDF_TYPE,
+    Alternative,
+    Closure,
+    Constant,
+    Feature,
+    Inverse,
+    Link,
+    Negated,
+    Node,
+    Path,
+    Sequence,
+    TermKind,
+    Triples,
+    TripleTerm,
+    variables_of,
+)
+
+NODE_STARTS = IRI_STARTS | LITERAL_STARTS | {"variable", "bnode", "[", "(", "<<", "<<("}
+_PREDICATE_STARTS = IRI_STARTS | {"variable", "a"}
+_PATH_STARTS = _PREDICATE_STARTS | {"^", "!", "("}
+_EXCERPT_CHARS = 40
+
+
+def _rdf_term(name: str) -> Constant:
+    return Constant(TermKind.IRI, f"<{RDF}{name}>")
+
+
+_FIRST, _REST, _NIL, _REIFIES = map(_rdf_term, ("first", "rest", "nil", "reifies"))
+
+
+class TripleParser(TermParser):
+    """Reads triples. Collections, bracketed blank nodes and reifiers are expanded into the triples that they stand for."""
+
+    in_template = False  # templates and data have no property paths
+    _blank_node_count = 0
+
+    def triples(self) -> Triples:
+        """Read consecutive triples, and the dot after them if there is one."""
+        triples = Triples(start=self.token.start)
+        while True:
+            self.triples_of_one_subject(triples)
+            has_dot = self.accept(".")
+            if self.key not in NODE_STARTS:
+                triples.end = self.previous.end
+                return triples
+            if not has_dot:
+                self.refuse_missing_dot()
+
+    def refuse_missing_dot(self) -> None:
+        """Raise SparqlSyntaxError for a term that directly follows a complete triple."""
+        before, after = (token.text[:_EXCERPT_CHARS] for token in (self.previous, self.token))
+        reason = f"a dot is missing between {before} and {after} (or a ; to keep the subject)"
+        self.refuse(self.token.start, reason)
+
+    def triples_of_one_subject(self, into: Triples) -> None:
+        """Read a subject and its predicates and objects."""
+        opener = self.key
+        subject = self.node(into)
+        is_empty = self.previous.text in {"]", ")"} and self.pieces[-2:-1] == [opener]
+        may_stand_alone = opener in {"[", "(", "<<"} and not is_empty
+        if not may_stand_alone or self._at_verb():
+            self._property_list(subject, into)
+
+    def add_triple(self, into: Triples, subject: Node, path: Path, object_: Node, verb: str) -> None:
+        """Record a triple that was read."""
+        into.add(subject, path, object_, verb)
+
+    def blank_node(self, label: str | None, offset: int) -> str:  # noqa: ARG002 - for subclasses, which refuse some
+        """Return the name of a blank node at `offset`: its label, or a new name."""
+        self._blank_node_count += 1
+        return label or f"_:[{self._blank_node_count}]"
+
+    # --- nodes ------------------------------------------------------------------------------------------------------
+
+    def node(self, into: Triples) -> Node:
+        """Read a subject or an object. The triples that it implies are added to `into`."""
+        key, start = self.key, self.token.start
+        if key == "variable":
+            return self.variable()
+        if key in IRI_STARTS:
+            return self.iri()
+        if key == "bnode":
+            return self.blank_node(self.take().text, start)
+        if self.accept("["):
+            blank = self.blank_node(None, start)
+            if self.key != "]":
+                self._property_list(blank, into)
+            self.expect("]", "; or ]")
+            return blank
+        if self.accept("("):
+            return self._collection(into)
+        if key == "<<(":
+            return self.triple_term()
+        if self.accept("<<"):
+            reifier = self._reify(self._inner_triple(into), into)
+            self.expect(">>")
+            return reifier
+        return self.literal()
+
+    def _collection(self, into: Triples) -> Node:
+        head: Node = _NIL
+        last: str | None = None
+        while not self.accept(")"):
+            cell = self.blank_node(None, self.token.start)
+            if last is None:
+                head = cell
+            else:
+                self.add_triple(into, last, Link(_REST), cell, _REST.text)
+            self.add_triple(into, cell, Link(_FIRST), self.node(into), _FIRST.text)
+            last = cell
+        if last is not None:
+            self.add_triple(into, last, Link(_REST), _NIL, _REST.text)
+        return head
+
+    def triple_term(self) -> TripleTerm | Constant:
+        """Read `<<( subject predicate object )>>`."""
+        self.features.add(Feature.TRIPLE_TERM)
+        first_piece, start = len(self.pieces), self.take().start
+        term = self._inner_triple(Triples())
+        self.expect(")>>")
+        if term.variables or any(start <= offset < self.previous.end for offset in self._slots):
+            return term
+        return Constant(TermKind.TRIPLE, self.spelling_since(first_piece), start, self.previous.end)
+
+    def _inner_triple(self, into: Triples) -> TripleTerm:
+        subject = self.node(into)
+        predicate = self._predicate()
+        return TripleTerm(frozenset(variables_of((subject, predicate, self.node(into)))))
+
+    def _reify(self, triple: TripleTerm, into: Triples) -> Node:
+        """Read an optional `~ name`, and return the node that reifies `triple`."""
+        self.features.add(Feature.REIFIER)
+        is_named = self.accept("~") and (self.key in IRI_STARTS or self.key in {"variable", "bnode", "["})
+        reifier = self.node(into) if is_named else self.blank_node(None, self.previous.start)
+        self.add_triple(into, reifier, Link(_REIFIES), triple, _REIFIES.text)
+        return reifier
+
+    # --- predicates and objects -------------------------------------------------------------------------------------
+
+    def _property_list(self, subject: Node, into: Triples) -> None:
+        while True:
+            first_piece = len(self.pieces)
+            path = self._predicate() if self.in_template or self.key == "variable" else self._path()
+            verb = self.spelling_since(first_piece)
+            self._object(subject, path, verb, into)
+            while self.accept(","):
+                self._object(subject, path, verb, into)
+            if self.key != ";":
+                return
+            while self.accept(";"):
+                pass
+            if not self._at_verb():
+                return
+
+    def _object(self, subject: Node, path: Path, verb: str, into: Triples) -> None:
+        if self.key not in NODE_STARTS:
+            self.fail("an object: a variable, an IRI or a literal")
+        object_ = self.node(into)
+        self.add_triple(into, subject, path, object_, verb)
+        while self.key in {"~", "{|"}:
+            reifier = self._reify(TripleTerm(frozenset(variables_of((subject, path, object_)))), into)
+            if self.accept("{|"):
+                self._property_list(reifier, into)
+                self.expect("|}")
+
+    def _at_verb(self) -> bool:
+        return self.key in (_PREDICATE_STARTS if self.in_template else _PATH_STARTS)
+
+    def _predicate(self) -> Link:
+        if self.key == "variable":
+            return Link(self.variable())
+        return Link(self._predicate_iri())
+
+    def _predicate_iri(self) -> Constant:
+        if self.key == "a":
+            token = self.take()
+            return Constant(TermKind.IRI, RDF_TYPE, token.start, token.end)
+        if self.key not in IRI_STARTS:
+            self.fail("a predicate: a variable, an IRI, or the keyword a")
+        return self.iri()
+
+    # --- property paths ---------------------------------------------------------------------------------------------
+
+    def _path(self) -> Path:
+        alternatives = [self._path_sequence()]
+        while self.accept("|"):
+            alternatives.append(self._path_sequence())
+        return alternatives[0] if len(alternatives) == 1 else Alternative(tuple(alternatives))
+
+    def _path_sequence(self) -> Path:
+        steps = [self._path_step()]
+        while self.accept("/"):
+            steps.append(self._path_step())
+        return steps[0] if len(steps) == 1 else Sequence(tuple(steps))
+
+    def _path_step(self) -> Path:
+        is_inverse = self.accept("^")
+        if self.accept("!"):
+            path: Path = self._negated_set()
+        elif self.accept("("):
+            path = self._path()
+            self.expect(")")
+        else:
+            path = Link(self._predicate_iri())
+        if self.key in {"*", "?", "+"} and not self.at_signed_number():
+            path = Closure(path, zero=self.take().text != "+")
+        return Inverse(path) if is_inverse else path
+
+    def _negated_set(self) -> Negated:
+        inverted: list[bool] = []
+        is_bracketed = self.accept("(")
+        while not inverted or (is_bracketed and self.accept("|")):
+            inverted.append(self.accept("^"))
+            self._predicate_iri()
+        if is_bracketed:
+            self.expect(")", "| or )")
+        return Negated(forward=not all(inverted), backward=any(inverted))

@@ -1,0 +1,225 @@
+"""The mistakes that the parser accepts and Oxigraph refuses: invalid terms, and misused variables.
+
+Oxigraph's positions refer to the translated text, and its messages list grammar rules. So the cause is looked for again in the
+client's own text. This happens only after a refusal, so a valid text costs nothing.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import chain
+from uuid import uuid4
+
+import pyoxigraph
+
+from triplewire.broker.errors import SparqlSyntaxError
+
+from . import placeholders
+from .diagnosis import syntax_error
+from .lexer import Token, tokens
+from .parser import Rewriter, parse_query, parse_update
+from .prologue import Prologue
+from .translation import translate_pattern, translate_query
+from .tree import (
+    AGGREGATES,
+    Bind,
+    Call,
+    Expression,
+    Filter,
+    Group,
+    Item,
+    ModifyUpdate,
+    Select,
+    TreeNode,
+    Triples,
+    Variable,
+    variables_in_scope,
+    walk,
+)
+
+# Among the things that Oxigraph "expected" are a few whole sentences, such as "Duplicated variable name in SELECT".
+_SENTENCE = re.compile(r"(?:expected |of |, )([A-Z\\][A-Za-z]*(?: [A-Za-z\\*()]+){2,})(?=, |$)")
+_POSITION = re.compile(r"^Parser error[^:]*: | \(line \d+\)$")
+_PLACEHOLDER = re.compile(f"{placeholders.NAMESPACE}(?:variable:)?")
+_MAX_REASON_CHARS = 200
+
+
+def check_syntax(sparql: str, defaults: Prologue, *, update: bool) -> None:
+    """Check a text that has passed the guard, as the broker would, without evaluating any of it.
+
+    Raises:
+        SparqlSyntaxError: The text is invalid.
+    """
+    try:
+        if update:
+            _check_update(sparql, defaults)
+        else:
+            _check_translated(translate_query(sparql, defaults).text(), defaults.base_iri)
+    except SyntaxError as error:
+        raise explain_refusal(sparql, defaults, str(error), update=update) from error
+
+
+def _check_update(sparql: str, defaults: Prologue) -> None:
+    parsed = parse_update(sparql, defaults)
+    rewriter = Rewriter(parsed)
+    for operation in parsed.root:
+        if isinstance(operation, ModifyUpdate):
+            pattern = translate_pattern(rewriter.spelling(operation.where.start, operation.where.end))
+            _check_translated(f"ASK {pattern}", defaults.base_iri)
+    if mistake := next(_invalid_terms(sparql, defaults), None):
+        raise syntax_error(sparql, *mistake)
+
+
+def _check_translated(query: str, base_iri: str | None) -> None:
+    # Oxigraph refuses a substitution for an unknown variable after it has parsed the query, and before it evaluates any of it.
+    unknown = {pyoxigraph.Variable(uuid4().hex): pyoxigraph.Literal(0)}
+    with suppress(RuntimeError, ValueError, OSError):
+        pyoxigraph.Store().query(query, base_iri=base_iri, substitutions=unknown)  # type: ignore[arg-type]
+
+
+def explain_refusal(
+    sparql: str, defaults: Prologue | None, message: str, *, update: bool
+) -> SparqlSyntaxError:
+    """Build the error for a text that Oxigraph has refused with `message`. See `parse_query` for `defaults`."""
+    roots: list[TreeNode]
+    try:
+        if update:
+            operations = parse_update(sparql, defaults).root
+            roots = [operation.where for operation in operations if isinstance(operation, ModifyUpdate)]
+        else:
+            roots = [parse_query(sparql, defaults).root]
+    except SparqlSyntaxError as error:
+        return error
+    mistakes = (mistake for root in roots for node in walk(root) for mistake in _misused_variables(node))
+    reused = (mistake for root in roots for mistake in _reused_blank_nodes(root))
+    if mistake := next(chain(mistakes, _invalid_terms(sparql, defaults or Prologue()), reused), None):
+        return syntax_error(sparql, *mistake)
+    if message.startswith("error at"):
+        reason = (
+            "; ".join(dict.fromkeys(_SENTENCE.findall(message))) or "the store does not support this syntax"
+        )
+    else:
+        reason = _PLACEHOLDER.sub("?", _POSITION.sub("", message))
+    refusal = SparqlSyntaxError(f"Parsing failed: {reason:.{_MAX_REASON_CHARS}}")
+    refusal.reason = reason[:_MAX_REASON_CHARS]
+    return refusal
+
+
+def _invalid_terms(sparql: str, defaults: Prologue) -> Iterator[tuple[int, str]]:
+    prologue, checked = defaults.copy(), set[str]()
+    body_start = prologue.read(sparql)
+    for token in tokens(sparql):
+        term = _as_term(token, prologue) if token.kind != "pname" or token.start >= body_start else None
+        if term is None or term in checked:
+            continue
+        checked.add(term)
+        try:
+            list(
+                pyoxigraph.parse(
+                    f"<urn:s> <urn:p> {term} .", pyoxigraph.RdfFormat.TURTLE, base_iri="http://base/"
+                )
+            )
+        except SyntaxError as error:
+            what = {"string": "string", "lang": "language tag"}.get(token.kind, "IRI")
+            yield (
+                token.start,
+                f"this {what} is not valid: {_POSITION.sub('', error.msg):.{_MAX_REASON_CHARS}}",
+            )
+
+
+def _as_term(token: Token, prologue: Prologue) -> str | None:
+    """Write a token as a term that Oxigraph can check. Return None if it cannot be invalid."""
+    match token.kind:
+        case "iri":
+            return token.text
+        case "pname":
+            return prologue.expand(token.text)
+        case "lang":
+            return f'""{token.text}'
+        case "string" if "\\" in token.text:
+            return token.text
+    return None
+
+
+def _reused_blank_nodes(root: TreeNode) -> Iterator[tuple[int, str]]:
+    """Find a label that occurs in two basic graph patterns (SPARQL 1.1 Query, 4.1.4). A FILTER does not end one."""
+    uses: list[
+        tuple[int, int, str]
+    ] = []  # the offset of the triples, that of their basic graph pattern, and the label
+    for node in walk(root):
+        pattern_start = None
+        for element in node.elements if isinstance(node, Group) else ():
+            if isinstance(element, Triples):
+                pattern_start = element.start if pattern_start is None else pattern_start
+                uses += [
+                    (element.start, pattern_start, name)
+                    for name in variables_in_scope(element)
+                    if name.startswith("_:")
+                ]
+            elif not isinstance(element, Filter):
+                pattern_start = None
+    first_pattern: dict[str, int] = {}
+    for start, pattern, label in sorted(uses):
+        if first_pattern.setdefault(label, pattern) != pattern:
+            yield start, f"the blank node {label} is used in two groups; use a variable instead"
+
+
+def _misused_variables(node: TreeNode) -> Iterator[tuple[int, str]]:
+    match node:
+        case Select():
+            yield from _misused_columns(node)
+        case Filter() | Bind():
+            for part in node.expression.parts():
+                if isinstance(part, Call) and part.name in AGGREGATES:
+                    yield (
+                        part.start,
+                        f"{part.name} can only stand in SELECT, HAVING or ORDER BY; to filter groups, use HAVING",
+                    )
+        case Group(elements):
+            bound: set[str] = set()
+            for element in elements:
+                if isinstance(element, Bind) and element.variable in bound:
+                    yield (
+                        element.expression.start,
+                        f"?{element.variable} is already bound before this BIND; use a new name",
+                    )
+                bound |= variables_in_scope(element)
+
+
+def _misused_columns(select: Select) -> Iterator[tuple[int, str]]:
+    visible = variables_in_scope(select.where)
+    if select.grouped or select.functions & AGGREGATES:
+        if select.star is not None:
+            yield select.star[0], "SELECT * cannot be used with GROUP BY or aggregates; name the columns"
+        visible = {
+            key.variable if isinstance(key, Item) else key.name
+            for key in select.group_by
+            if isinstance(key, Item | Variable)
+        }
+        for item in select.items:
+            used = [item.variable] if item.expression is None else _outside_aggregates(item.expression)
+            for name in used:
+                if name not in visible and all(
+                    name != other.variable for other in select.items if other.expression
+                ):
+                    yield (
+                        item.start,
+                        f"?{name} is neither grouped nor aggregated; add it to GROUP BY, or use SAMPLE(?{name})",
+                    )
+    names: set[str] = set()
+    for item in select.items:
+        if item.variable in names:
+            yield item.start, f"there are two columns named ?{item.variable}"
+        if item.expression is not None and item.variable in visible:
+            yield item.start, f"?{item.variable} is already bound in WHERE; give this column a new name"
+        names.add(item.variable)
+
+
+def _outside_aggregates(expression: Expression) -> list[str]:
+    if isinstance(expression, Variable):
+        return [expression.name]
+    if isinstance(expression, Call) and expression.name in AGGREGATES:
+        return []
+    return [name for child in expression.children for name in _outside_aggregates(child)]

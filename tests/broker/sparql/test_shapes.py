@@ -1,0 +1,249 @@
+"""Shapes: the constants of a text, and prefixed names that become constants."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from pyoxigraph import Store
+from support.examples import examples
+from support.sparql_strategies import data_blocks, queries
+
+from triplewire.broker.model import Query
+from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.shapes import shape
+from triplewire.spu.analysis import analyse
+
+DECLARED = {"xsd": "http://www.w3.org/2001/XMLSchema#"}
+P = "PREFIX : <http://e/> PREFIX s: <http://s/> "
+PIECES = st.sampled_from(
+    ["'", '"', "\\", "'''", '"""', "<", ">", "<a>", "#", "\n", " ", "a", "?x", "é", "\\u0041", "{", "1", ":"]
+)
+texts = st.text() | st.lists(PIECES, max_size=20).map("".join)
+
+
+def kinds(text):
+    return [(token.kind, token.text) for token in tokens(text)]
+
+
+def in_full(text, prefixes):
+    """Rebuild a text from its shape, in which prefixed names are written in full."""
+    shaped = shape(text, Prologue.shared(None, prefixes))
+    return text if shaped is None else shaped[0].filled(shaped[1])
+
+
+# --- shapes -----------------------------------------------------------------------------------------------------
+
+SHAPED = st.lists(
+    st.sampled_from(
+        [
+            *"'\"\\<>#\n{},.;(:\0",
+            " ",
+            " ",
+            " ",
+            "'''",
+            '"""',
+            "<a>",
+            "<http://x/y#z>",
+            "a",
+            "?x",
+            "1",
+            "-1.5",
+            "+1e5",
+            "a:b",
+            "^^<t>",
+            "^^",
+            "<<",
+            "@en",
+            "'a'",
+            '"b\\"c"',
+            "x1",
+            "a:1.2",
+            "PREFIX a: <b> ",
+            "BASE<c>",
+            "_:b1",
+        ]
+    ),
+    max_size=20,
+).map("".join)
+
+
+@settings(max_examples=examples(1000))
+@given(SHAPED | texts)
+def test_constants_are_terminals(text):
+    """Where a shape is found, each constant is what the terminals say; with its own it is the text again."""
+    found = shape(text)
+    if found is None:
+        return
+    one, constants = found
+    assert one.filled(constants) == text
+    terminals = {(token.start, token.end): token.kind for token in tokens(text)}
+    end = len(one.declarations)
+    for part, constant, kind in zip(one.between.split("\0"), constants, one.kinds, strict=False):
+        start = end + len(part)
+        end = start + len(constant)
+        if kind == "#":
+            assert not any(start < stop and begin < end for begin, stop in terminals)
+            continue
+        skipped = 2 if kind[0] == "^" else 1 if kind == "-" else 0
+        expected = {"<": "iri", "^": "iri", '"': "string"}.get(kind[0], "number")
+        assert terminals[start + skipped, end] == expected
+        assert kind[0] != "^" or kind == constant
+
+
+@settings(max_examples=examples(300))
+@given(SHAPED | texts, SHAPED | texts)
+def test_one_shape_is_one_sequence_of_terminals(first, second):
+    """Two texts of one shape differ in their constants, and in nothing else."""
+    found = shape(first)
+    if found is None:
+        return
+    swapped = found[0].filled(
+        {"<": "<other>", '"': "'other'", "0": "7", "-": "-7", "#": "#other"}.get(kind, kind)
+        for kind in found[0].kinds
+    )
+    assert [kind for kind, _ in kinds(swapped)] == [kind for kind, _ in kinds(first)]
+    again = shape(swapped)
+    assert again is None or again[0] == found[0]
+
+
+@pytest.mark.parametrize(
+    ("text", "between", "constants"),
+    [
+        (
+            "a 'b' <c> 1 -2.5 +.5e1 # d\n",
+            "a \0 \0 \0 \0 +.5e1 \0\n",
+            ["'b'", "<c>", "1", "-2.5", "# d"],
+        ),
+        ("?x1 a:1 _:1 1a 1.", "?x1 a:1 _:1 1a 1.", []),
+        ("(1,2)", "(\0,\0)", ["1", "2"]),
+        ("'1'^^xsd:int \"2\"^^<t>@", "\0^^xsd:int \0\0@", ["'1'", '"2"', "^^<t>"]),
+        ("?x<?y ?x<<a>", None, None),
+        (r"a:\' 'b'", None, None),
+        ("a 'b", None, None),
+        ("a\0'b'", None, None),
+    ],
+)
+def test_the_constants_of_a_text(text, between, constants):
+    """Taken out where they can't be anything else; None where that can't be told."""
+    found = shape(text)
+    assert (
+        (between, constants) == (None, None)
+        if found is None
+        else (found[0].between, [*found[1]]) == (between, constants)
+    )
+
+
+def test_declarations_are_no_constants():
+    """Two texts that differ in a prefix are two shapes."""
+    text = "# a\nPREFIX a: <{}> BASE<b> prefix c: <c> INSERT DATA {{ <s> a:b 1 }}"
+    one, other = (shape(text.format(name)) for name in ("x", "y"))
+    assert one[0].declarations == "# a\nPREFIX a: <x> BASE<b> prefix c: <c> "
+    assert one[1] == other[1] == ("<s>", "1")
+    assert one[0] != other[0]
+
+
+def test_the_kind_of_a_constant_is_part_of_the_shape():
+    """A string is no number and no IRI, a sign counts, and so does a datatype."""
+    found = ["'a'", "1", "-1", "+1", "<a>", "'a'^^<b>", "'a'^^<c>"]
+    assert len({shape(f"s p {one} .")[0] for one in found}) == len(found)
+    assert len({shape(f"s p {one} .")[0] for one in ("'a'", '"b"', "'''c'''", '"""d"""')}) == 1
+
+
+def test_long_texts_have_no_shape():
+    """What is remembered of texts must have an end."""
+    assert shape(" " * 4096) is not None
+    assert shape(" " * 4097) is None
+
+
+@pytest.mark.parametrize(
+    "piece",
+    ["'''\\", '"', "'''\\'", '"a\n', "<a", "<a\\u", "^^<", "#", "1", " 1", " 1.", " +", " 1e", "PREFIX "],
+)
+def test_a_shape_is_found_without_runaway_backtracking(piece):
+    """Each text starts a constant and never ends it. Exponential work would hit the test timeout."""
+    shape((piece * 4096)[:4096])
+
+
+# --- prefixed names ---------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("text", "written"),
+    [
+        ("SELECT * { ?m s:to :r7 }", "SELECT * { ?m <http://s/to> <http://e/r7> }"),
+        ("SELECT * { ?m s:to 'a:b', _:a, ?x . }", "SELECT * { ?m <http://s/to> 'a:b', _:a, ?x . }"),
+        ("ASK { ?m a s: . FILTER(?m<:x) }", "ASK { ?m a <http://s/> . FILTER(?m<<http://e/x>) }"),
+        (
+            'ASK { ?m s:p "1"^^xsd:int }',
+            'ASK { ?m <http://s/p> "1"^^<http://www.w3.org/2001/XMLSchema#int> }',
+        ),
+        ("ASK { ?m :p/:q*|^:r ?x }", "ASK { ?m <http://e/p>/<http://e/q>*|^<http://e/r> ?x }"),
+        ("ASK { ?m :a:b.c ?x }", "ASK { ?m <http://e/a:b.c> ?x }"),
+        ("ASK { ?m <s:p> 'x' # s:p\n }", "ASK { ?m <s:p> 'x' # s:p\n }"),
+        ("ASK { ?m other:p ?x }", "ASK { ?m other:p ?x }"),
+        ("ASK { ?m :a\\-b ?x }", "ASK { ?m :a\\-b ?x }"),
+    ],
+)
+def test_names_are_written_in_full(text, written):
+    """And nothing else; what is not declared, or has an escape, stays."""
+    assert in_full(P + text, DECLARED) == P + written
+
+
+@pytest.mark.parametrize(
+    ("prologue", "name"),
+    [
+        ("PREFIX : <relative> ", "<relativep>"),
+        ("BASE <http://b/> PREFIX : <#> ", "<http://b/#p>"),
+        ("# PREFIX : <http://e/>\nPREFIX x: <http://x/> ", ":p"),
+        ("PREFIX : <http://e/> # :\n", "<http://e/p>"),
+        ("PREFIX : <http://e/\\u0041> ", "<http://e/\\u0041p>"),
+    ],
+)
+def test_names_follow_unusual_declarations(prologue, name):
+    """Declarations may have a base, comments and escapes."""
+    assert in_full(f"{prologue}ASK {{ ?s :p ?o }}", {}) == f"{prologue}ASK {{ ?s {name} ?o }}"
+
+
+def test_declared_prefix_is_not_split_into_a_keyword_and_a_name():
+    """`aex:p` could also be read as `a ex:p`, but the standard takes the longest match."""
+    prologue = "PREFIX ex: <http://e/> PREFIX aex: <http://a/> "
+    assert in_full(f"{prologue}ASK {{ ?s aex:p ?o }}", {}) == f"{prologue}ASK {{ ?s <http://a/p> ?o }}"
+
+
+def test_the_last_declaration_counts():
+    """Also over those that are known beforehand."""
+    text = "PREFIX xsd: <http://one/> PREFIX xsd: <http://two/> ASK { ?s xsd:p ?o }"
+    assert "<http://two/p>" in in_full(text, DECLARED)
+    assert Store().query(text, prefixes=DECLARED) is not None
+
+
+def test_queries_that_differ_in_names_have_one_shape():
+    """As those that differ in IRIs."""
+    one, two = (analyse(Query(f"{P}SELECT ?m {{ ?m s:to :{name} }}")) for name in "ab")
+    assert one.lifted.query == two.lifted.query
+    assert one.lifted.constants != two.lifted.constants
+    written = analyse(Query("SELECT ?m { ?m <http://s/to> <http://e/a> }"))
+    assert written.lifted.constants == one.lifted.constants
+
+
+@settings(max_examples=examples(400), deadline=None)
+@given(queries, st.lists(data_blocks(), max_size=2))
+def test_it_is_the_same_query(text, data):
+    """Whatever it is, and whether or not Oxigraph accepts it."""
+
+    def told(text):
+        store = Store()
+        for block in data:
+            store.update(f"PREFIX : <http://example.org/> INSERT DATA {{ {block} }}")
+        try:
+            answer = store.query(text)
+        except (SyntaxError, RuntimeError) as error:
+            return type(error)
+        if isinstance(answer, bool) or not hasattr(answer, "variables"):
+            return bool(answer) if not hasattr(answer, "__next__") else len(list(answer))
+        return sorted(str([str(term) for term in row if not str(term).startswith("_:")]) for row in answer)
+
+    if "LIMIT" not in text and "RAND" not in text:
+        assert told(in_full(text, DECLARED)) == told(text)

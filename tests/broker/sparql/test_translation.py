@@ -1,0 +1,213 @@
+"""The text that Oxigraph evaluates: the value of NOW(), and the columns of `SELECT *`."""
+
+from __future__ import annotations
+
+import pyoxigraph
+import pytest
+from hypothesis import HealthCheck, given, settings
+from hypothesis import strategies as st
+from support.examples import examples
+from support.sparql_strategies import PROLOGUE, data_blocks, queries
+
+from triplewire.broker.errors import SparqlSyntaxError
+from triplewire.broker.sparql.now import written
+from triplewire.broker.sparql.parser import Rewriter, parse_query
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.translation import translate_query
+
+MOMENT = 1_800_000_000_123_456_789
+LITERAL = '"2027-01-15T08:00:00.123456789Z"^^<http://www.w3.org/2001/XMLSchema#dateTime>'
+BASE = "http://localhost/"
+DEFAULTS = Prologue.shared(BASE, {"ex": "http://x/"})
+RELAXED = settings(
+    max_examples=examples(150),
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large],
+)
+
+
+def translated(text):
+    """The query that is evaluated in place of `text`."""
+    return translate_query(text, DEFAULTS).text()
+
+
+def columns(text):
+    """The variables of the answer, by Oxigraph."""
+    answer = pyoxigraph.Store().query(translated(text), base_iri=BASE, prefixes={"ex": "http://x/"})
+    return " ".join(variable.value for variable in answer.variables)
+
+
+def normal_spelling(text):
+    return Rewriter(parse_query(text, DEFAULTS)).text()
+
+
+# --- NOW() ------------------------------------------------------------------------------------------------------
+
+
+def test_a_moment_as_a_literal():
+    """To the nanosecond, as the store writes it."""
+    assert written(MOMENT) == LITERAL
+    assert written(0).startswith('"1970-01-01T00:00:00.000000000Z"')
+
+
+@pytest.mark.parametrize("now", ["NOW()", "now()", "Now ( )", "NOW #(\n()"])
+def test_it_takes_the_place_of_now(now):
+    """However that is written."""
+    text = f"SELECT ({now} AS ?now) {{}}"
+    assert translate_query(text, DEFAULTS).reads_clock
+    ((found,),) = pyoxigraph.Store().query(translate_query(text, DEFAULTS).text(MOMENT))
+    assert str(found) == LITERAL
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'ASK { ?now ?p \'NOW()\' , """NOW()""" }',
+        "PREFIX now: <urn:NOW()> ASK { ?s now:now ?o FILTER(now:now()) } # NOW()",
+        "ASK { ?s ?p $NOW }",
+        "SELECT ?s { ?s ?p ?o }",
+    ],
+)
+def test_what_only_looks_like_it(text):
+    """Strings, names, variables and comments stay."""
+    assert not translate_query(text, DEFAULTS).reads_clock
+    assert translate_query(text, DEFAULTS).text(MOMENT).split() == normal_spelling(text).split()
+
+
+# --- SELECT * ---------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("text", "names"),
+    [
+        ("SELECT * { ?s ?p ?o }", "s p o"),
+        ("SELECT*{?z ?y ?x}", "z y x"),
+        ("select distinct * where { ?z ?y ?x }", "z y x"),
+        ("SELECT REDUCED * { ?z ?y ?x }", "z y x"),
+        ("SELECT DISTINCT*{ ?z ?y ?x }", "z y x"),
+        ("SELECT # which?\n * # ?a ?b\n { ?z ?y ?x }", "z y x"),
+        ("PREFIX s: <SELECT*> SELECT * FROM <g> { ?z s:p ?x }", "z x"),
+        ("SELECT * { $z ?y $x . ?x ?y ?z }", "z y x"),
+        ("SELECT * { ?z ?y 'SELECT * { ?a }', \"?b\" , ?x }", "z y x"),
+        ("SELECT * { ?z ?y '''?b\n?c''' , ?x # ?d\n }", "z y x"),
+        ("SELECT * { ?z <?b> ?x }", "z x"),
+        ("SELECT * { { SELECT ?b ?a { ?a ?b ?c } } ?z ?y ?a }", "b a z y"),
+        ("SELECT * { { SELECT * { ?z ?y ?x } } ?a ?b ?c }", "z y x a b c"),
+        ("SELECT * { ?z ?y ?x MINUS { ?b ?c ?x } FILTER EXISTS { ?d ?e ?x } }", "z y x"),
+        ("SELECT * { ?z ?y ?x BIND(?x + ?q AS ?n) FILTER(?a > 1) }", "z y x n"),
+        ("SELECT * { ?z ?y ?x OPTIONAL { ?x ?b ?c } { ?d ?e ?f } UNION { ?x ?g ?b } }", "z y x b c d e f g"),
+        ("SELECT * { VALUES (?z ?y) { (1 2) } GRAPH ?g { ?x ?y ?z } } ORDER BY ?a", "z y g x"),
+        ("SELECT * { ?z ?y ?x } VALUES ?v { 1 }", "z y x v"),
+        ("SELECT * { [ ex:p ?z ] ex:q ( ?y ?x ) }", "z y x"),
+        ("SELECT * { ?z ex:p/ex:q* ?y }", "z y"),
+        ("SELECT * { ?é ?y ?ა }", "é y ა"),
+        ("SELECT * {}", ""),
+        ("SELECT ?p ?s { ?s ?p ?o { SELECT * { ?z ?y ?x } } }", "p s"),
+        ("SELECT (COUNT(*) AS ?n) { ?s ?p ?o }", "n"),
+        ("SELECT (?b * 2 AS ?n) ?a { ?a ?p ?b }", "n a"),
+    ],
+)
+def test_the_columns_stand_as_their_variables_first_appear(text, names):
+    """Only what is in scope; not what stands in texts, IRIs and comments."""
+    assert columns(text) == names
+
+
+def test_comments_may_stand_anywhere():
+    """Between any two words."""
+    assert columns("SELECT # a\n # b\n DISTINCT # c\n * { ?z ?y ?x }") == "z y x"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "ASK { { SELECT * { ?z ?y ?x } } }",
+        "CONSTRUCT { ?z ?y ?x } WHERE { { SELECT * { ?z ?y ?x } } }",
+        "SELECT ?x { { SELECT * { ?z ?y ?x } } }",
+        "ASK { ?s ?p 'SELECT * { ?z ?y }' }",
+        "SELECT ?s { ?s ?p ?o }",
+    ],
+)
+def test_other_texts_stay_as_they_are(text):
+    """Only the outermost `SELECT *` has columns that anybody sees."""
+    assert translated(text).split() == normal_spelling(text).split()
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "column"),
+    [
+        ("SELECT * { ?s ?p", 1, 10),
+        ("SELECT * { ?s ex2:p ?o }", 1, 15),
+        ("SELECT *", 1, 9),
+        ("SELECT", 1, 7),
+        ("", 1, 1),
+        ("INSERT { ?z ?y ?x } WHERE { SELECT * { ?z ?y ?x } }", 1, 1),
+        ("SELECT *\n{ ex:long\n'a long string' ?o }\n", 3, 1),
+        ("SELECT *\n{ SERVICE SILENT ?url { ?a ?b ?c } ?s ?p }", 2, 42),
+    ],
+)
+def test_syntax_error_has_its_position_in_the_original_text(text, line, column):
+    """Neither the shape nor the normal spelling moves it."""
+    with pytest.raises(SparqlSyntaxError) as caught:
+        translated(text)
+    assert (caught.value.line, caught.value.column) == (line, column)
+
+
+@RELAXED
+@given(st.lists(data_blocks(), max_size=4), queries)
+def test_the_answer_is_the_same_but_for_the_order_of_its_columns(data, text):
+    """On random data, for random queries."""
+    store = pyoxigraph.Store()
+    for block in data:
+        store.update(f"{PROLOGUE} INSERT DATA {{ {block} }}")
+    try:
+        before = store.query(text)
+    except SyntaxError:
+        return
+    if not isinstance(before, pyoxigraph.QuerySolutions):
+        assert type(store.query(translated(text))) is type(before)
+        return
+    after = store.query(translated(text))
+    names = [variable.value for variable in before.variables]
+    assert sorted(names) == sorted(variable.value for variable in after.variables)
+    rows = (
+        [tuple(str(solution[name]) for name in names) for solution in answer] for answer in (before, after)
+    )
+    first, second = map(sorted, rows)
+    assert first == second
+
+
+def test_white_space_costs_no_more_than_its_length():
+    """Quadratic work on this text would hit the test timeout."""
+    text = "SELECT" + " " * 1_000_000 + "?x {}"
+    assert translated(text).split() == ["SELECT", "?x", "{", "}"]
+
+
+@pytest.mark.parametrize(
+    ("text", "names"),
+    [
+        ("SELECT * { ?z ?y ?x SERVICE <URL> { ?z ?b ?a } }", "z y x b a"),
+        ("SELECT * { SERVICE SILENT <URL> { ?z ?b ?a } ?c ?d 'SERVICE' }", "z b a c d"),
+        ("SELECT * { ?z ?y ?x SERVICESILENT?u{ ?z ?b ?a } }", "z y x b a"),
+        ("SELECT * { ?z ?y ?u service ?u { ?z ?b ?a } }", "z y u b a"),
+        ("SELECT * { { SELECT * { SERVICE <URL> { ?z ?b ?a } } } }", "z b a"),
+    ],
+)
+def test_nobody_is_called_to_order_columns(text, names, stub):
+    """A SERVICE is called by the query itself, once; it may have side effects, and takes its time."""
+    text = text.replace("URL", stub.url)
+    order = translated(text)
+    assert stub.asked == []
+    assert order.partition("{")[0].split() == ["SELECT", *(f"?{name}" for name in names.split())]
+    assert set(names.split()) == {
+        variable.value
+        for variable in pyoxigraph.Store()
+        .query(text.replace("?u{", "<>{").replace("?u {", "<> {"), base_iri=stub.url)
+        .variables
+    }
+
+
+def test_nothing_is_evaluated_to_find_the_columns():
+    """This would count for days, in the broker's own process."""
+    rows = " ".join(f"VALUES ?v{n} {{ {' '.join(map(str, range(100)))} }}" for n in range(6))
+    text = f"SELECT * {{ SELECT (COUNT(*) AS ?n) {{ {rows} }} }} ORDER BY ?n"
+    assert translated(text).split()[:2] == ["SELECT", "?n"]
