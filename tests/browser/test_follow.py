@@ -101,7 +101,7 @@ def test_an_edited_query_is_followed_by_the_same_keys(browser, broker):
         follow(page, "SELECT ?o { <urn:before> <urn:p> ?o }")
         write(page, SHEET, "SELECT oops")
         page.keyboard.press("Control+Enter")
-        expect(said(page)).to_contain_text("oops is no word of SPARQL")
+        expect(said(page)).to_contain_text("oops is not a SPARQL keyword")
         change(broker, "INSERT DATA { <urn:before> <urn:p> 1 . <urn:after> <urn:p> 2 }")
         expect(cells(page)).to_have_text(["1"])
         write(page, SHEET, "SELECT ?o { <urn:after> <urn:p> ?o }")

@@ -6,7 +6,6 @@ import json
 from importlib.resources import files
 
 import pytest
-from support.requirements import W3C_DATA
 
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.jsap.forced_bindings import bind
@@ -231,24 +230,6 @@ def test_ticks_are_round(call):
         [4, 6],
         [-20, 100],
     ]
-
-
-@pytest.mark.needs_data("w3c")
-def test_no_fault_is_found_where_there_is_none(call):
-    """All queries and updates of the W3C's tests that are SPARQL 1.1, as if the broker had refused them."""
-    texts = [
-        file.read_text(encoding="utf-8")
-        for file in sorted(W3C_DATA.rglob("*.r[qu]"))
-        if "bad" not in file.name
-        and "syntax-esc" not in file.name
-        and "BINDINGS" not in file.read_text("utf-8")
-    ]
-    assert len(texts) > 900
-    words = "Parsing failed: of another kind"
-    found = call(
-        "diagnosis", "arguments[0].map(text => it.diagnosed(text, arguments[1]).words)", texts, words
-    )
-    assert set(found) == {words}
 
 
 def series(call, variables, rows, live=False):

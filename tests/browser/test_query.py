@@ -128,11 +128,12 @@ def test_ask_and_construct_are_answered_too(page):
 @pytest.mark.parametrize(
     ("text", "words", "marked"),
     [
-        ("SELECT * { ?s a ex2:A }", "The prefix ex2: is not declared", ["ex2:A"]),
-        ("SELECT * { ?s a <urn:A> ?s <urn:p> ?o }", "Between <urn:A> and ?s a dot is missing", ["> ?s"]),
-        ("SELECT * WHER { ?s ?p ?o }", "is WHERE meant?", ["WHER"]),
+        ("SELECT * { ?s a ex2:A }", "the prefix ex2: is not declared", ["ex2:A"]),
+        ("SELECT * { ?s a <urn:A> ?s <urn:p> ?o }", "a dot is missing between <urn:A> and ?s", ["?s"]),
+        ("SELECT * WHER { ?s ?p ?o }", "did you mean WHERE?", ["WHER"]),
         ("SELECT * { ?s ?p ?o", "} is missing", ["{"]),
-        ("SELECT * { ?s ?p 'o }", "The text that begins here is not closed", ["'"]),
+        ("SELECT * { ?s ?p 'o }", "string is not closed", ["'"]),
+        ("SELECT * { ?s ?p '\U0001f321\U0001f321' FILTER(1 AND 2) }", "use && instead of AND", ["AND"]),
         ("SELECT * {}\nORDER ?s", "expected BY", ["?s"]),
     ],
 )

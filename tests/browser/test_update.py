@@ -17,8 +17,8 @@ def test_an_update_is_sent_and_can_be_sent_again(browser, broker):
         update(page, "DELETE DATA { <urn:oen> <urn:p> 1 }")
         expect(page.locator("#updated.bad")).to_contain_text("Nothing changed")
         update(page, "INSERT DATA { <urn:a> <urn:b> 1 <urn:c> <urn:d> 2 }")
-        expect(page.locator("#updated.bad")).to_contain_text("Between 1 and <urn:c> a dot is missing")
-        expect(page.locator("#update .cm-wrong")).to_have_text("1 <urn:c>")
+        expect(page.locator("#updated.bad")).to_contain_text("a dot is missing between 1 and <urn:c>")
+        expect(page.locator("#update .cm-wrong")).to_have_text("<urn:c>")
         page.get_by_role("button", name="Edit again").last.click()
         expect(page.locator("#update .cm-content")).to_have_text("INSERT DATA { <urn:one> <urn:p> 1 }")
         assert page.locator("#panel-update .log li").count() == 2

@@ -2,7 +2,7 @@
 
 import { hrefOf } from "./address.js";
 import { Answer } from "./answer.js";
-import { diagnosed } from "./diagnosis.js";
+import { errorRanges } from "./diagnosis.js";
 import { button, el } from "./dom.js";
 import { editor } from "./editor.js";
 import { Narrowing } from "./narrowing.js";
@@ -57,11 +57,10 @@ export class Sheet {
     this.told();
   }
 
-  // What is wrong is marked at its place.
+  // Mark the place of a syntax error, and return the message to show.
   refused(sparql, description) {
-    const { words, places } = diagnosed(sparql, description);
-    if (sparql === this.text) this.editor.mark(places);
-    return words;
+    if (sparql === this.text) this.editor.mark(errorRanges(sparql, description));
+    return description;
   }
 
   shown() {

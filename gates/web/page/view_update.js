@@ -1,7 +1,7 @@
 // Update: change the dataset.
 
 import { change } from "./broker.js";
-import { diagnosed } from "./diagnosis.js";
+import { errorRanges } from "./diagnosis.js";
 import { button, el, once, outcome } from "./dom.js";
 import { editor } from "./editor.js";
 import { keep, kept } from "./kept.js";
@@ -25,9 +25,8 @@ export function updateView() {
         { class: "quiet", "aria-label": `Edit again: ${sparql.slice(0, 80)}` }), ` ${words}: `, el("code", {}, sparql.slice(0, 200))));
       while (sent.children.length > KEPT) sent.lastChild.remove();
     } catch (error) {
-      const { words, places } = diagnosed(sparql, error.message);
-      said.say(words, true);
-      if (text.text === sparql) text.mark(places);
+      said.say(error.message, true);
+      if (text.text === sparql) text.mark(errorRanges(sparql, error.message));
     }
   });
   const text = editor({ id: "update", label: "Update", text: kept("update")?.text ?? FIRST, run, edited: () => keep("update", { text: text.text }) });
