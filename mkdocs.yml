@@ -131,6 +131,7 @@ nav:
       - run/relays.md
       - run/registry.md
   - Reference:
+      - reference/sparql.md
       - reference/http.md
       - reference/websocket.md
       - reference/stream-protocol.md
