@@ -1,6 +1,8 @@
-"""Python's values as XSD writes them: each with its natural datatype, or written for the datatype that is asked for.
+"""Writes Python values as XSD literals, and validates lexical forms (XML Schema 1.1 part 2, 3.3 and 3.4).
 
-And which texts are values of XSD's datatypes (XML Schema 1.1 part 2, 3.3 and 3.4).
+Oxigraph computes with decimals of 128 bits that have 18 decimal places.  It stores any other xsd:decimal as an opaque
+literal: comparisons with it fail, and it makes the SUM and AVG of its whole group unbound.  Such decimals are therefore
+never written; see `lexical`.
 """
 
 from __future__ import annotations
@@ -9,7 +11,7 @@ import math
 import re
 from calendar import monthrange
 from datetime import date, datetime, time, timedelta
-from decimal import Decimal
+from decimal import ROUND_HALF_EVEN, Context, Decimal
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
@@ -32,6 +34,10 @@ XSD_NAMES = frozenset(_INTEGERS.split() + _OTHERS.split())
 INTEGERS = frozenset(XSD + name for name in _INTEGERS.split())
 _FLOATS = frozenset({XSD + "double", XSD + "float"})
 _NUMBERS = INTEGERS | _FLOATS | {XSD + "decimal"}
+_DECIMAL_PLACES: Final = 18
+_DECIMAL_STEP: Final = Decimal(f"1e-{_DECIMAL_PLACES}")
+_MAX_DECIMAL: Final = Decimal(f"{2**127 - 1}e-{_DECIMAL_PLACES}")
+_ROUNDING: Final = Context(prec=40, rounding=ROUND_HALF_EVEN)  # independent of the application's context
 _ZONE = r"(?:Z|[+-](?:0\d|1[0-3]):[0-5]\d|[+-]14:00)"
 _YEAR = r"-?(?:[1-9]\d{3,}|0\d{3})"
 _MONTH, _DAY = "(?:0[1-9]|1[0-2])", r"(?:0[1-9]|[12]\d|3[01])"
@@ -77,33 +83,53 @@ _RANGES: Final[dict[str, tuple[int | None, int | None]]] = {
 
 
 def lexical(value: object, datatype: str | None) -> tuple[str, str]:
-    """The lexical form of a Python value, and its datatype: `datatype`, or the natural one where that is None.
+    """Return the lexical form and the datatype of a Python value.
+
+    The datatype is `datatype`, or the natural one for the value's type if that is None.  A decimal that Oxigraph cannot
+    compute with becomes the nearest xsd:double.  If `datatype` is xsd:decimal, the decimal is rounded to 18 places
+    instead, and becomes a double only if it is too large.
 
     Raises:
-        ValueError: no datatype is natural to it, or `datatype` can't hold it.
+        ValueError: the value has no natural datatype, or `datatype` cannot represent the value.
     """
+    if datatype is None and isinstance(value, Decimal) and value.is_finite():
+        # Not rounded: small numbers would lose their digits, and Oxigraph fails on products that need over 18 places.
+        return _number(value, XSD + ("decimal" if is_computable(value) else "double"))
     # bool is an int and datetime is a date: the order matters
     for kind, name, write in _NATURAL:
         if isinstance(value, kind):
             if datatype in _NUMBERS:
-                return _number(value, datatype), datatype
+                return _number(value, datatype)
             if datatype == XSD + "date" and isinstance(value, datetime):
                 return value.date().isoformat(), datatype
             return write(value), datatype or XSD + name
     raise ValueError(f"a {type(value).__name__} is no value for a variable")
 
 
-def _number(value: Any, datatype: str) -> str:
-    """A number for a numeric datatype, exactly or not at all."""
+def is_computable(value: Decimal) -> bool:
+    """Return whether Oxigraph can compute with a finite decimal as an xsd:decimal."""
+    return value.copy_abs() <= _MAX_DECIMAL and _ROUNDING.quantize(value, _DECIMAL_STEP) == value
+
+
+def _number(value: Any, datatype: str) -> tuple[str, str]:
+    """Write a number for a numeric datatype; return the lexical form and the datatype that was used."""
     if isinstance(value, bool) or not isinstance(value, int | float | Decimal):
         raise ValueError(f"{value!r} is not a number, as {datatype} is")  # noqa: TRY004 - the kind is data here
     if datatype in _FLOATS:
-        return _float(float(value))
+        nearest = float(value)
+        if math.isinf(nearest) and isinstance(value, Decimal) and value.is_finite():
+            raise ValueError(f"{value:.3e} is too large for {datatype}")
+        return _float(nearest), datatype
     if not math.isfinite(value) or (datatype in INTEGERS and value != int(value)):
         raise ValueError(f"{value!r} can't be written as {datatype}")
     if datatype in INTEGERS:
-        return str(int(value))
-    return _decimal(Decimal(repr(float(value))) if isinstance(value, float) else Decimal(value))
+        return str(int(value)), datatype
+    number = Decimal(repr(float(value))) if isinstance(value, float) else Decimal(value)
+    if number.copy_abs() > _MAX_DECIMAL:
+        return _number(number, XSD + "double")
+    if int(number.as_tuple().exponent) < -_DECIMAL_PLACES:
+        number = _ROUNDING.quantize(number, _DECIMAL_STEP)
+    return _decimal(number), datatype
 
 
 def _float(value: float) -> str:
@@ -125,10 +151,16 @@ def _instant(value: datetime | time) -> str:
 
 
 def _duration(value: timedelta) -> str:
-    """Days and seconds; Python keeps the sign in the days, XSD before the whole."""
-    size = abs(value)
-    seconds = Decimal(size.seconds) + Decimal(size.microseconds) / 1_000_000
-    return f"{'-' if value < timedelta(0) else ''}P{size.days}DT{_decimal(seconds)}S"
+    microseconds = (value.days * 86400 + value.seconds) * 10**6 + value.microseconds
+    return day_time_duration(microseconds * 1000 + getattr(value, "nanoseconds", 0))  # pandas has them
+
+
+def day_time_duration(nanoseconds: int) -> str:
+    """Write a number of nanoseconds as an xsd:dayTimeDuration."""
+    seconds, fraction = divmod(abs(nanoseconds), 10**9)
+    days, seconds = divmod(seconds, 86400)
+    decimals = f".{fraction:09}".rstrip("0") if fraction else ""
+    return f"{'-' if nanoseconds < 0 else ''}P{days}DT{seconds}{decimals}S"
 
 
 _NATURAL: tuple[tuple[type, str, Callable[[Any], str]], ...] = (

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
 from typing import Any, Final
@@ -18,7 +19,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Store, Triple
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import tokens
 
-from .lexical import RDF, XSD, form, lexical
+from .lexical import RDF, XSD, form, is_computable, lexical
 from .values import Iri, Text, own
 
 TYPES = ("literal", "typed-literal", "uri", "bnode")
@@ -107,6 +108,8 @@ def _term(value: object, declared: ForcedBinding, namespaces: Mapping[str, str])
 
 def _of_string(value: str, declared: ForcedBinding, namespaces: Mapping[str, str]) -> str:
     match declared.type:
+        case "literal" | "typed-literal" if _is_oversized_decimal(value, declared, namespaces):
+            return _of_value(Decimal(value), declared, namespaces)
         case "literal" | "typed-literal":
             return _literal(value, value, declared, namespaces)
         case "uri" if value == "UNDEF":  # as SEPA's Python client has it in profiles
@@ -118,6 +121,19 @@ def _of_string(value: str, declared: ForcedBinding, namespaces: Mapping[str, str
         case "bnode":
             return _blank(value)
     raise ValueError(f"{declared.type!r} is not a type; there are {', '.join(TYPES)}")
+
+
+def _is_oversized_decimal(text: str, declared: ForcedBinding, namespaces: Mapping[str, str]) -> bool:
+    """Return whether the caller gave, as a string, an xsd:decimal that Oxigraph cannot compute with."""
+    return (
+        _datatype(declared, namespaces) == XSD + "decimal"
+        and not _is_default(text, declared)
+        and not is_computable(Decimal(form(text, XSD + "decimal")))
+    )
+
+
+def _is_default(value: object, declared: ForcedBinding) -> bool:
+    return value in (declared.value if isinstance(declared.value, list | tuple) else (declared.value,))
 
 
 def _of_value(value: object, declared: ForcedBinding, namespaces: Mapping[str, str]) -> str:
@@ -168,8 +184,7 @@ def _literal(value: object, text: str, declared: ForcedBinding, namespaces: Mapp
     if datatype == RDF + "langString":
         raise ValueError("rdf:langString needs a language")
     # A default stands as its author wrote it, and `check` warns of it; what callers give has to be right.
-    defaults = declared.value if isinstance(declared.value, list | tuple) else (declared.value,)
-    return _written(text if value in defaults else form(text, datatype), datatype, None)
+    return _written(text if _is_default(value, declared) else form(text, datatype), datatype, None)
 
 
 def _written(text: str, datatype: str | None, language: str | None) -> str:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from datetime import UTC, date, datetime, time, timedelta, timezone
-from decimal import Decimal
+from decimal import Decimal, localcontext
 from enum import IntEnum
 
+import pyoxigraph as ox
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.jsap.check_entries import is_valid
 from triplewire.jsap.lexical import XSD, lexical
+from triplewire.jsap.terms import ForcedBinding, term
 
 
 class _Size(IntEnum):
@@ -78,13 +80,15 @@ def test_a_datatype_that_is_asked_for(value, datatype, form):
         (Decimal("NaN"), "decimal"),
         (date(2024, 1, 1), "double"),
         (Decimal("sNaN"), None),
+        (Decimal("1e999999999"), None),
+        (Decimal("1e999999999"), "decimal"),
         (b"bytes", None),
         (object(), None),
         ({1}, None),
     ],
 )
 def test_what_can_not_be_written(value, datatype):
-    """Nothing is rounded and nothing is guessed."""
+    """A value that the datatype cannot represent is refused."""
     with pytest.raises(ValueError, match=r"\w"):
         lexical(value, datatype and XSD + datatype)
 
@@ -100,6 +104,41 @@ def test_what_can_not_be_written(value, datatype):
 def test_every_form_is_valid_for_its_datatype(value):
     """Oxigraph reads each of them."""
     form, datatype = lexical(value, None)
-    # Oxigraph's own limits: integers of 64 bits, decimals of 128 bits
-    if not (datatype in {XSD + "integer", XSD + "decimal"} and abs(value) >= 2**63):
+    # Oxigraph computes with integers of 64 bits. Larger ones are often identifiers, so they stay exact.
+    if not (datatype == XSD + "integer" and abs(value) >= 2**63):
         assert is_valid(form, datatype)
+
+
+@pytest.mark.parametrize(
+    ("text", "declared", "form", "datatype"),
+    [
+        ("0.0008333333333333334", None, "0.0008333333333333334", "double"),
+        ("5.551115123125783e-17", None, "5.551115123125783e-17", "double"),
+        ("3.4028235e38", None, "3.4028235e+38", "double"),
+        ("0.3333333333333333333333333333", None, "0.3333333333333333", "double"),
+        ("1e-999999999", None, "0.0", "double"),
+        ("0e-999999999", None, "0.000000000000000000", "decimal"),
+        ("0.50000000000000000000000", None, "0.500000000000000000", "decimal"),
+        ("0.0008333333333333334", "decimal", "0.000833333333333333", "decimal"),
+        ("-5.551115123125783e-17", "decimal", "-0.000000000000000056", "decimal"),
+        ("3.4028235e38", "decimal", "3.4028235e+38", "double"),
+    ],
+)
+def test_decimal_beyond_oxigraph_becomes_double_or_is_rounded(text, declared, form, datatype):
+    """The application's decimal context has no influence."""
+    with localcontext(prec=3):
+        assert lexical(Decimal(text), declared and XSD + declared) == (form, XSD + datatype)
+
+
+@given(
+    st.builds("{}e{}".format, st.integers(-(10**45), 10**45), st.integers(-60, 30)).map(Decimal)
+    | st.sampled_from([Decimal(f"{2**127 + offset}e-18") for offset in (-1, 0, 1)])
+)
+def test_oxigraph_can_compute_with_every_decimal(value):
+    """The decimal may be given as a Decimal, a float or a string."""
+    natural, declared = ForcedBinding(), ForcedBinding(datatype=XSD + "decimal")
+    cases = [(value, natural), (value, declared), (float(value), declared), (f"{value:f}", declared)]
+    for given_value, binding in cases:
+        query = f"SELECT (SUM(?v) AS ?sum) {{ VALUES ?v {{ {term(given_value, binding, {})} }} }}"
+        ((total,),) = list(ox.Store().query(query))
+        assert float(total.value) == pytest.approx(float(value), rel=1e-15, abs=1e-18)
