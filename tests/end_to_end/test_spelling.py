@@ -42,7 +42,7 @@ UNSPECIFIED = re.compile(
     r"\b(RAND|UUID|STRUUID|NOW|LIMIT|OFFSET|SAMPLE|GROUP_CONCAT|REDUCED|SERVICE|LOAD)\b", re.IGNORECASE
 )
 W3C_CASES = cases("QueryEvaluationTest", "UpdateEvaluationTest")
-W3C_SHARES = 4
+W3C_SHARES = 8
 
 
 class Scenario(NamedTuple):
@@ -174,7 +174,7 @@ def insertion_of(data):
 )
 def test_w3c_texts_give_the_same_when_respelled(client, share):
     checked = [case for case in W3C_CASES[share::W3C_SHARES] if not UNSPECIFIED.search(case.text)]
-    assert len(checked) > 100
+    assert len(checked) > 50
     for case in checked:
         text, data = f"BASE <{case.sparql}> {case.text}", insertion_of(case.data)
         scenario = (
