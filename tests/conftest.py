@@ -12,7 +12,6 @@ import httpx._transports.default
 import pytest
 from hypothesis import settings
 from support import examples  # noqa: F401 - registers the Hypothesis profiles
-from support.own_time import is_linear, own_time
 from support.requirements import missing, require_data, summarize_missing
 from support.running import RunningBroker, RunningOxigraph
 
@@ -21,6 +20,10 @@ settings.load_profile("quick")
 
 # Each client would read all the system's certificates anew, for 30 ms.
 httpx._transports.default.create_ssl_context = cache(httpx.create_ssl_context)
+
+# Requests without a timeout of their own wait 30 s, because a busy machine can overrun httpx's 5 s.
+for _phase in ("connect", "read", "write", "pool"):
+    setattr(httpx._config.DEFAULT_TIMEOUT_CONFIG, _phase, 30.0)
 
 if sysconfig.get_config_var("Py_GIL_DISABLED"):
     os.environ["AIOKAFKA_NO_EXTENSIONS"] = "1"  # its compiled parts would turn Python's lock on again
@@ -92,29 +95,6 @@ def quick():
     from triplewire.clients import ClientSettings
 
     return ClientSettings(backoff_first_s=0.02, backoff_longest_s=0.2)
-
-
-@pytest.fixture(
-    params=[False, pytest.param(True, marks=[pytest.mark.slow, pytest.mark.alone])], ids=["busy", "alone"]
-)
-def is_alone(request):
-    """A test runs twice: beside the others, and on the machine alone, where bounds in seconds hold."""
-    return request.param
-
-
-@pytest.fixture
-def check_cost(is_alone):
-    """Asserts that `work` of a size costs no more than that size, and on the machine alone less than `within_s`."""
-
-    def check(work, size, within_s):
-        if is_alone:
-            with own_time() as took_s:
-                work(size)
-                assert took_s() < within_s
-        else:
-            assert is_linear(work, size)
-
-    return check
 
 
 @pytest.hookimpl(tryfirst=True)  # before pytest skips a test whose parameters come from the missing data

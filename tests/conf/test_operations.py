@@ -11,7 +11,7 @@ import httpx
 import pytest
 import yaml
 from support.following import caught_up
-from support.promtool import needs_promtool, promtool
+from support.promtool import promtool
 from support.running import RunningBroker
 from support.subscriber import Subscriber
 
@@ -108,7 +108,6 @@ def test_the_dashboard_is_one_that_grafana_takes():
             assert 'job=~"$job", instance=~"$instance"' in target["expr"]
 
 
-@needs_promtool
 def test_the_dashboards_questions_are_promql(tmp_path):
     """Each parses, when Grafana has put in what it is asked for."""
     rules = [
@@ -121,7 +120,6 @@ def test_the_dashboards_questions_are_promql(tmp_path):
     assert (status, f"{len(rules)} rules found" in said) == (0, True), said
 
 
-@needs_promtool
 @pytest.mark.parametrize("what", [("rules", "alerts.yml"), ("config", "prometheus.yml")])
 def test_prometheus_takes_them(what):
     """The rules, and the settings that name them."""
@@ -130,7 +128,6 @@ def test_prometheus_takes_them(what):
     assert status == 0, said
 
 
-@needs_promtool
 def test_each_alert_is_raised_by_what_it_is_for():
     """And by nothing less: see alerts_test.yml."""
     status, said = promtool("test", "rules", str(RULES_TEST))

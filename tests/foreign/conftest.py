@@ -8,7 +8,6 @@ from urllib.parse import urlsplit
 
 import httpx
 import pytest
-from support.timeouts import long_httpx_timeout  # noqa: F401 - an autouse fixture
 
 if TYPE_CHECKING:
     from collections.abc import Callable

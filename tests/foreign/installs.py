@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 HERE = Path(__file__).parent
 FOREIGN = HERE.parents[1] / "build" / "foreign"
-INSTALL_S = 240
+INSTALL_S = 540
 
 # What pip and npm say when the registry is out of reach, and not when the registry refuses something.
 _UNREACHABLE = re.compile(

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 from support.running import RunningBroker
-from support.timeouts import long_httpx_timeout  # noqa: F401 - an autouse fixture
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -1,23 +1,16 @@
-"""Prometheus' own checker, from Debian's package `prometheus`; tests that need it are skipped where it is not there."""
+"""Prometheus' own checker, from Debian's package `prometheus`."""
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 
-import pytest
-
-PROGRAM = shutil.which("promtool")
-needs_promtool = pytest.mark.skipif(
-    PROGRAM is None, reason="promtool is not there: apt-get install prometheus"
-)
+from .requirements import program
 
 
 def promtool(*arguments: str, given: str = "") -> tuple[int, str]:
     """Its exit status, and all that it says."""
-    assert PROGRAM is not None
     done = subprocess.run(
-        [PROGRAM, *arguments],
+        [program("promtool"), *arguments],
         input=given,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

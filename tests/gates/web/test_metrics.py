@@ -11,7 +11,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 from support.faults import until
 from support.following import caught_up
-from support.promtool import needs_promtool, promtool
+from support.promtool import promtool
 from support.running import RunningBroker
 from support.secured import SecuredBroker
 from support.subscriber import Subscriber
@@ -127,7 +127,6 @@ def test_names_are_as_the_ecosystem_has_them():
         assert meaning
 
 
-@needs_promtool
 def test_prometheus_own_checker_finds_nothing(kept):
     """Nothing in the names, types and words of a page."""
     page = httpx.get(f"{kept.http}/metrics", timeout=30).text
