@@ -96,6 +96,8 @@ def shape(text: str, prologue: Prologue | None = None) -> tuple[Shape, tuple[str
     if split is not None and prologue is not None and ":" in split[0].between:
         draft, constants = split
         between = _expand_names(draft.between, draft.declarations, prologue)
+        if between is None:
+            return None
         split = split_unchecked(Shape(draft.declarations, between, draft.kinds).filled(constants))
     return split if split is not None and _agrees_with_lexer(split[0]) else None
 
@@ -145,15 +147,17 @@ def _agrees_with_lexer(candidate: Shape) -> bool:
 
 
 @lru_cache(maxsize=1024)
-def _expand_names(between: str, declarations: str, defaults: Prologue) -> str:
+def _expand_names(between: str, declarations: str, defaults: Prologue) -> str | None:
+    """Write prefixed names in full. Return None if the text becomes too long to have a shape."""
     prologue = _prologue_after(declarations, defaults)
 
     def expand(match: re.Match[str]) -> str:
         iri = prologue.expand(match.group()) if match.lastgroup == "pname" else None
         # rdf:type stays, so that the analysis knows it in every query of the shape.
-        return match.group() if iri is None or iri == RDF_TYPE or len(iri) > MAX_SHAPED_CHARS else iri
+        return match.group() if iri is None or iri == RDF_TYPE else iri
 
-    return NAMES.sub(expand, between)
+    expanded = NAMES.sub(expand, between)
+    return expanded if len(expanded) <= MAX_SHAPED_CHARS else None
 
 
 @lru_cache(maxsize=256)

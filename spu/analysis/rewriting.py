@@ -125,7 +125,7 @@ def aggregates(select: Select) -> tuple[Aggregate, ...] | None:
     found = []
     for item in select.items:
         match item.expression:
-            case None:
+            case None if item.variable in select.group_keys:
                 pass
             case Call("COUNT", [], distinct=False):
                 found.append(Aggregate(item.variable, "COUNT", "*"))

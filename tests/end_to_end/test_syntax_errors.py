@@ -1,0 +1,34 @@
+"""A syntax error has the same words over HTTP, over WebSocket and on the command line."""
+
+from __future__ import annotations
+
+import httpx
+import pytest
+from support.subscriber import Subscriber
+
+from triplewire.clients import cli
+
+
+@pytest.mark.parametrize(
+    ("command", "text", "advice"),
+    [
+        ("query", "SELECT * { ?s ?p ?o FILTER(?o > 1 AND ?o < 3) }", "use && instead of AND"),
+        ("query", "SELECT * WHERE { ?s ?p ?o ?s ?q ?z }", "a dot is missing"),
+        ("query", "SELECT ?s (COUNT(*) AS ?n) { ?s ?p ?o }", "GROUP BY"),
+        ("query", "q.rq", "-f q.rq"),
+        ("update", "INSERT { <urn:a> <urn:b> 1 }", "INSERT DATA"),
+        ("update", "INSERT DATA { kitchen <urn:b> 1 }", "kitchen is not an IRI"),
+    ],
+)
+def test_all_clients_get_the_same_message(broker, capsys, command, text, advice):
+    response = httpx.post(f"{broker.http}/{command}", data={command: text})
+    message = response.json()["error_description"]
+    assert response.status_code == 400
+    assert advice in message
+
+    assert cli.run([command, "--url", broker.http, text]) != 0
+    assert message in capsys.readouterr().err
+
+    if command == "query":
+        with Subscriber(broker.ws) as subscriber:
+            assert subscriber.exchange({"subscribe": {"sparql": text}})["error_description"] == message
