@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 class Row(Mapping[str, Any]):
     """A row of results: `row.room` and `row["room"]` are the value of `?room`, None where it is unbound.
 
-    Values are Python's: int, float, Decimal, bool, datetime, date, time, timedelta, str, and `Iri` for IRIs.  The terms
-    themselves are in `terms`.  A variable that is called like a method (`keys`, `items`, `values`, `get`, `terms`) is
-    there by name only.
+    Values are Python's: int, float, Decimal, bool, datetime, date, time, timedelta, str, and `Iri` for IRIs.  A time keeps
+    its nanoseconds, and a date its time zone, when it is bound to a variable again.  The terms themselves are in
+    `terms`.  A variable that is named like a method (`keys`, `items`, `values`, `get`, `terms`) is available by name only.
     """
 
     __slots__ = ("_names", "_terms")

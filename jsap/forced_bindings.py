@@ -6,9 +6,11 @@ of a variable is one term, whatever the value.  Where SPARQL wants a variable, t
     SELECT ?v             SELECT (term AS ?v)      the column stays; a subselect drops it, being the same in each row
     GROUP BY ?v           GROUP BY (term)          ORDER BY alike
     BOUND(?v)             (true)
+    LIMIT ?v              LIMIT 10                 OFFSET alike; only a non-negative integer is accepted
     expr AS ?v, VALUES ?v                          refused: the text itself gives ?v its values
 
-Several values for a variable of a query leave the variable, and begin its WHERE group with `VALUES ?v { ... }`.
+Several values for a variable of a query leave the variable, and begin its WHERE group with `VALUES ?v { ... }`.  In
+`IN (?v)` and `NOT IN (?v)`, in updates too, the values become the members of the list.
 """
 
 from __future__ import annotations
@@ -21,6 +23,7 @@ from typing import TYPE_CHECKING
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import splice
 
+from .lexical import INTEGERS
 from .places import Place, read
 from .shape import at
 from .terms import ForcedBinding, term
@@ -34,6 +37,9 @@ if TYPE_CHECKING:
 
 _MOST_NAMED = 10
 _ABSOLUTE = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")  # RFC 3986, 3.1
+# Oxigraph evaluates `?s NOT IN ()` to an error if ?s is an IRI, so an empty list gets a member that matches nothing.
+_EMPTY_LIST = "<urn:triplewire:empty-list>"
+_COUNT = re.compile(r'"\+?([0-9]+)"(?:\^\^<(.*)>)?')  # a literal as `term` writes it
 
 
 def bind(
@@ -46,7 +52,7 @@ def bind(
 ) -> str:
     """`sparql` with a term in the place of each variable in `forced_bindings`.
 
-    Where `values` has none for a variable, or None, its default stands.  A list or tuple is several values.
+    Where `values` has none for a variable, or None, its default stands.  A list, tuple or set is several values.
 
     Raises:
         ProfileError: a value is missing, is none of its type, or is for a variable that is not one of these; or the
@@ -81,6 +87,8 @@ def changes(
         declared, place = forced_bindings[name], at(path, name)
         if isinstance(value, list | tuple):
             several[name] = [term(item, declared, namespaces, place) for item in value]
+        elif isinstance(value, set | frozenset):
+            several[name] = sorted(term(item, declared, namespaces, place) for item in value)
         else:
             single[name] = term(value, declared, namespaces, place)
     reading = read(sparql)
@@ -158,6 +166,8 @@ class _Single:
             raise ProfileError(
                 at(self.path, use.name), f"?{use.name} can't be forced: the text assigns it by AS or VALUES"
             )
+        if use.place is Place.COUNT:
+            return self._over(use.at, use.at, self._count(use, written))
         if written.startswith("_:"):
             self._check_node(use, written)
         if use.place is Place.BOUND:
@@ -167,6 +177,16 @@ class _Single:
         if use.place is Place.PROJECTED:
             return self._over(use.at, use.at, self._column(use, written))
         return self._over(use.at, use.at, written)
+
+    def _count(self, use: Use, written: str) -> str:
+        """Return the bare digits that LIMIT and OFFSET require; a string of digits is accepted too."""
+        match = _COUNT.fullmatch(written)
+        if match is None or (match[2] is not None and match[2] not in INTEGERS):
+            raise ProfileError(
+                at(self.path, use.name),
+                f"LIMIT and OFFSET take a non-negative xsd:integer, not {written:.100}",
+            )
+        return match[1]
 
     def _check_node(self, use: Use, written: str) -> None:
         """A label makes a node where a text makes triples, and in a pattern SPARQL takes it for any node at all."""
@@ -236,6 +256,7 @@ class _Several:
             if any(term.startswith("_:") for term in terms):
                 raise ProfileError(at(self.path, name), "a blank node can't be one of several values")
             yield from self._spelled_out(name, " ".join(terms))
+            yield from self._expand_lists(name, terms)
             for scope in self._scopes(name):
                 blocks[scope] = blocks.get(scope, "") + f" VALUES ?{name} {{ {' '.join(terms)} }}"
         for scope, block in blocks.items():
@@ -248,9 +269,37 @@ class _Several:
                 token = self.reading.tokens[use.at]
                 yield token.start, token.end, terms
 
+    def _is_expanded(self, use: Use) -> bool:
+        """Return whether all values of the variable replace this use, as members of the list of IN or NOT IN.
+
+        A query that returns, groups or sorts by the variable asks which of the values matched.  There IN keeps the
+        variable, and compares with one value in each row.
+        """
+        if use.name not in self.terms or use.place not in {Place.IN_LIST, Place.NOT_IN_LIST}:
+            return False
+        return use.place is Place.NOT_IN_LIST or not any(
+            other.name == use.name and other.place in {Place.PROJECTED, Place.CONDITION}
+            for other in self.reading.uses
+        )
+
+    def _expand_lists(self, name: str, terms: list[str]) -> Iterator[Change]:
+        """Put the values into the lists of IN and NOT IN."""
+        tokens = self.reading.tokens
+        for use in self.reading.uses:
+            if use.name == name and self._is_expanded(use):
+                if "UNDEF" in terms:
+                    raise ProfileError(at(self.path, name), f"UNDEF can't stand {use.place.value}")
+                yield tokens[use.at].start, tokens[use.at].end, ", ".join(terms) or _EMPTY_LIST
+
     def _scopes(self, name: str) -> list[int]:
-        """The scopes whose WHERE group needs the block."""
-        uses = [use for use in self.reading.uses if use.name == name and use.place is not Place.DATA]
+        """Return the indexes of the scopes whose WHERE group needs the VALUES block."""
+        uses = [
+            use
+            for use in self.reading.uses
+            if use.name == name and use.place is not Place.DATA and not self._is_expanded(use)
+        ]
+        if any(use.place is Place.COUNT for use in uses):
+            raise ProfileError(at(self.path, name), "LIMIT and OFFSET take one value")
         if any(use.place is Place.ASSIGNED for use in uses):
             raise ProfileError(
                 at(self.path, name), f"?{name} can't be forced: the text assigns it by AS or VALUES"

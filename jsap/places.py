@@ -30,6 +30,9 @@ class Place(Enum):
     BOUND = "the argument of BOUND"
     ASSIGNED = "the target of AS or of VALUES"
     DATA = "in the data of VALUES"
+    COUNT = "after LIMIT or OFFSET"
+    IN_LIST = "in the list of IN"
+    NOT_IN_LIST = "in the list of NOT IN"
 
 
 class Use(NamedTuple):
@@ -131,6 +134,7 @@ class _Walk:
         self._parentheses = 0
         self._scope = 0
         self._braces: list[_Memory] = []
+        self._open_parentheses: list[int] = []  # token indexes, across clauses
 
     def step(self, index: int, token: Token) -> None:
         if token.kind == "variable":
@@ -158,11 +162,25 @@ class _Walk:
             and reading.symbol(index + 1, ")")
         ):
             return Place.BOUND
+        if reading.word(index - 1, "LIMIT", "OFFSET"):
+            return Place.COUNT
+        if self._is_list_member(index):
+            return Place.NOT_IN_LIST if reading.word(self._open_parentheses[-1] - 2, "NOT") else Place.IN_LIST
         if self._parentheses == 0 and self._clause is _Clause.SELECT:
             return Place.PROJECTED
         if self._parentheses == 0 and self._clause is _Clause.SORT:
             return Place.CONDITION
         return Place.TERM
+
+    def _is_list_member(self, index: int) -> bool:
+        """Return whether the token is a whole member of the list of IN or NOT IN, not a part of an expression."""
+        reading = self.reading
+        return (
+            bool(self._open_parentheses)
+            and reading.word(self._open_parentheses[-1] - 1, "IN")
+            and (reading.symbol(index - 1, "(") or reading.symbol(index - 1, ","))
+            and (reading.symbol(index + 1, ")") or reading.symbol(index + 1, ","))
+        )
 
     def _word(self, index: int, word: str) -> None:
         match word:
@@ -185,8 +203,10 @@ class _Walk:
                 if self._clause is _Clause.SELECT and self._parentheses == 0:
                     self._current.projects_expressions = True
                 self._parentheses += 1
+                self._open_parentheses.append(index)
             case ")":
                 self._parentheses -= 1
+                del self._open_parentheses[-1:]
             case "*" if self._clause is _Clause.SELECT and self._parentheses == 0:
                 self._current.projects_all = True
             case "{":

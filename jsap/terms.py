@@ -19,6 +19,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Store, Triple
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import tokens
 
+from .exact_values import ExactValue
 from .lexical import RDF, XSD, form, is_computable, lexical
 from .values import Iri, Text, own
 
@@ -137,10 +138,11 @@ def _is_default(value: object, declared: ForcedBinding) -> bool:
 
 
 def _of_value(value: object, declared: ForcedBinding, namespaces: Mapping[str, str]) -> str:
-    """A number, boolean, date ... with the declared datatype, or else the natural one."""
+    """Write a number, boolean, time or duration with the declared datatype, or else with its natural one."""
     if declared.type not in {"literal", "typed-literal"}:
         raise ValueError(f"expected a string for the type {declared.type}, not {value!r}")
-    text, datatype = lexical(value, _datatype(declared, namespaces))
+    datatype = _datatype(declared, namespaces)
+    text, datatype = value.lexical(datatype) if isinstance(value, ExactValue) else lexical(value, datatype)
     return _literal(value, text, replace(declared, datatype=datatype), {})
 
 

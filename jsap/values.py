@@ -5,18 +5,17 @@ Which of Python's types a binding accepts, and how each is written, is in `lexic
 
 from __future__ import annotations
 
+import re
 import sys
+from collections.abc import Callable
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, Self, TypeAlias
 
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
-from .lexical import INTEGERS, XSD, form
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Self
+from .exact_values import ExactDate, ExactDateTime, ExactDecimal, ExactDuration, ExactTime
+from .lexical import INTEGERS, XSD, day_time_duration, form, is_computable
 
 
 class Iri(str):
@@ -66,11 +65,12 @@ Value: TypeAlias = (
 
 
 def value_of(term: NamedNode | BlankNode | Literal | Triple) -> Value:
-    """The Python value of a term.
+    """Convert a term to a Python value.
 
-    Numbers, booleans, times and durations are Python's; IRIs are `Iri`, and texts with a language `Text`, which both are
-    strings.  What Python has nothing for stays the term: blank nodes, other datatypes, a text that its datatype does not
-    have, a duration in months.
+    Numbers, booleans, times and durations become Python's types, or subclasses that remember the literal where the type
+    cannot hold all of it (see `exact_values.py`).  An IRI becomes an `Iri` and a literal with a language a `Text`; both
+    are strings.  Terms without a Python counterpart are returned unchanged: blank nodes, literals of other datatypes,
+    ill-typed literals, and durations in months.
     """
     if isinstance(term, NamedNode):
         return Iri(term.value)
@@ -85,7 +85,7 @@ def value_of(term: NamedNode | BlankNode | Literal | Triple) -> Value:
     if read is None:
         return term
     try:
-        return read(form(term.value, datatype))
+        return read(form(term.value, datatype), term)
     except (ValueError, OverflowError):
         return term
 
@@ -124,50 +124,79 @@ def _of_numpy(value: Any, numpy: Any) -> object:
             raise ValueError("NaT is no value for a variable")
         exact = value.astype("datetime64[us]" if isinstance(value, numpy.datetime64) else "timedelta64[us]")
         if exact != value:
-            raise ValueError(f"{value} has parts of a microsecond")
+            return _of_numpy_nanoseconds(value, numpy)
         return value.item() if numpy.datetime_data(value.dtype)[0] == "D" else exact.item()
     if isinstance(value, numpy.floating):
         return float(str(value))  # 0.1 with 32 bits is not meant as 0.10000000149011612
     return value.item()
 
 
-def _duration(text: str) -> timedelta:
-    """Raises ValueError where it has years or months, which have no length."""
-    sign = -1 if text.startswith("-") else 1
-    days, _, times = text.lstrip("-P").partition("T")
-    if days and not days.endswith("D"):
+def _of_numpy_nanoseconds(value: Any, numpy: Any) -> Value:
+    """Convert a datetime64 or timedelta64 that has fractions of a microsecond."""
+    if isinstance(value, numpy.datetime64):
+        return value_of(Literal(numpy.datetime_as_string(value), datatype=NamedNode(XSD + "dateTime")))
+    nanoseconds = value.astype("timedelta64[ns]")
+    if nanoseconds != value:
+        raise ValueError(f"{value} has fractions of a nanosecond")
+    text = day_time_duration(int(nanoseconds.astype("int64")))
+    return value_of(Literal(text, datatype=NamedNode(XSD + "dayTimeDuration")))
+
+
+def _read_decimal(text: str, term: Literal) -> Decimal:
+    number = Decimal(text)
+    return number if is_computable(number) else ExactDecimal(text).with_term(term)
+
+
+def _read_datetime(text: str, term: Literal) -> datetime:
+    if _BELOW_MICROSECOND.search(text):
+        return ExactDateTime.fromisoformat(text).with_term(term)
+    if "T24" in text:  # Python 3.14 reads it, earlier versions do not
+        raise ValueError("the end of a day")
+    return datetime.fromisoformat(text)
+
+
+def _read_time(text: str, term: Literal) -> time:
+    if _BELOW_MICROSECOND.search(text):
+        return ExactTime.fromisoformat(text).with_term(term)
+    if text.startswith("24"):
+        raise ValueError("the end of a day")
+    return time.fromisoformat(text)
+
+
+def _read_date(text: str, term: Literal) -> date:
+    day = _ZONE.sub("", text)
+    return date.fromisoformat(day) if day == text else ExactDate.fromisoformat(day).with_term(term)
+
+
+def _read_duration(text: str, term: Literal) -> timedelta:
+    """Read a duration; raises ValueError if it has years or months, whose length varies."""
+    match = _DAY_TIME_DURATION.fullmatch(text)
+    if match is None:
         raise ValueError("years and months")
-    seconds = Decimal(0)
-    for unit, length in (("H", 3600), ("M", 60), ("S", 1)):
-        number, found, rest = times.partition(unit)
-        if found:
-            seconds, times = seconds + Decimal(number) * length, rest
-    if "M" in days or "Y" in days or seconds * 1_000_000 % 1:
-        raise ValueError("years and months, or parts of a microsecond")
-    return sign * timedelta(days=int(days[:-1] or 0), microseconds=int(seconds * 1_000_000))
+    sign, *numbers, fraction = match.groups("")
+    days, hours, minutes, seconds = (int(number or 0) for number in numbers)
+    seconds += ((days * 24 + hours) * 60 + minutes) * 60
+    microseconds = (seconds * 10**6 + int(fraction[:6].ljust(6, "0"))) * (-1 if sign else 1)
+    if _BELOW_MICROSECOND.search(text) or term.datatype.value == XSD + "duration":
+        return ExactDuration(microseconds=microseconds).with_term(term)
+    return timedelta(microseconds=microseconds)
 
 
-def _instant(kind: type[datetime | time]) -> Callable[[str], datetime | time]:
-    def read(text: str) -> datetime | time:
-        fraction = text.partition(".")[2].rstrip("Z").partition("+")[0].partition("-")[0]
-        if len(fraction.rstrip("0")) > 6 or "T24" in text or text.startswith("24:"):
-            raise ValueError("Python has no such time")
-        return kind.fromisoformat(text)
-
-    return read
-
-
+_BELOW_MICROSECOND: Final = re.compile(r"\.\d{6}0*[1-9]")
+_ZONE: Final = re.compile(r"(?:Z|[+-]\d\d:\d\d)$")
+_DAY_TIME_DURATION: Final = re.compile(r"(-?)P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d+))?S)?)?")
 _STRING: Final = XSD + "string"
-_READ: Final[dict[str, Callable[[str], Value]]] = {
-    **dict.fromkeys(INTEGERS, int),
-    XSD + "decimal": Decimal,
-    XSD + "double": float,
-    XSD + "float": float,
-    XSD + "boolean": lambda text: text in {"true", "1"},
-    XSD + "dateTime": _instant(datetime),
-    XSD + "dateTimeStamp": _instant(datetime),
-    XSD + "date": date.fromisoformat,  # with a zone, it is none of Python's
-    XSD + "time": _instant(time),
-    XSD + "dayTimeDuration": _duration,
-    XSD + "duration": _duration,
+# Each reader takes a valid lexical form, and the literal that it belongs to.
+_READ: Final[dict[str, Callable[[str, Literal], Value]]] = {
+    **dict.fromkeys(INTEGERS, lambda text, _: int(text)),
+    XSD + "decimal": _read_decimal,
+    XSD + "double": lambda text, _: float(text),
+    XSD + "float": lambda text, _: float(text),
+    XSD + "boolean": lambda text, _: text in {"true", "1"},
+    XSD + "dateTime": _read_datetime,
+    XSD + "dateTimeStamp": _read_datetime,
+    XSD + "date": _read_date,
+    XSD + "time": _read_time,
+    XSD + "dayTimeDuration": _read_duration,
+    XSD + "duration": _read_duration,
 }

@@ -33,6 +33,9 @@ def _places(text, name="v"):
             Place.PROJECTED, Place.TERM, Place.CONDITION, Place.TERM]),
         ("INSERT { ?v ?p ?o } WHERE { GRAPH ?v { ?vv ?p 'v' } }", [Place.TERM, Place.TERM]),
         ("DESCRIBE ?v", [Place.TERM]),
+        ("SELECT * { } ORDER BY ?v LIMIT ?v offset ?v", [Place.CONDITION, Place.COUNT, Place.COUNT]),
+        ("ASK { FILTER(?v IN (?v, STR(?v), ?v + 1, IF(1, ?v, 2), ?v) && 1 not in (?v)) }", [
+            Place.TERM, Place.IN_LIST, Place.TERM, Place.TERM, Place.TERM, Place.IN_LIST, Place.NOT_IN_LIST]),
         ("CONSTRUCT { ?v ?p ?o } WHERE { ?v ?p ?o }", [Place.TERM, Place.TERM]),
         ("DROP GRAPH ?v ; WITH ?v DELETE { } USING ?v WHERE { }", [Place.TERM] * 3),
     ],

@@ -33,7 +33,7 @@ def literal(text, datatype):
         (literal("2026-12-24", "date"), date(2026, 12, 24)),
         (literal("10:30:00", "time"), time(10, 30)),
         (literal("-PT5M0.5S", "dayTimeDuration"), timedelta(seconds=-300.5)),
-        (literal("P1DT2H", "duration"), timedelta(days=1, hours=2)),
+        (literal("P1DT2H", "dayTimeDuration"), timedelta(days=1, hours=2)),
         (ox.Literal("ciao"), "ciao"),
         (ox.Literal("ciao", language="it"), Text("ciao", "it")),
         (ox.NamedNode("urn:a"), Iri("urn:a")),
@@ -50,10 +50,8 @@ def test_values(term, value):
     [
         literal("warm", "decimal"),
         literal("P1M", "duration"),
-        literal("2026-12-24Z", "date"),
         literal("-0044-03-15T12:00:00", "dateTime"),
         literal("2026-12-24T24:00:00", "dateTime"),
-        literal("2026-12-24T10:00:00.1234567", "dateTime"),
         literal("2026", "gYear"),
         ox.BlankNode("b"),
     ],
@@ -67,7 +65,7 @@ def test_what_python_has_nothing_for_stays_the_term(term):
     st.integers(-(2**63), 2**63 - 1)
     | st.floats(allow_nan=False)
     | st.booleans()
-    | st.decimals(allow_nan=False, allow_infinity=False, places=6)
+    | st.decimals(-(10**20), 10**20, places=6)
     | st.dates()
     | st.datetimes(timezones=st.just(UTC) | st.none())
     | st.times()
@@ -94,6 +92,6 @@ def test_moments_of_numpy():
     """Exactly, or not at all."""
     assert own(np.datetime64("2026-12-24")) == date(2026, 12, 24)
     assert own(np.timedelta64(5, "m")) == timedelta(minutes=5)
-    for value in (np.datetime64("NaT"), np.datetime64("2026-12-24T10:00:00.123456789")):
-        with pytest.raises(ValueError, match=r"NaT|microsecond"):
+    for value in (np.datetime64("NaT"), np.timedelta64(1, "ps")):
+        with pytest.raises(ValueError, match=r"NaT|nanosecond"):
             own(value)

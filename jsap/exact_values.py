@@ -1,0 +1,81 @@
+"""Python values that remember the literal they were read from.
+
+Some literals say more than Python's types can: a time has nanoseconds, a date has a time zone.  The classes here behave
+like their base types, but an instance that is bound to a variable becomes its original literal again.  Comparisons and
+arithmetic use the Python value only, and a value that is computed from an instance has no literal.
+"""
+
+from __future__ import annotations
+
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from typing import Any, ClassVar, Self, SupportsIndex
+
+from pyoxigraph import Literal, NamedNode
+
+from .lexical import XSD, lexical
+
+
+class ExactValue:
+    """A value whose original literal is in `term`; `term` is None for a computed value."""
+
+    DATATYPES: ClassVar[frozenset[str]]
+    """The declared datatypes for which the original lexical form is used."""
+
+    term: Literal | None = None
+
+    def with_term(self, term: Literal | None) -> Self:
+        """Attach the original literal to this new value, and return the value."""
+        self.term = term
+        return self
+
+    def lexical(self, datatype: str | None) -> tuple[str, str]:
+        """Return the lexical form and the datatype, as `lexical.lexical` does for other values."""
+        if self.term is not None and (datatype is None or datatype in self.DATATYPES):
+            return self.term.value, datatype or self.term.datatype.value
+        return lexical(self, datatype)
+
+    @property
+    def value(self) -> str:
+        """The lexical form, as in a `Literal`."""
+        return self.lexical(None)[0]
+
+    @property
+    def datatype(self) -> NamedNode:
+        """The datatype, as in a `Literal`."""
+        return NamedNode(self.lexical(None)[1])
+
+    def __reduce_ex__(self, protocol: SupportsIndex) -> tuple[Any, ...]:
+        # The base types leave instance attributes out of copies and pickles.
+        constructor, arguments = super().__reduce_ex__(protocol)[:2]
+        return constructor, arguments, {"term": self.term}
+
+
+class ExactDateTime(ExactValue, datetime):
+    """A datetime whose literal has fractions of a microsecond."""
+
+    DATATYPES = frozenset({XSD + "dateTime", XSD + "dateTimeStamp"})
+
+
+class ExactTime(ExactValue, time):
+    """A time whose literal has fractions of a microsecond."""
+
+    DATATYPES = frozenset({XSD + "time"})
+
+
+class ExactDate(ExactValue, date):
+    """A date whose literal has a time zone."""
+
+    DATATYPES = frozenset({XSD + "date"})
+
+
+class ExactDuration(ExactValue, timedelta):
+    """A timedelta whose literal has fractions of a microsecond, or the datatype xsd:duration."""
+
+    DATATYPES = frozenset({XSD + "dayTimeDuration", XSD + "duration"})
+
+
+class ExactDecimal(ExactValue, Decimal):
+    """A stored decimal that Oxigraph cannot compute with; a plain Decimal of that value is bound as a double."""
+
+    DATATYPES = frozenset({XSD + "decimal"})

@@ -1,0 +1,95 @@
+"""Values that remember their literal."""
+
+from __future__ import annotations
+
+import copy
+import pickle
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+
+import numpy as np
+import pandas as pd
+import pyoxigraph as ox
+import pytest
+
+from triplewire.jsap.lexical import XSD
+from triplewire.jsap.terms import ForcedBinding, term
+from triplewire.jsap.values import value_of
+
+INSTANT = "2026-12-24T10:00:00.123456789Z"
+THIRD = "0." + "3" * 28
+
+
+def literal(text, datatype):
+    return ox.Literal(text, datatype=ox.NamedNode(XSD + datatype))
+
+
+def written(value, datatype=None):
+    return term(value, ForcedBinding(datatype=datatype and XSD + datatype), {})
+
+
+@pytest.mark.parametrize(
+    ("text", "datatype", "expected"),
+    [
+        (INSTANT, "dateTime", datetime(2026, 12, 24, 10, 0, 0, 123456, UTC)),
+        (
+            "2026-12-24T23:59:59.9999999-05:00",
+            "dateTimeStamp",
+            datetime(2026, 12, 25, 4, 59, 59, 999999, UTC),
+        ),
+        ("10:00:00.000000001", "time", time(10)),
+        ("2026-12-24Z", "date", date(2026, 12, 24)),
+        ("2026-12-24-05:00", "date", date(2026, 12, 24)),
+        ("-P1DT1M0.123456789S", "dayTimeDuration", -timedelta(days=1, seconds=60, microseconds=123456)),
+        ("P1DT2H", "duration", timedelta(days=1, hours=2)),
+        (THIRD, "decimal", Decimal(THIRD)),
+    ],
+)
+def test_value_is_a_python_value_and_is_bound_as_its_literal(text, datatype, expected):
+    """Copies and pickles remember the literal too."""
+    original = literal(text, datatype)
+    value = value_of(original)
+    for each in (value, copy.copy(value), copy.deepcopy(value), pickle.loads(pickle.dumps(value))):
+        assert isinstance(each, type(expected))
+        assert (each, hash(each)) == (expected, hash(expected))
+        assert written(each) == written(each, datatype) == str(original)
+        assert (each.value, each.datatype) == (original.value, original.datatype)
+
+
+def test_computed_value_does_not_keep_the_literal():
+    """Otherwise a changed time would be bound as the old one."""
+    instant, day = value_of(literal(INSTANT, "dateTime")), value_of(literal("2026-12-24Z", "date"))
+    for value, text, datatype in [
+        (instant + timedelta(hours=1), "2026-12-24T11:00:00.123456Z", "dateTime"),
+        (instant.replace(microsecond=0), "2026-12-24T10:00:00Z", "dateTime"),
+        (day.replace(day=1), "2026-12-01", "date"),
+        (value_of(literal("PT1H", "duration")) * 2, "P0DT7200S", "dayTimeDuration"),
+    ]:
+        assert written(value) == written(copy.copy(value)) == str(literal(text, datatype))
+
+
+def test_declared_datatype_is_respected():
+    """The nanoseconds are kept where the declared datatype has room for them."""
+    instant = value_of(literal(INSTANT, "dateTime"))
+    assert written(instant, "dateTimeStamp") == str(literal(INSTANT, "dateTimeStamp"))
+    assert written(instant, "date") == str(literal("2026-12-24", "date"))
+
+
+@pytest.mark.parametrize(
+    ("value", "text", "datatype"),
+    [
+        (np.datetime64(INSTANT[:-1]), INSTANT[:-1], "dateTime"),
+        (pd.Timestamp(INSTANT), INSTANT, "dateTime"),
+        (np.timedelta64(-1_000_000_001, "ns"), "-P0DT1.000000001S", "dayTimeDuration"),
+        (pd.Timedelta(-1_000_000_001), "-P0DT1.000000001S", "dayTimeDuration"),
+    ],
+)
+def test_nanoseconds_of_numpy_and_pandas_are_written(value, text, datatype):
+    """A cell of a DataFrame can be bound to a variable."""
+    assert written(value) == str(literal(text, datatype))
+
+
+def test_pandas_accepts_exact_values():
+    """The attribute `value` does not make pandas take them for its own types."""
+    values = [value_of(literal(INSTANT, "dateTime")), value_of(literal("PT1H", "duration"))]
+    assert [pd.Series([value])[0] for value in values] == values
