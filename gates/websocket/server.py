@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 import struct
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
@@ -49,6 +50,10 @@ CLOSE_STRANGER = 1008  # a policy is violated (RFC 6455, 7.4.1)
 _GOODBYES = frozenset({1000, 1001, 1005})
 # In a frame's head: its kind, and how its length follows.
 _WHOLE_TEXT, _TWO_BYTES, _EIGHT_BYTES = 0x81, 126, 127
+# Scripts in browsers can neither send nor see ping frames, so they check the connection with a message.  The message is
+# an unsubscribe request because every broker of this protocol answers one, if only with an error.
+_PING = re.compile(r'\s*\{\s*"unsubscribe"\s*:\s*\{\s*"spuid"\s*:\s*"urn:triplewire:ping"\s*\}\s*\}\s*')
+_PONG = '{"unsubscribed":{"spuid":"urn:triplewire:ping"}}'
 _SPEAKS_WEBSOCKET = (
     "This port speaks WebSocket: subscribe at ws://<host>:<this port>/subscribe.\n"
     "SPARQL over HTTP, and a page that tells more, are on the HTTP port.\n"
@@ -201,6 +206,10 @@ class WebSocketGate:
         self._connections.add(known)
         try:
             async for message in connection:
+                if isinstance(message, str) and _PING.fullmatch(message):
+                    await connection.send(_PONG)  # not through the send queue: its order does not matter
+                    await asyncio.sleep(0)  # a burst of pings must not hold up other connections
+                    continue
                 receiving = asyncio.create_task(session.receive(message))
                 await self._before_the_next(receiving, connection)
                 if receiving.done():

@@ -24,6 +24,8 @@ export interface Options {
   token?: string | (() => string | Promise<string>);
   /** Where there is none: `ws`, for Node before 22. */
   WebSocket?: new (url: string) => unknown;
+  /** Milliseconds of silence after which the client pings the broker; 15,000 by default, and 0 for never. */
+  heartbeatMs?: number;
 }
 
 /** The broker's own error. */
@@ -32,17 +34,45 @@ export class BrokerError extends Error {
   readonly status: number;
 }
 
+/** The token function failed for a subscription, which is still active and is retried.  Its `status` is 0. */
+export class TokenError extends BrokerError {
+  readonly cause: unknown;
+}
+
 export class Iri {
   constructor(value: string);
   readonly value: string;
 }
 
-/** A query or update with values in it, each of which stays one term. */
-export function sparql(texts: TemplateStringsArray, ...values: (Value | Iri)[]): string;
+/** A literal with an exact lexical form.  The datatype is an IRI, or a name such as `xsd:decimal`. */
+export class Literal {
+  constructor(value: string | number | bigint, options?: { datatype?: string | Iri; language?: string });
+  readonly value: string;
+  readonly datatype?: string;
+  readonly language?: string;
+}
+
+/** A blank node or a triple term, as in SPARQL's JSON results.  `sparql` throws a TypeError for it. */
+export interface OtherTerm {
+  readonly type: "bnode" | "triple";
+  readonly value: unknown;
+}
+
+export type Term = Iri | Literal | OtherTerm;
+
+/** Return the exact terms of a row, to use them in `sparql`.  Throws a TypeError for a copy of a row. */
+export function termsOf<R extends object>(row: R): { [Name in keyof R]: Term };
+
+/** Build a query or update in which no value can change the syntax.  Arrays and sets are for IN and VALUES. */
+export function sparql(
+  texts: TemplateStringsArray,
+  ...values: (Value | Term | readonly (Value | Term)[] | ReadonlySet<Value | Term>)[]
+): string;
 
 export class Triplewire {
   /** A broker by its HTTP port; in a page, the page's own. */
   constructor(url?: string | URL, options?: Options);
+  /** The rows of CONSTRUCT and DESCRIBE have `subject`, `predicate` and `object`. */
   query<R = Row>(text: string): Promise<R[]>;
   update(text: string): Promise<void>;
   /** Returns what ends the subscription.  A lost connection is resumed. */

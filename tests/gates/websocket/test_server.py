@@ -42,6 +42,13 @@ def bounded_url(request, bounded):
     return bounded.ws if request.param == "ws" else f"{bounded.http.replace('http', 'ws', 1)}/subscribe"
 
 
+def test_ping_message_is_answered(subscriber):
+    """The reserved spuid is not an unknown subscription, and the connection stays usable."""
+    ping = {"spuid": "urn:triplewire:ping"}
+    assert subscriber.exchange({"unsubscribe": ping}) == {"unsubscribed": ping}
+    assert subscriber.subscribe(ALL)["sequence"] == 0
+
+
 def handshake(url: str) -> Raw:
     """A WebSocket connection of which the test itself is the client: it answers no ping."""
     raw = Raw(url.replace("ws", "http", 1))

@@ -1,0 +1,143 @@
+"""Values that the JavaScript client sends to a real broker and reads back."""
+
+from __future__ import annotations
+
+import pytest
+from support.node_client import run_in_node
+
+pytestmark = pytest.mark.slow
+
+SETUP = """
+const broker = new Triplewire(url);
+const XSD = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> ";
+const ALL = "SELECT ?s ?p ?o { ?s ?p ?o }";
+await broker.update("DROP ALL");
+"""
+OBJECTS = [
+    "<urn:o>", '"urn:o"', "21.5", "21.0", "21e0", '"0.1"^^xsd:float', "0.123456789012345678", "1180591620717411303424",
+    '"ciao"@it', '"abc"@ar--rtl', '"x"^^<urn:type>', '"2026-12-24+01:00"^^xsd:date', "true", '""',
+    '"PT1.123456789S"^^xsd:dayTimeDuration', '"2026-12-24T10:00:00.123456789+02:00"^^xsd:dateTime',
+    '"2026-12-24T10:00:00"^^xsd:dateTime', r'"a\"b\\n\n\u0001 # <c> . _:d 😀\u2028"',
+]  # fmt: skip
+
+
+@pytest.fixture
+def run(broker):
+    """Run a program with a client of an empty broker."""
+    return lambda source: run_in_node(SETUP + source, url=broker.http, objects=OBJECTS)
+
+
+def test_rows_hold_plain_values(run):
+    """Comparisons, Map keys, JSON and copies see strings and numbers, and nothing else."""
+    run("""
+      await broker.update("INSERT DATA { <urn:s> <urn:p> 21.5 }");
+      const [row] = await broker.query(ALL);
+      const plain = { s: "urn:s", p: "urn:p", o: 21.5 };
+      for (const each of [row, { ...row }, structuredClone(row), JSON.parse(JSON.stringify(row))]) assert.deepEqual(each, plain);
+      assert.throws(() => termsOf({ ...row }), TypeError);
+    """)
+
+
+def test_terms_of_a_row_delete_its_triple(run):
+    """The rows of SELECT, CONSTRUCT, DESCRIBE and subscriptions all have the exact terms."""
+    run("""
+      const subscribed = () => new Promise((resolve, reject) => {
+        const end = broker.subscribe(ALL, ({ rows }) => { end(); resolve(rows); }, reject);
+      });
+      const queries = [ALL, "CONSTRUCT WHERE { ?s ?p ?o }", "DESCRIBE <urn:s>"];
+      for (const read of [subscribed, ...queries.map(query => () => broker.query(query))]) {
+        await broker.update(`${XSD} INSERT DATA { <urn:s> <urn:p> ${objects.join(", ")} }`);
+        const rows = await read();
+        assert.equal(rows.length, objects.length);
+        for (const terms of rows.map(termsOf)) {
+          const { s = terms.subject, p = terms.predicate, o = terms.object } = terms;
+          await broker.update(sparql`DELETE DATA { ${s} ${p} ${o} }`);
+        }
+        assert.deepEqual(await broker.query(ALL), []);
+      }
+    """)
+
+
+def test_construct_has_the_values_of_select(run):
+    """An empty graph, blank nodes and triple terms are read too."""
+    run("""
+      const CONSTRUCT = "CONSTRUCT WHERE { ?s ?p ?o }";
+      assert.deepEqual(await broker.query(CONSTRUCT), []);
+      const nested = "<<( <urn:a> <urn:b> <<( <urn:c> <urn:d> 1 )>> )>>";
+      await broker.update(`${XSD} INSERT DATA { _:b <urn:p> ${objects.join(", ")}, ${nested}, _:c }`);
+      const { inspect } = await import("node:util");
+      const sorted = rows => rows.map(row => inspect(row, { depth: 9, sorted: true })).sort();
+      const selected = await broker.query("SELECT * { ?subject ?predicate ?object }");
+      assert.deepEqual(sorted(await broker.query(CONSTRUCT)), sorted(selected));
+      assert.throws(() => sparql`ASK { ${termsOf(selected[0]).subject} ?p ?o }`, TypeError);
+    """)
+
+
+def test_iri_of_a_row_works_as_subject_predicate_and_graph(run):
+    """No literal has a meaning in these positions."""
+    run("""
+      await broker.update("INSERT DATA { GRAPH <urn:g> { <urn:s> <urn:p> 5 } }");
+      const [{ g, s, p }] = await broker.query("SELECT * { GRAPH ?g { ?s ?p ?o } }");
+      for (const query of [
+        sparql`SELECT ?o { GRAPH ${g} { ${s} <urn:p> ?o } }`,
+        sparql`SELECT ?o FROM ${g} { VALUES ?x { 1 } FILTER(?x < 2) ${s} ${p} ?o ; ${p} 5 . [ ${p} ?o ] }`,
+        sparql`PREFIX u: <urn:> SELECT ?o from ${g} { ${s} # a comment with ( and "
+          u:p ?o }`,
+      ]) assert.deepEqual(await broker.query(query), [{ o: 5 }], query);
+    """)
+
+
+def test_text_that_looks_like_an_iri_stays_text(run):
+    """Wherever a literal has a meaning, a string is a literal."""
+    run("""
+      const t = "urn:text";
+      for (const query of [
+        sparql`INSERT DATA { <urn:s> <urn:p> ${t}, ${t} ; <urn:q> ${t} . <urn:s> <urn:p> [ <urn:p> ${t} ], (${t} ${t}), ${t}.<urn:s> a ${t} }`,
+        sparql`SELECT * { ?s ?p ${t} FILTER(?s<${t}&&?p>${t}) ?s ?p ${t} OPTIONAL { ?s ?p ${t} } ?s ?p ${t} { ?s ?graph ${t} } }`,
+        sparql`SELECT (${t} AS ?t) { VALUES ?a { ${t} ${t} } VALUES (?b ?c) { (${t} ${t}) } BIND(CONCAT(${t}, ${t}) AS ?d) }`,
+        sparql`ASK { FILTER(?a<3&&(?b>1) && ${t} != ?c) }`,
+        sparql`PREFIX : <urn:> ASK { ?s :from ${t} # :comment
+          }`,
+      ]) assert(!query.includes("<urn:text>"), query);
+      assert.deepEqual(await broker.query(sparql`SELECT * { ${"urn:a> ?p ?o } #"} ?p ?o }`), []);
+    """)
+
+
+def test_date_of_a_row_is_the_stored_time_until_it_is_modified(run):
+    """A Date has milliseconds, and the broker's clock has nanoseconds."""
+    run("""
+      await broker.update("INSERT { <urn:s> <urn:p> ?now } WHERE { BIND(NOW() AS ?now) }");
+      const [{ o }] = await broker.query(ALL);
+      assert(o instanceof Date);
+      assert.deepEqual(await broker.query(sparql`ASK { ?s ?p ${o} }`), [{ boolean: true }]);
+      o.setTime(0);
+      assert.deepEqual(await broker.query(sparql`SELECT (YEAR(${o}) AS ?year) {}`), [{ year: 1970 }]);
+    """)
+
+
+def test_lists_limit_and_offset(run):
+    """Values that cannot stand there are refused."""
+    run("""
+      await broker.update("INSERT DATA { <urn:a> <urn:p> 1 . <urn:b> <urn:p> 2 . <urn:c> <urn:p> 3 }");
+      const check = async (query, expected) => assert.deepEqual((await broker.query(query)).map(row => row.o), expected);
+      const two = [new Iri("urn:a"), new Iri("urn:b")];
+      await check(sparql`SELECT ?o { ?s ?p ?o FILTER(?s IN (${two})) } ORDER BY ?o`, [1, 2]);
+      await check(sparql`SELECT ?o { ?s ?p ?o FILTER(?s not in ( ${new Set(two)} )) }`, [3]);
+      await check(sparql`SELECT ?o { ?s ?p ?o FILTER(?s IN (${[]})) }`, []);
+      await check(sparql`SELECT ?o { ?s ?p ?o FILTER(?s NOT IN (${[]})) } ORDER BY ?o`, [1, 2, 3]);
+      await check(sparql`SELECT ?o { VALUES ?s { ${two} } ?s ?p ?o } ORDER BY ?o`, [1, 2]);
+      await check(sparql`SELECT ?o { ?s ?p ?o } ORDER BY ?o LIMIT ${1} offset${2n}`, [3]);
+      for (const count of [-1, 1.5, "1 OFFSET 1", "1\\n", undefined]) assert.throws(() => sparql`LIMIT ${count}`, TypeError);
+      assert.throws(() => sparql`ASK { ?s ?p ${two} }`, TypeError);
+    """)
+
+
+def test_literals_can_be_created(run):
+    """Neither the datatype nor the language can change the syntax."""
+    run("""
+      await broker.update(sparql`INSERT DATA { <urn:s> <urn:p> ${new Literal(21.5, { datatype: "xsd:decimal" })} }`);
+      assert.deepEqual(await broker.query("ASK { ?s ?p 21.5 }"), [{ boolean: true }]);
+      for (const options of [{ datatype: "urn:a> }" }, { language: "en }" }, { datatype: "urn:a", language: "en" }]) {
+        assert.throws(() => new Literal("", options), TypeError);
+      }
+    """)
