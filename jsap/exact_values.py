@@ -47,8 +47,8 @@ class ExactValue:
 
     def __reduce_ex__(self, protocol: SupportsIndex) -> tuple[Any, ...]:
         # The base types leave instance attributes out of copies and pickles.
-        constructor, arguments = super().__reduce_ex__(protocol)[:2]
-        return constructor, arguments, {"term": self.term}
+        reduced = super().__reduce_ex__(protocol)
+        return reduced[0], reduced[1], {"term": self.term}
 
 
 class ExactDateTime(ExactValue, datetime):
