@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import time
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, TypedDict
@@ -21,7 +22,8 @@ from triplewire.clients.protocol.flows import SparqlFlows
 from triplewire.clients.rows import rows_of
 from triplewire.jsap.profile import Profile
 
-from .outbox import Outbox, Sender
+from .outbox import Outbox
+from .sender import Sender
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping
@@ -93,6 +95,7 @@ class AsyncConnection(AsyncClosing):
         on_refused: Callable[[Update, ClientError], object] | None = None,
     ) -> None:
         """See `connect`; raises ProfileError, and ClientError where the outbox can't be used."""
+        self._pid = os.getpid()
         self._failover = Failover("")
         if isinstance(broker, str) and broker.startswith(("http://", "https://")):
             self._failover = Failover(broker)
@@ -105,12 +108,13 @@ class AsyncConnection(AsyncClosing):
         self._flows = SparqlFlows(self._settings, self._authorization)
         self._driver = AsyncHttpDriver(self._settings)
         self._sender = Sender(
-            Outbox(outbox, self._settings.outbox_bytes),
+            self._open_outbox(outbox),
             self._driver,
             self._flows,
             self._settings,
             on_refused,
             self._failover,
+            self._find_query_url,
         )
         self._on_disconnect, self._on_reconnect = on_disconnect, on_reconnect
         self._subscribers: dict[str, AsyncSubscriber] = {}
@@ -121,10 +125,24 @@ class AsyncConnection(AsyncClosing):
         """The application's profile."""
         return self._application.profile
 
+    @property
+    def is_inherited(self) -> bool:
+        """Whether this process is a forked child of the process that opened the connection."""
+        return os.getpid() != self._pid
+
+    def check_process(self) -> None:
+        """Raise ClientError in a forked child, which must not use the sockets and the outbox of its parent."""
+        if self.is_inherited:
+            raise ClientError(
+                f"this connection belongs to process {self._pid} and can't be used after a fork; call connect() in "
+                "the child process, with an outbox file of its own if it needs one"
+            )
+
     async def query(
         self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> list[Row]:
         """See `Connection.query`."""
+        self.check_process()
         to = self._application.query(query, {**(values or {}), **bindings})
         return rows_of(await self._asked(to))
 
@@ -138,6 +156,7 @@ class AsyncConnection(AsyncClosing):
         **bindings: object,
     ) -> AsyncGenerator[Change]:
         """See `Connection.follow`."""
+        self.check_process()
         to = self._application.subscription(query, {**(values or {}), **bindings})
         return self._changes(to, (key,) if isinstance(key, str) else tuple(key))
 
@@ -145,10 +164,12 @@ class AsyncConnection(AsyncClosing):
         self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> None:
         """See `Connection.update`."""
+        self.check_process()
         await self._sender.send(self._application.update(update, {**(values or {}), **bindings}))
 
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """See `Connection.send`."""
+        self.check_process()
         self._sender.put(self._application.update(update, {**(values or {}), **bindings}))
 
     @asynccontextmanager
@@ -164,15 +185,19 @@ class AsyncConnection(AsyncClosing):
 
     async def carry_out(self, batch: Batch) -> None:
         """Make the updates of a batch as one."""
+        self.check_process()
         if (whole := batch.whole()) is not None:
             await self._sender.send(whole)
 
     async def sent(self) -> None:
         """See `Connection.sent`."""
+        self.check_process()
         await self._sender.sent()
 
     async def close(self) -> None:
         """See `Connection.close`."""
+        if self.is_inherited:
+            return
         for waiting in self._followed:
             waiting.end()
         for subscriber in self._subscribers.values():
@@ -181,8 +206,33 @@ class AsyncConnection(AsyncClosing):
         await self._driver.close()
 
     async def __aenter__(self) -> Self:
+        self.check_process()
         self._sender.start()  # what an earlier run has left in the file
         return self
+
+    def _open_outbox(self, path: str | PathLike[str] | None) -> Outbox:
+        outbox = Outbox(path, self._settings.outbox_bytes)
+        try:
+            if len(outbox):
+                outbox.readdress(self._find_update_urls())
+        except ClientError:
+            outbox.close()
+            raise
+        return outbox
+
+    def _find_update_urls(self) -> set[str]:
+        """Return the URLs of the profile's named updates, and the URL for updates that are given as SPARQL."""
+        urls = set(map(self.profile.update_url, self.profile.updates))
+        with suppress(ProfileError):  # each named update may have its own, without a default
+            urls.add(self._application.update("INSERT DATA {}", {}).url)
+        return urls
+
+    def _find_query_url(self) -> str:
+        """Return the URL for queries that are given as SPARQL, or an empty string if the profile has none."""
+        try:
+            return self._application.query("ASK {}", {}).url
+        except ProfileError:
+            return ""
 
     async def _asked(self, to: Addressed[Query]) -> Answer:
         """A broker that is away is waited for, as long as for an answer."""
@@ -216,12 +266,13 @@ class AsyncConnection(AsyncClosing):
             live = await subscriber.follow(to.operation, None, waiting)
             while (change := await waiting.next()) is not None:
                 yield change
+                self.check_process()
         except ConnectionLost:
             if not waiting.is_over:  # closed by the program itself
                 raise
         finally:
             self._followed.discard(waiting)
-            if live is not None:
+            if live is not None and not self.is_inherited:
                 with suppress(ConnectionLost):
                     await subscriber.unsubscribe(live, wait=False)
 

@@ -29,6 +29,8 @@ _CALLBACKS = {"on_disconnect", "on_reconnect", "on_refused"}
 class Connection(Closing):
     """An application's connection to its broker; `with connect(...)` gives one.  Threads can share it.
 
+    In a forked child, the parent's connection raises `ClientError`, and closing it does nothing.
+
     Queries and updates are those of its profile, by name, or SPARQL texts.  Keywords, or a mapping, are values for their
     variables: Python's, or terms.
     """
@@ -83,7 +85,7 @@ class Connection(Closing):
             BrokerRefused: the broker's own error.
         """
         changes = self._inner.follow(query, values, key=key, **bindings)
-        return _iterated(changes)
+        return _iterated(self._inner, changes)
 
     def update(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Make an update; returns when it is carried out.
@@ -100,7 +102,8 @@ class Connection(Closing):
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Put an update into the outbox, and return at once; it is made in its turn, as by `update`.
 
-        Where the broker refuses it, that is logged and told to `on_refused`.
+        If the broker refuses this update, that is logged and passed to `on_refused`. After any other failure, such as the
+        error page of a proxy or an expired token, the update stays in the outbox and is retried.
 
         Raises:
             ProfileError: a value is missing or wrong.
@@ -140,13 +143,16 @@ def _on_a_thread(function: Callable[..., object]) -> Callable[..., object]:
     return lambda *arguments: asyncio.to_thread(function, *arguments)
 
 
-def _iterated(changes: AsyncGenerator[Change]) -> Generator[Change]:
+def _iterated(connection: AsyncConnection, changes: AsyncGenerator[Change]) -> Generator[Change]:
     try:
+        connection.check_process()
         while (change := LOOP.run(_next(changes))) is not None:
             yield change
+            connection.check_process()
     finally:
-        # Without waiting: a loop that was left is ended by whichever thread collects the garbage, the loop's own as well
-        LOOP.begin(_end(changes))
+        # Without waiting: the garbage collector may finalize an abandoned loop on the event loop's own thread
+        if not connection.is_inherited:
+            LOOP.begin(_end(changes))
 
 
 async def _next(changes: AsyncGenerator[Change]) -> Change | None:

@@ -1,44 +1,34 @@
-"""Updates that wait for their broker, in a file or in memory, and the task that sends them in order.
+"""The queue of updates that wait for their broker, in a file or in memory.
 
-Each has a key from the beginning on, `NAME:NUMBER`, by which the broker knows it when it comes again.  The name is that of
-this run, not of the file: were an older copy of the file put in its place, numbers would come twice.
+Each update has an idempotency key, `NAME:NUMBER`, by which the broker recognizes a retry. The name belongs to the run of
+the program, not to the file: if an older copy of the file were restored, numbers would otherwise be used twice.
 """
 
 from __future__ import annotations
 
-import asyncio
-import inspect
+import ctypes
 import json
 import logging
 import os
 import sqlite3
 import uuid
-from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, NamedTuple
+import weakref
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from os import PathLike
+from typing import NamedTuple
+from urllib.parse import urlsplit
 
-from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost, OutboxFull
+from triplewire.broker.errors import ClientError, OutboxFull
 from triplewire.broker.model import Update
 from triplewire.broker.runtime.sqlite import exclusive
 from triplewire.clients.application import Addressed
-from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.flows import Method
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from os import PathLike
-
-    from triplewire.clients.protocol.addresses import Failover
-    from triplewire.clients.protocol.exchange import AsyncHttpDriver
-    from triplewire.clients.protocol.flows import SparqlFlows
-    from triplewire.clients.settings import ClientSettings
 
 MEMORY = ":memory:"
 logger = logging.getLogger("triplewire.clients")
 
-# The broker, or what it stands on, can't take anything now; with 504 it may be the update that takes too long.
-_AWAY = {429, 502, 503}
-_FULL_DISK = "store_error"
-_REST_S = 1.0
+_open_files: weakref.WeakSet[Outbox] = weakref.WeakSet()
 
 
 class QueuedUpdate(NamedTuple):
@@ -72,6 +62,8 @@ class Outbox:
             found = self._file.execute("SELECT COUNT(*), TOTAL(LENGTH(CAST(sparql AS BLOB))) FROM updates")
             count, size = found.fetchone()
             self._count, self._size = int(count), int(size)
+        if self.is_file:
+            _open_files.add(self)
 
     def __len__(self) -> int:
         return self._count
@@ -101,6 +93,33 @@ class Outbox:
         assert done.lastrowid is not None
         return done.lastrowid
 
+    def readdress(self, urls: Collection[str]) -> None:
+        """Direct the updates of an earlier run to the update URLs that the connection has now.
+
+        An update whose URL is no longer among `urls` goes to the only one, or else to the only one with the same path.
+
+        Raises:
+            ClientError: The new URL of an update is ambiguous, or the file can't be written.
+        """
+        with self._own_errors():
+            new_urls = {}
+            for (old_url,) in self._file.execute("SELECT DISTINCT url FROM updates").fetchall():
+                if old_url in urls:
+                    continue
+                matches = [
+                    url for url in urls if len(urls) == 1 or urlsplit(url).path == urlsplit(old_url).path
+                ]
+                if len(matches) != 1:
+                    raise ClientError(
+                        f"the outbox {self.path} has updates for {old_url}, and it is not clear which of the profile's "
+                        f"update URLs replaces it ({', '.join(sorted(urls))}); to send them, open the outbox once with "
+                        "the URL of their broker instead of the profile"
+                    )
+                new_urls[old_url] = matches[0]
+            for old_url, new_url in new_urls.items():
+                logger.info("= updates that waited for %s now go to %s", old_url, new_url)
+                self._file.execute("UPDATE updates SET url = ? WHERE url = ?", (new_url, old_url))
+
     def first(self) -> QueuedUpdate | None:
         """The update whose turn it is; raises ClientError where the file can't be read."""
         with self._own_errors():
@@ -124,6 +143,7 @@ class Outbox:
 
     def close(self) -> None:
         """Let go of the file."""
+        _open_files.discard(self)
         self._file.close()
 
     @contextmanager
@@ -136,172 +156,16 @@ class Outbox:
             raise ClientError(f"the outbox {self.path} can't be used: {why}") from error
 
 
-class Sender:
-    """Sends one update at a time, each until the broker has carried it out or refused it; it closes its outbox."""
+def _abandon_files() -> None:
+    """Keep a forked child from ever closing the outbox files of its parent.
 
-    def __init__(  # noqa: PLR0913, PLR0917 - what a connection has anyway
-        self,
-        outbox: Outbox,
-        driver: AsyncHttpDriver,
-        flows: SparqlFlows,
-        settings: ClientSettings,
-        on_refused: Callable[[Update, ClientError], object] | None,
-        failover: Failover,
-    ) -> None:
-        self._outbox = outbox
-        self._driver = driver
-        self._flows = flows
-        self._settings = settings
-        self._on_refused = on_refused
-        self._failover = failover
-        self._waiting: dict[int, asyncio.Future[None]] = {}
-        self._sending: int | None = None
-        self._more = asyncio.Event()
-        self._empty = asyncio.Event()
-        # Nothing would be lost by an end now: it is empty, or in a file with nobody to send to
-        self._safe = asyncio.Event()
-        self._task: asyncio.Task[None] | None = None
-        self._told: set[asyncio.Future[object]] = set()
-        self._closed = False
-
-    def put(self, to: Addressed[Update]) -> int:
-        """Take an update in, and begin to send; raises as `Outbox.put` does."""
-        if self._closed:
-            raise ConnectionLost("this connection is closed")
-        place = self._outbox.put(to)
-        self.start()
-        return place
-
-    def start(self) -> None:
-        """Send what waits."""
-        self._empty.clear()
-        self._safe.clear()
-        self._more.set()
-        if self._task is None:
-            self._task = asyncio.create_task(self._run(), name="triplewire-outbox")
-
-    async def send(self, to: Addressed[Update]) -> None:
-        """Take an update in, and wait until it is carried out.
-
-        One that has not begun when the one who waits gives up is not sent any more.
-
-        Raises:
-            BrokerRefused: the broker's own error.
-            OutboxFull: there is no room for it.
-        """
-        place = self.put(to)
-        answered = self._waiting[place] = asyncio.get_running_loop().create_future()
-        try:
-            await answered
-        except asyncio.CancelledError:
-            if self._sending != place and not self._closed:
-                self._outbox.drop(place)
-            raise
-        finally:
-            self._waiting.pop(place, None)
-
-    async def sent(self) -> None:
-        """Wait until nothing waits any more."""
-        if len(self._outbox):
-            await self._empty.wait()
-
-    async def close(self) -> None:
-        """Send what can be sent within `timeout_s`, and no more; what is in a file stays there."""
-        self._closed = True
-        if self._task is not None:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(self._settings.timeout_s):
-                    await self._safe.wait()
-            self._task.cancel()
-            await asyncio.wait({self._task})
-        for answered in self._waiting.values():
-            if not answered.done():
-                answered.set_exception(
-                    ConnectionLost("this connection was closed before the update was made")
-                )
-        if len(self._outbox):
-            logger.warning("! %d updates were not sent: %s", len(self._outbox), self._outbox.path)
-        self._outbox.close()
-
-    async def _run(self) -> None:
-        while True:
-            try:
-                await self._next()
-            except ClientError as error:
-                # The outbox's own; what was sent already is known to the broker when it comes again
-                logger.error("! %s", error)  # noqa: TRY400 - a full disk needs no traceback
-                await asyncio.sleep(_REST_S)
-
-    async def _next(self) -> None:
-        queued = self._outbox.first()
-        if queued is None:
-            self._empty.set()
-            self._safe.set()
-            self._more.clear()
-            await self._more.wait()
-            return
-        self._sending = queued.place
-        try:
-            await self._carry_out(queued)
-        except Exception as error:  # noqa: BLE001 - whoever waits for it is told
-            self._settle(queued, error)
-        else:
-            self._settle(queued, None)
-        self._sending = None
-        self._outbox.drop(queued.place)
-
-    async def _carry_out(self, queued: QueuedUpdate) -> None:
-        to = queued.update
-        backoff = Backoff(self._settings)
-        late, told = 0, False
-        while True:
-            try:
-                url = self._failover.there(to.url)
-                return await self._driver.run(self._flows.update(url, to.operation, to.method))
-            except ConnectionLost as error:
-                reason: ClientError = error
-            except BrokerRefused as error:
-                late += error.status == 504
-                if (
-                    error.status not in _AWAY
-                    and error.code != _FULL_DISK
-                    and not 0 < late <= self._settings.retries
-                ):
-                    raise
-                reason = error
-            except Exception as error:
-                # A function that gives tokens raised: nobody else may lose an update by that
-                if isinstance(error, ClientError) or queued.place in self._waiting:
-                    raise
-                reason = ClientError(f"no token: {error!r}")
-            self._failover.go_on()
-            if not told:
-                logger.warning("= updates wait for the broker: %s", reason)
-                told = True
-            if self._outbox.is_file:
-                self._safe.set()
-            await asyncio.sleep(backoff.next_s())
-
-    def _settle(self, queued: QueuedUpdate, error: Exception | None) -> None:
-        answered = self._waiting.get(queued.place)
-        if answered is not None:
-            if not answered.done():
-                answered.set_result(None) if error is None else answered.set_exception(error)
-        elif isinstance(error, ClientError):
-            logger.error("! an update was refused: %s", error)
-            if self._on_refused is not None:
-                told = asyncio.ensure_future(_called(self._on_refused, queued.update.operation, error))
-                self._told.add(told)
-                told.add_done_callback(self._told.discard)
+    Closing makes SQLite delete the write-ahead log that the parent still writes to. Only a leaked reference also prevents
+    this when the child's interpreter exits.
+    """
+    for outbox in _open_files:
+        ctypes.pythonapi.Py_IncRef(ctypes.py_object(outbox))
+    _open_files.clear()
 
 
-async def _called(
-    function: Callable[[Update, ClientError], object], update: Update, error: ClientError
-) -> object:
-    """Beside the sending, so that it may use the connection."""
-    try:
-        result = function(update, error)
-        return await result if inspect.isawaitable(result) else result
-    except Exception:
-        logger.exception("! on_refused raised")
-        return None
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_abandon_files)

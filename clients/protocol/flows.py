@@ -98,10 +98,21 @@ class Flows:
         self._source = source_of(authorization)
 
     def exchange(self, call: Call, accept: str) -> Flow[Reply]:
-        """The successful reply to `call`.
+        """Send a request as `request` does, and return its successful response.
 
-        A broker that is too busy is asked again, a dropped query repeated once; and once, with another token, what was
-        refused for the token's sake: a 401 says that nothing was done.
+        Raises:
+            BrokerRefused: The status is not 2xx.
+        """
+        reply = yield from self.request(call, accept)
+        if not 200 <= reply.status < 300:
+            raise refused(reply)
+        return reply
+
+    def request(self, call: Call, accept: str) -> Flow[Reply]:
+        """Send a request with a token, and return the last response, whatever its status.
+
+        The request is retried if the broker is busy, once if it is a query and its connection broke, and once with a new
+        token after a 401.
         """
         repeats, refused_token = 0, None
         while True:
@@ -123,8 +134,6 @@ class Flows:
                 break
             yield Wait(wait_s(reply, repeats, self._settings))
             repeats += 1
-        if not 200 <= reply.status < 300:
-            raise refused(reply)
         return reply
 
     def _signed(self, call: Call, accept: str, token: Token) -> Call:

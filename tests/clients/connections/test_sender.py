@@ -37,7 +37,8 @@ async def test_what_the_broker_can_not_take_now_is_sent_again(fake):
 
 async def test_one_that_takes_too_long_is_given_up(fake):
     """It would hold up all others for ever."""
-    fake.replies.extend([(504, {}, b"too long")] * 2)
+    late = b'{"error":"timeout","error_description":"too long","status_code":504}'
+    fake.replies.extend([(504, {}, late)] * 2)
     async with AsyncConnection(fake.http, settings=QUICK) as app:
         with pytest.raises(BrokerRefused, match="too long"):
             await app.update("INSERT DATA { <urn:a> <urn:n> 1 }")
@@ -76,7 +77,7 @@ async def test_who_gives_up_in_time_changes_nothing(fake):
 
 async def test_a_file_that_fails_for_a_while_ends_nothing(fake, tmp_path, monkeypatch):
     """What could not be taken out comes again with its key, and what follows is sent."""
-    monkeypatch.setattr("triplewire.clients.connections.outbox._REST_S", 0.01)
+    monkeypatch.setattr("triplewire.clients.connections.sender.FILE_RETRY_S", 0.01)
     drop, failures = Outbox.drop, [ClientError("no space")] * 2
 
     def failing(self, place):
