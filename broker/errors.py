@@ -15,10 +15,12 @@
         MethodNotAllowed         405  allow
         NotAcceptable            406
         Conflict                 409
+          KeyOutOfOrder               a numbered idempotency key is lower than the last one
         Gone                     410
         RequestTooLarge          413
           TermTooLong
         UnsupportedMediaType     415
+        KeyReused                422  the idempotency key belongs to a different request
         UnknownSubscription      500  SEPA's own status for it
       Overloaded                     come back later: Retry-After
         TooManyRequests          429
@@ -33,6 +35,7 @@
         UnitFailed               500
       OverBudget                     it would take the core too long: it is done beside it
     NotAtOnce                        it is not surely short: it is done on the core thread
+    AlreadyApplied                   a request with the same idempotency key was applied: the core repeats the reply
     StillWriting                     a remote endpoint takes long for a write: the core goes on meanwhile
     ProtocolError                    bytes that are not of the protocol; a gate makes it a MalformedRequest
     ConfigError                      a setting: path into the configuration and what was expected
@@ -164,6 +167,19 @@ class Conflict(RequestError):
     status = 409
 
 
+class KeyOutOfOrder(Conflict):
+    """An idempotency key `NAME:NUMBER` has a lower number than a request that was already applied."""
+
+    code = "idempotency_key_out_of_order"
+
+
+class KeyReused(RequestError):
+    """The client has already used the idempotency key for a different request."""
+
+    code = "idempotency_key_reused"
+    status = 422
+
+
 class RequestTooLarge(RequestError):
     """The body or message is over its limit."""
 
@@ -283,6 +299,16 @@ class OverBudget(BrokerError):
 
 class NotAtOnce(Exception):
     """It is not surely short, and was not done: it belongs on the core thread."""
+
+
+class AlreadyApplied(Exception):
+    """The request repeats one with the same idempotency key. The attributes are those of `model.Updated`."""
+
+    def __init__(self, sequence: int | None, created: bool, graph: str) -> None:
+        super().__init__()
+        self.sequence = sequence
+        self.created = created
+        self.graph = graph
 
 
 class StillWriting(Exception):

@@ -69,7 +69,8 @@ class Query:
 class Update:
     """An update operation (SPARQL 1.1 Protocol, 2.2); the lists of graphs stand for USING and USING NAMED.
 
-    With a `key`, `NAME:NUMBER`, it is carried out once, however often it comes (`broker/store/repeats.py`).
+    An update with an idempotency `key` is applied once, however often it comes (`broker/store/repeats.py`). The broker sets
+    `sender`, the client that owns the key, and `fingerprint`, a digest of the request.
     """
 
     sparql: Final[str]
@@ -77,6 +78,8 @@ class Update:
     using_named_graphs: Final[tuple[str, ...]] = ()
     rights: Final[Rights] = ALL
     key: Final[str] = ""
+    sender: Final[str] = ""
+    fingerprint: Final[str] = ""
 
 
 class GraphEdit(Enum):
@@ -92,7 +95,7 @@ class GraphWrite:
     """One writing operation of the Graph Store HTTP Protocol; `graph` None is the default graph.
 
     `triples` is N-Triples text, so that one path leads from here to every kind of store; N-Quads where it is the `whole`
-    dataset that is written.
+    dataset that is written. `key`, `sender` and `fingerprint` are as in `Update`.
     """
 
     edit: GraphEdit
@@ -100,6 +103,26 @@ class GraphWrite:
     triples: str = ""
     rights: Rights = ALL
     whole: bool = False
+    key: str = ""
+    sender: str = ""
+    fingerprint: str = ""
+
+
+class Receipt(NamedTuple):
+    """What the broker remembers of an applied request that had an idempotency key.
+
+    An empty `fingerprint` matches any request. `sequence` is the number of the journal record, and `changed` whether the
+    request changed the dataset. `created` says that a Graph Store write created a graph, and `graph` names that graph.
+    """
+
+    sender: str
+    key: str
+    fingerprint: str = ""
+    sequence: int = 0
+    time_ms: int = 0
+    changed: bool = True
+    created: bool = False
+    graph: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +177,7 @@ class Replay:
     """A change that was made elsewhere, exactly; `sequence` is the record's number there.
 
     It is carried out whatever waits, and in order: one that does not follow on the last is refused, unless it is a
-    `leap` from whatever there was to that record.  `client` is the record's; with `is_undone`, its change is taken back.
+    `leap` from whatever there was to that record.  `client` is its origin; with `is_undone`, its change is taken back.
     """
 
     delta: QuadDelta
@@ -362,13 +385,16 @@ class Updated:
     """The reply to an update; `created` tells a Graph Store write that its graph was not there before.
 
     `delta` is the exact change, None where a remote store does not tell it; `sequence` is the number of its record in
-    the journal, None without one.
+    the journal, None without one. With `replayed`, an earlier request with the same idempotency key made the change:
+    `created` and `sequence` describe that request, and `graph` is the graph that it created.
     """
 
     notified: Final[int] = 0
     created: Final[bool] = False
     delta: Final[QuadDelta | None] = field(default=None, compare=False)
     sequence: Final[int | None] = field(default=None, compare=False)
+    replayed: Final[bool] = False
+    graph: Final[str] = ""
 
 
 @dataclass(frozen=True, slots=True)

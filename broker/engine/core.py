@@ -15,7 +15,15 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from triplewire.broker.errors import BrokerError, EngineError, NotAtOnce, OverBudget, StillWriting, UnitFailed
+from triplewire.broker.errors import (
+    AlreadyApplied,
+    BrokerError,
+    EngineError,
+    NotAtOnce,
+    OverBudget,
+    StillWriting,
+    UnitFailed,
+)
 from triplewire.broker.model import (
     BindingsDelta,
     Candidates,
@@ -178,6 +186,10 @@ class Core:
         except StillWriting as slow:
             self._slow[slow.writing] = slow.finish
             return Outcome(writing=slow.writing)
+        except AlreadyApplied as first:
+            sequence = None if self._store.sequence is None else first.sequence
+            nothing = QuadDelta(frozenset(), frozenset())
+            return Outcome(Updated(0, first.created, nothing, sequence, replayed=True, graph=first.graph))
         delta, course = touched.delta, self._course
         if course is not None:
             course.done("commit", **_size(delta))

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 
-from .files import sync_folder
+from .files import sync_folder, write_synced
 from .inspection import verify
 from .moment import doubt
+from .receipts import CHECKPOINT_NAME, read_checkpoint_sequence
 from .recovery import past
 from .segment import FOLDER, first_sequences, segment_path
 from .snapshot import FOLDER as SNAPSHOTS
@@ -35,7 +36,7 @@ class BackedUp:
 
 
 def back_up(directory: Path, out: Path) -> BackedUp:
-    """Copy the newest whole snapshot and the journal behind it to `out`, a new directory a broker can start on.
+    """Copy the newest whole snapshot, the journal after it and the idempotency keys to a new data directory, `out`.
 
     Snapshots never change and segments only grow, so nothing must stop for it; where one is dropped meanwhile, the
     copy begins again.  The copy is read and checked before this returns.
@@ -69,6 +70,7 @@ def back_up(directory: Path, out: Path) -> BackedUp:
 def _copy(directory: Path, out: Path) -> None:
     (out / FOLDER).mkdir(parents=True)
     (out / SNAPSHOTS).mkdir()
+    _copy_receipts(directory, out)
     base = 0
     for sequence in reversed(snapshot_sequences(directory)):
         try:
@@ -78,12 +80,22 @@ def _copy(directory: Path, out: Path) -> None:
         shutil.copytree(snapshot_path(directory, sequence), snapshot_path(out, sequence))
         base = sequence
         break
+    checkpoint = read_checkpoint_sequence(out)
+    if checkpoint is not None:  # later receipts are in the records
+        base = min(base, checkpoint)
     firsts = first_sequences(directory)
     for first, following in zip_longest(firsts, firsts[1:]):
         if following is None or following - 1 > base:
             shutil.copyfile(segment_path(directory, first), segment_path(out, first))
+    if checkpoint is None:  # the first key may have come during the copy
+        _copy_receipts(directory, out)
     sync_folder(out / FOLDER)
     sync_folder(out)
+
+
+def _copy_receipts(directory: Path, out: Path) -> None:
+    if (directory / CHECKPOINT_NAME).exists():
+        write_synced(out / CHECKPOINT_NAME, (directory / CHECKPOINT_NAME).read_bytes())
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,6 +20,7 @@ from triplewire.broker.telemetry import metrics
 
 from .files import sync_folder
 from .reader import JournalReader
+from .receipts import read_checkpoint_sequence
 from .record import Record, encode
 from .repair import set_aside
 from .segment import FOLDER
@@ -355,4 +356,7 @@ class Journal:
             self._lock.release()
 
     def _covered(self) -> int:
-        return min(snapshot_sequences(self.directory), default=0)
+        """Return the last record that no start needs: all snapshots have its change, and the checkpoint its receipt."""
+        covered = min(snapshot_sequences(self.directory), default=0)
+        checkpoint = read_checkpoint_sequence(self.directory)
+        return covered if checkpoint is None else min(covered, checkpoint)

@@ -4,7 +4,8 @@
 
     "TWJr"  flags u32  length u32  crc32(payload) u32  sequence u64  time in ms u64  crc32(header) u32     little endian
     payload of `length` bytes: the body, deflated where that makes it smaller (flag 1), and a line feed
-    body: four lengths u32, then client, graphs there after it, graphs dropped, quads deleted, quads inserted
+    body: four lengths u32, then origin, graphs there after it, graphs dropped, quads deleted, quads inserted
+    origin: the client; if the request had an idempotency key, the details of its receipt and U+001F come first
 
 The last byte is never zero: a record whose end reads as zeros was never written to its end.
 """
@@ -26,6 +27,7 @@ _LENGTHS = struct.Struct("<IIII")
 _DEFLATED = 1
 _DEFLATE_BYTES = 4096  # below it, deflating costs more time than its bytes are worth
 _END = b"\n"
+RECEIPT_SEPARATOR = "\x1f"
 
 
 class Frame(NamedTuple):
@@ -41,6 +43,7 @@ class Record(NamedTuple):
     """One change: who made it and when, and the quads as lines of N-Quads.
 
     `graphs` are the named graphs that are there because of it: created without a quad, or there with a quad inserted.
+    `receipt` has the details of a request with an idempotency key (receipts.py).
     """
 
     sequence: int
@@ -50,9 +53,15 @@ class Record(NamedTuple):
     deleted: bytes
     graphs: tuple[str, ...]
     dropped: tuple[str, ...]
+    receipt: str = ""
+
+    @property
+    def origin(self) -> str:
+        """The receipt and the client, as they are stored."""
+        return f"{self.receipt}{RECEIPT_SEPARATOR}{self.client}" if self.receipt else self.client
 
     @classmethod
-    def of(cls, delta: QuadDelta, sequence: int, time_ms: int, client: str) -> Record:
+    def of(cls, delta: QuadDelta, sequence: int, time_ms: int, origin: str) -> Record:
         """The record of `delta`.
 
         Raises:
@@ -61,6 +70,7 @@ class Record(NamedTuple):
         there = graphs_of(delta.inserted)
         if delta.created:
             there |= delta.created
+        receipt, client = split_origin(origin)
         return cls(
             sequence,
             time_ms,
@@ -69,6 +79,7 @@ class Record(NamedTuple):
             lines(delta.deleted),
             tuple(map(graph_text, there)),
             tuple(map(graph_text, delta.dropped)),
+            receipt,
         )
 
     def rewritten(self) -> Record:
@@ -88,13 +99,19 @@ class Record(NamedTuple):
         )
 
 
+def split_origin(origin: str) -> tuple[str, str]:
+    """Split the origin of a record into the details of its receipt, which may be empty, and its client."""
+    receipt, separator, client = origin.partition(RECEIPT_SEPARATOR)
+    return (receipt, client) if separator else ("", origin)
+
+
 def encode(record: Record) -> bytes:
     """The record as the bytes of a segment."""
-    client = record.client.encode("utf-8", "replace")
+    origin = record.origin.encode("utf-8", "replace")
     graphs = "\n".join(record.graphs).encode()
     dropped = "\n".join(record.dropped).encode()
-    lengths = _LENGTHS.pack(len(client), len(graphs), len(dropped), len(record.deleted))
-    body = b"".join((lengths, client, graphs, dropped, record.deleted, record.inserted))
+    lengths = _LENGTHS.pack(len(origin), len(graphs), len(dropped), len(record.deleted))
+    body = b"".join((lengths, origin, graphs, dropped, record.deleted, record.inserted))
     flags = 0
     if len(body) > _DEFLATE_BYTES and len(deflated := zlib.compress(body, 1)) < len(body):
         body, flags = deflated, _DEFLATED
@@ -107,16 +124,21 @@ def frame_bytes(sequence: int, time_ms: int, flags: int, payload: bytes) -> byte
     return b"".join((header, zlib.crc32(header).to_bytes(4, "little"), payload))
 
 
-def client_of(frame: Frame) -> str:
-    """Who made the change in a frame, without reading the rest; raises as `decode` does."""
+def origin_of(frame: Frame) -> str:
+    """Return the origin of the record in a frame without decoding its quads.
+
+    Raises:
+        ValueError: The payload is not a record.
+    """
     body = frame.payload
     try:
         if frame.flags & _DEFLATED:
-            body = zlib.decompressobj().decompress(body, _DEFLATE_BYTES)  # no client's name is longer
-        clients = _LENGTHS.unpack_from(body)[0]
+            (length, *_) = _LENGTHS.unpack(zlib.decompressobj().decompress(body, _LENGTHS.size))
+            body = zlib.decompressobj().decompress(body, _LENGTHS.size + length)
+        length = _LENGTHS.unpack_from(body)[0]
     except (zlib.error, struct.error) as error:
         raise ValueError(str(error)) from error
-    return body[_LENGTHS.size : _LENGTHS.size + clients].decode()
+    return body[_LENGTHS.size : _LENGTHS.size + length].decode()
 
 
 def decode(frame: Frame) -> Record:
@@ -134,12 +156,14 @@ def decode(frame: Frame) -> Record:
     at_dropped = at_graphs + graphs
     at_deleted = at_dropped + dropped
     at_inserted = at_deleted + deleted
+    receipt, client = split_origin(body[_LENGTHS.size : at_graphs].decode())
     return Record(
         frame.sequence,
         frame.time_ms,
-        body[_LENGTHS.size : at_graphs].decode(),
+        client,
         body[at_inserted:-1],
         body[at_deleted:at_inserted],
         tuple(body[at_graphs:at_dropped].decode().split("\n")) if graphs else (),
         tuple(body[at_dropped:at_deleted].decode().split("\n")) if dropped else (),
+        receipt,
     )

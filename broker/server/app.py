@@ -61,7 +61,7 @@ def open_store(config: Config) -> EmbeddedStore | EndpointStore:
         # One for the core itself; those that work beside it are reserved
         pool = _processes(dataset, 1, scheduler, limits)
         evaluators = Evaluators(dataset, pool, limits, scheduler.evaluation_s)
-    return EmbeddedStore(dataset, config.sparql, limits, readers, evaluators)
+    return EmbeddedStore(dataset, config.sparql, limits, readers, evaluators, idempotency=config.idempotency)
 
 
 def open_readers(dataset: Dataset, config: SchedulerConfig, limits: LimitsConfig) -> ReaderProcesses | None:

@@ -181,7 +181,7 @@ class Broker:
             router.add(paths.journal, self.journal, journal_gate.METHODS, Scope.ADMIN)
             router.add(f"{paths.journal}/snapshot", self.journal, journal_gate.METHODS, Scope.ADMIN)
         if self.replica is not None:  # for the others: what is carried out here or nowhere
-            updates_here = update.UpdateGate(self.scheduler, for_others=True)
+            updates_here = update.UpdateGate(self.scheduler)
             router.add(f"{paths.journal}/update", updates_here, update.METHODS, Scope.ADMIN)
             graphs_at = f"{paths.journal}/graphs"
             graphs_here = graph_store.GraphStoreGate(self.scheduler, self.scheduler, queries, graphs_at)

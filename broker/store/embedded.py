@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from pyoxigraph import DefaultGraph, NamedNode
 
+from triplewire.broker.config import IdempotencyConfig
 from triplewire.broker.dataset.delta_writer import with_implied
 from triplewire.broker.errors import MalformedRequest, StoreError
 from triplewire.broker.model import (
@@ -151,13 +152,15 @@ class Store(Protocol):
 class EmbeddedStore:
     """Oxigraph in this process."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - one for each section of the settings
         self,
         dataset: Dataset,
         sparql: SparqlConfig,
         limits: LimitsConfig,
         readers: ReaderProcesses | None = None,
         evaluators: Evaluators | None = None,
+        *,
+        idempotency: IdempotencyConfig | None = None,
     ) -> None:
         """Queries are answered by `readers`, what subscriptions need by `evaluators`.
 
@@ -173,7 +176,7 @@ class EmbeddedStore:
         self._remembered = lru_cache(maxsize=1024)(self._checked_question)
         self._queries = PreparedQueries(sparql)
         self._short_data = ShortData(sparql, limits.nesting)
-        self.repeats = Repeats(dataset.kept)
+        self.repeats = Repeats(dataset, idempotency or IdempotencyConfig())
         load = partial(load_document, limits=limits)
         self._planner = Planner(sparql.base_iri, sparql.prefixes, load, evaluators)
 
@@ -255,14 +258,16 @@ class EmbeddedStore:
             self.quiet.release()
 
     def apply(self, update: Update, before: Before = nobody) -> QuadDelta:
-        """See `Store`; the exact change.  Raises RequestError or StoreError; then nothing has changed."""
+        """Apply an update and return its exact change.
+
+        Raises:
+            RequestError, StoreError, AlreadyApplied: Nothing has changed.
+        """
         self.dataset.recover()
-        if update.key and self.repeats.knows(update.key):
-            delta = QuadDelta(frozenset(), frozenset())
-        else:
-            delta = self._planned(update)
-        self._write(delta, before, update.key)
-        self.repeats.done(update.key)
+        if update.key:
+            self.repeats.check(update)
+        delta = self._planned(update)
+        self._write(delta, before, update)
         return delta
 
     def _planned(self, update: Update) -> QuadDelta:
@@ -285,17 +290,24 @@ class EmbeddedStore:
             return self._planner.update(self.dataset.store, update, rows)
 
     def write_graph(self, write: GraphWrite, before: Before = nobody) -> bool:
-        """See `Store`.  Raises GraphNotFound, RequestError or StoreError; then nothing has changed."""
+        """Apply a Graph Store write and return whether it created its graph.
+
+        Raises:
+            GraphNotFound, RequestError, StoreError, AlreadyApplied: Nothing has changed.
+        """
         self.dataset.recover()
-        # Of a graph that can't be read, it is not told whether it was there.
-        there = (
-            write.whole
-            or write.graph is None
-            or not write.rights.may_read(write.graph)
-            or self._contains(write.graph)
+        if write.key:
+            self.repeats.check(write)
+        # A client must not learn whether a graph exists that it may not read
+        is_new = (
+            not write.whole
+            and write.graph is not None
+            and write.rights.may_read(write.graph)
+            and not self._contains(write.graph)
         )
-        self._write(self._planner.graph(self.dataset.store, write), before)
-        return not there
+        delta = self._planner.graph(self.dataset.store, write)
+        self._write(delta, before, write, write.graph if is_new else None)
+        return is_new
 
     def replay(self, change: Replay, before: Before = nobody) -> None:
         """See `Store`.  Raises StoreError."""
@@ -303,8 +315,8 @@ class EmbeddedStore:
         delta = with_implied(self.dataset.store, change.delta)
         self._look(delta, before)
         self.dataset.replay(delta, change.sequence, leap=change.leap)
-        if ":" in change.client:
-            (self.repeats.undone if change.is_undone else self.repeats.done)(change.client)
+        if change.client:
+            self.repeats.replay(change)
 
     @property
     def sequence(self) -> int | None:
@@ -320,14 +332,17 @@ class EmbeddedStore:
         before(delta)
         self.evaluators.finds = bool(delta.inserted)
 
-    def _write(self, delta: QuadDelta, before: Before, key: str = "") -> None:
+    def _write(
+        self, delta: QuadDelta, before: Before, request: Update | GraphWrite, created_graph: str | None = None
+    ) -> None:
         self._look(delta, before)
-        if delta:
-            self.repeats.expect(key)
-            if self.readers is not None and len(delta.inserted) + len(delta.deleted) > _MANY:
-                with contextlib.suppress(StoreError):
-                    self.readers.prepare()
-            self.dataset.write(delta, key)
+        if self.readers is not None and len(delta.inserted) + len(delta.deleted) > _MANY:
+            with contextlib.suppress(StoreError):
+                self.readers.prepare()
+        if request.key:
+            self.repeats.write(delta, request, created_graph)
+        elif delta:
+            self.dataset.write(delta)
 
     def has_graph(self, graph: str, check: Check = unbounded) -> bool:
         """See `Store`."""
@@ -365,12 +380,17 @@ class EmbeddedStore:
 
     def is_keep_due(self) -> bool:
         """See `Store`."""
-        return any(pool.is_tended for pool in self._pools) or self.dataset.is_keep_due()
+        return (
+            any(pool.is_tended for pool in self._pools)
+            or self.dataset.is_keep_due()
+            or self.repeats.is_checkpoint_due()
+        )
 
     def keep(self) -> None:
         """See `Store`."""
         for pool in self._pools:
             pool.tend(time.monotonic())
+        self.repeats.checkpoint_if_due()
         self.dataset.keep()
 
     def close(self) -> None:

@@ -1,106 +1,164 @@
-"""Updates that come a second time, because their sender never heard that the first time went well.
+"""Applies a request with an idempotency key once, however often its sender repeats it.
 
-A sender gives its updates a name and numbers that rise, `NAME:NUMBER`, and sends one at a time.  Of each name the last
-number is known, so whatever has that number or a lower one was carried out.
-
-The key of an update stands in its record of the journal, as the record's client.  So what is known outlives the process
-as exactly as the change itself.  `DIR/repeats.json` holds what was known at a record of the journal, and at a start only
-the records behind that one are read; where no update ever had a key, there is no such file and nothing is read.
+The core thread handles one request at a time. Before it plans a request, it looks the key up among the receipts
+(`receipt_table.py`), so a retry that overlaps the first attempt waits in the queue and then finds the receipt. A request
+that fails leaves no receipt, and may be sent again. The receipt of a successful request goes into the journal record of
+its change (`broker/journal/receipts.py`); a request that changes nothing gets an empty record for that purpose.
 """
 
 from __future__ import annotations
 
-import json
 import logging
-from typing import TYPE_CHECKING
+import time
+from collections.abc import Iterable
 
-from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.files import write_replaced
-from triplewire.broker.journal.record import client_of
+from triplewire.broker.config import IdempotencyConfig
+from triplewire.broker.dataset.dataset import Dataset, Kept
+from triplewire.broker.errors import AlreadyApplied, StoreError
+from triplewire.broker.journal.receipts import (
+    CHECKPOINT_NAME,
+    decode_origin,
+    encode_origin,
+    read_checkpoint,
+    write_checkpoint,
+)
+from triplewire.broker.journal.record import origin_of
+from triplewire.broker.model import GraphWrite, QuadDelta, Receipt, Replay, Update
 
-if TYPE_CHECKING:
-    from triplewire.broker.dataset.dataset import Kept
+from .receipt_table import ReceiptTable
 
 log = logging.getLogger("triplewire.broker.dataset")
 
-_NAME = "repeats.json"
-# A program that begins anew has another name; the one that was heard last is forgotten last.
-_MOST_NAMES = 10_000
-_RECORDS = 10_000  # that a start reads
+CHECKPOINT_RECORDS = 50_000  # bounds the number of records that a start reads for their receipts
+_RETRY_S = 5.0
+_MAX_GRAPH_CHARS = 512  # the names that the Graph Store generates are shorter
 
 
 class Repeats:
-    """For one thread; `kept` is where the dataset outlives the process."""
+    """The receipts of a dataset. Methods are for the core thread unless they say otherwise."""
 
-    def __init__(self, kept: Kept | None) -> None:
-        self._kept = kept
-        self._last: dict[str, int] = {}
-        self._held = -1  # the record up to which the file knows everything; -1 without one
-        if kept is not None:
-            self._read(kept)
-
-    def knows(self, key: str) -> bool:
-        """Whether the update of that key was carried out."""
-        name, _, number = key.rpartition(":")
-        return int(number) <= self._last.get(name, -1)
-
-    def expect(self, key: str) -> None:
-        """An update is about to be written; with a key, it is found again in the journal.
+    def __init__(self, dataset: Dataset, config: IdempotencyConfig) -> None:
+        """Load the receipts of a persistent dataset.
 
         Raises:
-            StoreError: the file can't be written.
+            JournalDamaged, StoreError: The journal can't be read, or the checkpoint can't be corrected.
         """
-        if self._kept is None or (self._held < 0 and not key):
+        self._dataset = dataset
+        self._table = ReceiptTable(config)
+        self._checkpoint_sequence: int | None = None  # None until a request has a key
+        self._checkpoint_bytes = 0  # the journal's `appended_bytes` at the checkpoint
+        self._retry_at = 0.0
+        if dataset.kept is not None:
+            self._load(dataset.kept)
+
+    def check(self, request: Update | GraphWrite) -> None:
+        """Make sure that a request with a key is new.
+
+        Raises:
+            AlreadyApplied: The same request was applied before.
+            KeyReused, KeyOutOfOrder: The request must not be applied under this key.
+        """
+        receipt = self._table.find(request.sender, request.key, request.fingerprint)
+        if receipt is not None:
+            raise AlreadyApplied(
+                receipt.sequence if receipt.changed else None, receipt.created, receipt.graph
+            )
+
+    def write(self, delta: QuadDelta, request: Update | GraphWrite, created_graph: str | None) -> None:
+        """Write the change of a request with a key, together with its receipt.
+
+        Raises:
+            BrokerError: As `Dataset.write` does. Nothing has changed.
+        """
+        dataset = self._dataset
+        receipt = Receipt(
+            request.sender,
+            request.key,
+            request.fingerprint,
+            dataset.sequence + 1,
+            int(time.time() * 1000),
+            changed=bool(delta),
+            created=created_graph is not None,
+            graph=created_graph if created_graph and len(created_graph) <= _MAX_GRAPH_CHARS else "",
+        )
+        if dataset.kept is None and dataset.outgoing is None:
+            if delta:
+                dataset.write(delta)
+        # Without a fingerprint, the key is the broker's own, and nobody repeats it after a response
+        elif delta or request.fingerprint:
+            if dataset.kept is not None and self._checkpoint_sequence is None:
+                self._save(dataset.kept, dataset.sequence, [])
+            dataset.write(delta, encode_origin(receipt))
+        self._table.add(receipt)
+
+    def replay(self, change: Replay) -> None:
+        """Remember the receipt of a change that another broker made, or forget that of a change that is rolled back."""
+        receipt = decode_origin(change.client, change.sequence, int(time.time() * 1000))
+        if receipt is not None:
+            (self._table.remove if change.is_undone else self._table.add)(receipt)
+
+    def restore(self, receipts: Iterable[Receipt | None]) -> None:
+        """Remember stored receipts. Any thread may call this while the core handles no write."""
+        for receipt in receipts:
+            if receipt is not None:
+                self._table.add(receipt)
+
+    def export(self) -> tuple[int, list[Receipt]]:
+        """Return the last record and all receipts up to it. This waits for the core, so it is for other threads."""
+        with self._dataset.quiet:
+            return self._dataset.sequence, self._table.export()
+
+    def is_checkpoint_due(self) -> bool:
+        """Return whether `checkpoint_if_due` has work to do. Any thread may call this."""
+        kept = self._dataset.kept
+        if kept is None or self._checkpoint_sequence is None or time.monotonic() < self._retry_at:
+            return False
+        # The journal retains the records after the checkpoint, so the checkpoint must keep up with its segments
+        return (
+            self._dataset.sequence - self._checkpoint_sequence >= CHECKPOINT_RECORDS
+            or kept.journal.appended_bytes - self._checkpoint_bytes >= kept.config.segment_bytes
+        )
+
+    def checkpoint_if_due(self) -> None:
+        """Write a checkpoint on the keeper thread. A failure loses nothing; it is logged, and retried later."""
+        kept = self._dataset.kept
+        if kept is None or not self.is_checkpoint_due():
             return
-        sequence = self._kept.journal.last_sequence
-        if self._held < 0 or sequence - self._held >= _RECORDS:
-            self._write(self._kept, sequence)
-
-    def done(self, key: str) -> None:
-        """The update of that key was carried out."""
-        if not key:
-            return
-        name, _, number = key.rpartition(":")
-        self._last[name] = max(int(number), self._last.pop(name, -1))
-        if len(self._last) > _MOST_NAMES:
-            del self._last[next(iter(self._last))]
-
-    def undone(self, key: str) -> None:
-        """What the update of that key changed was taken back."""
-        name, _, number = key.rpartition(":")
-        self._last[name] = int(number) - 1
-
-    @property
-    def known(self) -> dict[str, int]:
-        """The last number of each name; on any thread."""
-        return self._last.copy()
-
-    def learn(self, known: dict[str, int]) -> None:
-        """What was known elsewhere."""
-        self._last.update(known)
-
-    def _write(self, kept: Kept, sequence: int) -> None:
-        path = kept.directory / _NAME
         try:
-            write_replaced(path, json.dumps({"record": sequence, "last": self._last}).encode())
+            sequence, receipts = self.export()
+            # After a power failure, a receipt without its record would acknowledge a lost update
+            kept.journal.sync()
+            self._save(kept, sequence, receipts)
+        except StoreError as error:
+            log.warning("! saving the idempotency keys failed: %s", error.description)
+            self._retry_at = time.monotonic() + _RETRY_S
+
+    def _save(self, kept: Kept, sequence: int, receipts: list[Receipt]) -> None:
+        try:
+            write_checkpoint(kept.directory, sequence, receipts)
         except OSError as error:
+            path = kept.directory / CHECKPOINT_NAME
             raise StoreError(f"{path} can't be written: {error.strerror}") from error
-        self._held = sequence
+        self._checkpoint_sequence, self._checkpoint_bytes = sequence, kept.journal.appended_bytes
 
-    def _read(self, kept: Kept) -> None:
-        path = kept.directory / _NAME
-        if not path.exists():
-            return
+    def _load(self, kept: Kept) -> None:
         try:
-            found = json.loads(path.read_bytes())
-            self._held = int(found["record"])
-            self._last = {str(name): int(number) for name, number in found["last"].items()}
-        except (OSError, ValueError, KeyError, TypeError, AttributeError):
-            log.warning("= %s can't be read: the whole journal is", path)
-            self._held = 0
-        self._held = max(self._held, kept.journal.first_sequence - 1)
-        with kept.journal.read(self._held) as reader:
-            for frame in reader.frames():
-                key = client_of(frame)
-                if ":" in key:
-                    self.done(key)
+            sequence, receipts = read_checkpoint(kept.directory)
+        except FileNotFoundError:
+            return
+        except (OSError, ValueError) as error:
+            path = kept.directory / CHECKPOINT_NAME
+            log.warning("! %s can't be read, so only the keys in the journal are known: %s", path, error)
+            sequence, receipts = 0, []
+        journal = kept.journal
+        last = journal.last_sequence
+        # A repair may have cut records off the journal. Their requests count as not applied.
+        self.restore(receipt for receipt in receipts if not receipt.changed or receipt.sequence <= last)
+        self._checkpoint_sequence = sequence
+        if sequence > last:
+            self._save(kept, last, self._table.export())
+            return
+        with journal.read(max(sequence, journal.first_sequence - 1)) as reader:
+            self.restore(
+                decode_origin(origin_of(frame), frame.sequence, frame.time_ms) for frame in reader.frames()
+            )

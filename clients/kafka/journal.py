@@ -32,8 +32,8 @@ _WAIT_MS = 1000
 class Head:
     """A snapshot: its messages, which have its name for a key, and where the journal goes on behind it.
 
-    It has all records up to `sequence`, and may have later ones.  `known` are the updates that had keys
-    (`broker/store/repeats.py`).
+    It has all records up to `sequence`, and may have later ones.  `known` has the numbered idempotency keys
+    in snapshots of earlier versions; newer snapshots store keys in messages of their own (`gates/journal/topic.py`).
     """
 
     name: str

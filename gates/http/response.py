@@ -20,8 +20,9 @@ if TYPE_CHECKING:
 # A browser must not take an answer for a script or a page that somebody put into the data.
 NO_SNIFFING = ("X-Content-Type-Options", "nosniff")
 SEQUENCE = "Triplewire-Sequence"  # the number of an update's record in the journal
+REPLAYED = "Idempotent-Replayed"  # marks the response to a repeated request
 _SEQUENCE_LINE = f"{SEQUENCE.lower()}: %d\r\n".encode()
-_EXPOSED = f"Location, Retry-After, Content-Encoding, WWW-Authenticate, {SEQUENCE}"
+_EXPOSED = f"Location, Retry-After, Content-Encoding, WWW-Authenticate, {SEQUENCE}, {REPLAYED}"
 JSON_TYPE = "application/json; charset=utf-8"
 _GZIP = re.compile(r"(?:^|,)\s*(?:x-)?(gzip|\*)\s*(?:;\s*q\s*=\s*([0-9.]+))?\s*(?=,|$)", re.IGNORECASE)
 _CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")

@@ -19,11 +19,13 @@ from triplewire.broker.errors import (
     RequestError,
     UnsupportedOperation,
 )
-from triplewire.broker.model import GraphEdit, GraphWrite, Update, Updated
+from triplewire.broker.model import GraphEdit, GraphWrite, QuadDelta, Update, Updated
 from triplewire.broker.rights import ALL
 from triplewire.broker.telemetry.tracing import COURSE, parent_headers
-from triplewire.gates.http.response import SEQUENCE
-from triplewire.gates.sparql.update import KEY, SPARQL_UPDATE
+from triplewire.clients.protocol.delivery import confirms_update
+from triplewire.gates.http.response import REPLAYED, SEQUENCE
+from triplewire.gates.sparql.idempotency import forwarding_headers
+from triplewire.gates.sparql.update import SPARQL_UPDATE
 
 from .leader import leader_client
 
@@ -114,8 +116,9 @@ class Forwarder:
                 f"this broker follows {self._leader}, and only there can be judged what the rights to some "
                 "graphs allow: send the update there"
             )
+        headers = parent_headers() | forwarding_headers(request) | ({"Priority": "u=6"} if bulk else {})
         try:
-            response = await self._sent(request, parent_headers() | ({"Priority": "u=6"} if bulk else {}))
+            response = await self._sent(request, headers)
         except (httpx.HTTPError, AttributeError) as error:  # anyio's, where a connection ends as it begins
             raise EndpointError(f"the leader can't be reached: {error!r:.200}") from error
         except ClientError as error:
@@ -123,26 +126,28 @@ class Forwarder:
         course = COURSE.get()
         if course is not None:
             course.done("leader", status=response.status_code)
-        if not response.is_success:
+        if not _is_confirmation(request, response):
             raise _refusal(response)
         created = response.status_code == 201
         sequence = response.headers.get(SEQUENCE)
-        if sequence is None:
-            return Updated(0, created)
+        local = None if sequence is None else await self._wait_for_record(int(sequence))
+        if REPLAYED in response.headers:
+            nothing = QuadDelta(frozenset(), frozenset())
+            return Updated(0, created, nothing, replayed=True, graph=response.headers.get("Location", ""))
+        return Updated(0, created) if local is None else Updated(local.notified, created, local.delta)
+
+    async def _wait_for_record(self, sequence: int) -> Updated | None:
         try:
-            done = await self._arrivals.wait(int(sequence), self._config.timeout_s)
+            return await self._arrivals.wait(sequence, self._config.timeout_s)
         except TimeoutError:
             raise DeadlineExceeded(
                 f"the leader has carried it out as record {sequence}, which has not come here in "
                 f"{self._config.timeout_s} s"
             ) from None
-        return Updated(0, created) if done is None else Updated(done.notified, created, done.delta)
 
     async def _sent(self, request: Update | GraphWrite, headers: dict[str, str]) -> httpx.Response:
         if isinstance(request, GraphWrite):
             return await self._written(request, headers)
-        if request.key:
-            headers |= {KEY: request.key.rpartition(" ")[2]}  # to the leader, we are the client
         if not request.using_graphs and not request.using_named_graphs:
             headers |= {"Content-Type": f"{SPARQL_UPDATE}; charset=utf-8"}
             return await self._http.post(self._update, content=request.sparql.encode(), headers=headers)
@@ -167,6 +172,13 @@ class Forwarder:
     async def close(self) -> None:
         """Let go of the connections."""
         await self._http.aclose()
+
+
+def _is_confirmation(request: Update | GraphWrite, response: httpx.Response) -> bool:
+    """Return whether the leader has applied the request. A proxy may send a page of its own with status 200."""
+    if isinstance(request, GraphWrite):
+        return response.status_code in {201, 204}
+    return confirms_update(response.status_code, response.content)
 
 
 def _refusal(response: httpx.Response) -> BrokerError:

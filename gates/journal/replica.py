@@ -20,6 +20,7 @@ from aiokafka.errors import KafkaError, OffsetOutOfRangeError
 
 from triplewire.broker.dataset.copying import bring_forward, difference
 from triplewire.broker.errors import BrokerError, OutcomeUnknown, StoreError
+from triplewire.broker.journal.receipts import decode_origin
 from triplewire.broker.model import QuadDelta, Replay
 from triplewire.clients.kafka.connection import reason_of
 from triplewire.clients.kafka.journal import Head, JournalTopics, record_in
@@ -106,11 +107,11 @@ class Replica:
 
         A snapshot alone is the dataset of no known record: it may have some of those that follow its head.
         """
-        head, store = await self._snapshots.newest()
+        head, store, receipts = await self._snapshots.newest()
         sequence, offset = 0, await self._topic.first()
         if head is not None:
             sequence, offset = head.sequence, head.offset
-            self._repeats.learn(head.known)
+            await asyncio.to_thread(self._repeats.restore, receipts)
             self.state.snapshots += 1
         end = await self._topic.end()
         self._topic.go_to(offset)
@@ -118,8 +119,7 @@ class Replica:
             records = [record_in(message) for message in await self._topic.read(_READ_S)]
             for record in records:
                 self._note(record)
-                if ":" in record.client:
-                    self._repeats.done(record.client)
+                self._repeats.restore([decode_origin(record.origin, record.sequence, record.time_ms)])
                 if record.sequence > sequence + 1:
                     raise StoreError(f"the topic {self._topic.name} has no record {sequence + 1}")
                 sequence = max(sequence, record.sequence)
@@ -214,7 +214,7 @@ class Replica:
             for message in messages:
                 record = record_in(message)
                 if record.sequence > sequence:  # else a snapshot had it
-                    change = Replay(record.delta(), record.sequence, client=record.client)
+                    change = Replay(record.delta(), record.sequence, client=record.origin)
                     waiting.append((record, message.offset, scheduler.replay(change)))
             while waiting:
                 record, offset, future = waiting[0]
@@ -284,8 +284,9 @@ class Replica:
         """For those who come later; only who may write can publish it."""
         try:
             size = self._unsaved_bytes
-            sequence, offset, known = self.state.sequence, self._next, self._repeats.known
-            head = await self._snapshots.write(self._dataset, sequence, offset, known)
+            sequence, offset = self.state.sequence, self._next
+            _, receipts = await asyncio.to_thread(self._repeats.export)
+            head = await self._snapshots.write(self._dataset, sequence, offset, receipts)
             until = self._dataset.sequence
             while self.state.sequence < until:  # noqa: ASYNC110 - it may hold so much; each commit would set an event for nobody
                 await asyncio.sleep(_AGAIN_S)

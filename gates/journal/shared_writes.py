@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import json
 import secrets
 import time
@@ -22,7 +21,7 @@ from triplewire.broker.errors import (
     Overloaded,
     ShuttingDown,
 )
-from triplewire.broker.model import Update
+from triplewire.broker.model import GraphWrite, Update
 from triplewire.clients.kafka.connection import consumer_ended
 
 if TYPE_CHECKING:
@@ -149,13 +148,13 @@ class SharedWrites:
             Overloaded: none has answered within follow.timeout_s.
             BrokerError: what the writer says.
         """
-        if not isinstance(request, Update):
+        if not isinstance(request, Update | GraphWrite) or request.key:
             return await self._carried_out(request, bulk=bulk)
-        if request.key:
-            return await self._carried_out(replace(request, key=shared_key(request.key)), bulk=bulk)
         lane = self._lanes.pop() if self._lanes else _Lane()
         try:
-            return await self._carried_out(replace(request, key=lane.next()), bulk=bulk)
+            updated = await self._carried_out(replace(request, key=lane.next()), bulk=bulk)
+            # The client has sent its request once, however often this broker did
+            return updated and replace(updated, replayed=False)
         finally:
             self._lanes.append(lane)
 
@@ -213,18 +212,9 @@ class _Lane:
         return f"{self._name}:{self._number}"
 
 
-def shared_key(key: str) -> str:
-    """A key that is the same whichever broker it came to: that of a client and its own name in one."""
-    if " " not in key:
-        return key
-    name, _, number = key.rpartition(":")
-    return f"{hashlib.blake2b(name.encode(), digest_size=16).hexdigest()}:{number}"
-
-
 def may_be_sent_again(request: Request, error: BrokerError) -> bool:
-    """Whether that can't carry it out twice; only updates have keys."""
+    """Return whether a retry is safe: the request was not applied, or it has an idempotency key."""
     if error.code in _NOT_DONE or isinstance(error.__cause__, httpx.ConnectError | httpx.ConnectTimeout):
         return True
-    return isinstance(request, Update) and (
-        error.code == "outcome_unknown" or isinstance(error, EndpointError)
-    )
+    has_key = isinstance(request, Update | GraphWrite) and bool(request.key)
+    return has_key and (error.code == "outcome_unknown" or isinstance(error, EndpointError))

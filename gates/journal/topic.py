@@ -10,6 +10,8 @@ import asyncio
 import secrets
 import tempfile
 import time
+from contextlib import aclosing
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -23,8 +25,10 @@ from triplewire.broker.dataset.outgoing import MOST_BYTES
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.feed import SnapshotStream, load_snapshot
 from triplewire.broker.journal.quad_lines import WRITER
+from triplewire.broker.journal.receipts import decode_receipts, encode_receipts, receipts_from_counters
+from triplewire.broker.model import Receipt
 from triplewire.clients.kafka.connection import consumer_ended, producer_ended
-from triplewire.clients.kafka.journal import Head, JournalTopics
+from triplewire.clients.kafka.journal import Head, JournalTopics, batches
 
 if TYPE_CHECKING:
     from triplewire.broker.dataset.dataset import Dataset
@@ -159,36 +163,50 @@ class TopicSnapshots:
     """Snapshots for those who come later, in a topic beside the journal's, so that the journal may forget what they hold.
 
     A snapshot's head is committed together with the journal's records: so nobody can publish a snapshot who may not write.
+    The receipts of requests with idempotency keys precede the snapshot's bytes, under a message key of their own.
     """
 
     def __init__(self, topics: JournalTopics) -> None:
         self._topics = topics
         self.heads = topics.heads
 
-    async def newest(self) -> tuple[Head | None, pyoxigraph.Store]:
-        """The last one, loaded; an empty store where there is none.
+    async def newest(self) -> tuple[Head | None, pyoxigraph.Store, list[Receipt]]:
+        """Load the newest snapshot and its receipts. Without a snapshot, the store is empty.
 
         Raises:
             KafkaError: Kafka is not there, or another one has taken its place just now.
         """
         await _make_topic(self._topics.connection, self.heads.topic, partitions=2)
         store = pyoxigraph.Store()
+        receipts: list[Receipt] = []
         reader = await self._topics.reader()
         try:
             head = await self._topics.newest(reader)
             if head is not None:
+                receipts = await self._read_receipts(reader, head)
                 with tempfile.SpooledTemporaryFile(max_size=_SPOOL_BYTES) as file:
                     async for chunk in self._topics.chunks(reader, head):
                         file.write(chunk)
                     file.seek(0)
                     await asyncio.to_thread(load_snapshot, file, store)
-        except (ValueError, SyntaxError, OSError) as error:
+        except (ValueError, TypeError, SyntaxError, OSError) as error:
             raise KafkaError(f"the newest snapshot is not whole: {error}") from error
         finally:
             await consumer_ended(reader)
-        return head, store
+        return head, store, receipts
 
-    async def write(self, dataset: Dataset, sequence: int, offset: int, known: dict[str, int]) -> Head:
+    async def _read_receipts(self, reader: Any, head: Head) -> list[Receipt]:
+        receipts = receipts_from_counters(head.known)
+        async with aclosing(batches(reader, self._topics.parts, head.first, head.end)) as message_batches:
+            async for messages in message_batches:
+                for message in messages:
+                    if message.key == head.name.encode():
+                        return receipts
+                    if message.key == _receipts_key(head.name):
+                        receipts += decode_receipts(message.value)
+        return receipts
+
+    async def write(self, dataset: Dataset, sequence: int, offset: int, receipts: list[Receipt]) -> Head:
         """Write all but its head, for the dataset of which the journal has all up to `sequence`.
 
         Raises:
@@ -204,18 +222,26 @@ class TopicSnapshots:
                 async with AIOKafkaProducer(
                     **self._topics.connection, enable_idempotence=True, max_request_size=_MESSAGE_BYTES
                 ) as writer:
+                    messages = chain(
+                        ((line, _receipts_key(name)) for line in encode_receipts(receipts)),
+                        ((chunk, name.encode()) for chunk in stream.chunks()),
+                    )
                     offsets = [
-                        (await writer.send_and_wait(self._topics.parts.topic, chunk, name.encode(), 0)).offset
-                        for chunk in stream.chunks()
+                        (await writer.send_and_wait(self._topics.parts.topic, value, key, 0)).offset
+                        for value, key in messages
                     ]
             finally:
                 stream.close()
-        return Head(name, offsets[0], offsets[-1] + 1, sequence, offset, known)
+        return Head(name, offsets[0], offsets[-1] + 1, sequence, offset, {})
 
     async def forget_others(self, head: Head, offset: int) -> None:
         """Let go of those before this one, whose head is at `offset`.  Raises KafkaError."""
         await _forget(self._topics.connection, self.heads, offset)
         await _forget(self._topics.connection, self._topics.parts, head.first)
+
+
+def _receipts_key(snapshot_name: str) -> bytes:
+    return f"{snapshot_name}/receipts".encode()
 
 
 async def _make_topic(connection: dict[str, Any], name: str, partitions: int) -> None:

@@ -23,6 +23,7 @@ from triplewire.broker.rights import DEFAULT, Scope
 from triplewire.broker.wire.documents import documents_of, to_nquads, to_ntriples
 from triplewire.broker.wire.media import N_QUADS, TRIG, negotiate
 
+from .idempotency import compute_fingerprint, read_key, replay_headers
 from .update import told_sequence
 
 if TYPE_CHECKING:
@@ -116,54 +117,75 @@ class GraphStoreGate:
     async def _store(
         self, request: HttpRequest, response: HttpResponse, graph: str | None, *, named: bool
     ) -> None:
-        headers: list[tuple[str, str]] = []
-        edit = GraphEdit(request.method)
+        edit, rights = GraphEdit(request.method), request.access.rights
+        target = f"graph {graph or ''}" if named else "store"
+        if not named and request.media_type in _QUAD_TYPES:
+            quads, fingerprint = await self._read_body(request, target, request.url, to_nquads)
+            await self._write(
+                GraphWrite(edit, None, quads, rights, whole=True), fingerprint, request, response
+            )
+            return
         if not named:
-            if request.media_type in _QUAD_TYPES:
-                quads = await self._document(request, request.url, to_nquads)
-                await self._write(
-                    GraphWrite(edit, None, quads, request.access.rights, whole=True), request, response, []
-                )
-                return
             if edit is GraphEdit.REPLACE:
                 raise MalformedRequest(
                     "which graph? give ?graph=IRI or ?default; the whole dataset is replaced by TriG or N-Quads"
                 )
             # Graph Store Protocol, 5.5: a POST to the store itself makes a new graph and tells where it is
             graph = f"{request.url.rstrip('/')}/{uuid4()}"
-            headers.append(("Location", graph))
-        triples = await self._document(request, graph or request.url, to_ntriples)
-        write = GraphWrite(edit, graph, triples, request.access.rights)
-        await self._write(write, request, response, headers)
+        triples, fingerprint = await self._read_body(request, target, graph or request.url, to_ntriples)
+        write = GraphWrite(edit, graph, triples, rights)
+        await self._write(write, fingerprint, request, response, location=None if named else graph)
 
     async def _drop(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
         rights = request.access.rights
+        fingerprint = compute_fingerprint((request.method, graph or ""))
         try:
-            await self._write(GraphWrite(GraphEdit.DROP, graph, rights=rights), request, response, [])
+            await self._write(
+                GraphWrite(GraphEdit.DROP, graph, rights=rights), fingerprint, request, response
+            )
         except GraphNotFound:
             if rights.may_read(graph or DEFAULT):
                 raise
             await response.send(204, None)  # as if it had been there
 
-    async def _document(
-        self, request: HttpRequest, base: str, convert: Callable[[list[Document], str, int], str]
-    ) -> str:
+    async def _read_body(
+        self, request: HttpRequest, target: str, base: str, convert: Callable[[list[Document], str, int], str]
+    ) -> tuple[str, str]:
+        """Return the converted body, and the fingerprint of the request if it has an idempotency key."""
         body = await request.body()
         content_type, nesting = request.header("content-type"), request.limits.nesting
+        has_key = read_key(request) is not None
 
-        def read() -> str:
-            return convert(documents_of(body, content_type), base, nesting)
+        def read() -> tuple[str, str]:
+            documents = documents_of(body, content_type)
+            # Multipart boundaries and the labels of converted blank nodes differ between retries; the documents don't
+            parts = [part for document in documents for part in (document.format.media_type, document.data)]
+            fingerprint = compute_fingerprint((request.method, target, *parts)) if has_key else ""
+            return convert(documents, base, nesting), fingerprint
 
         return await asyncio.to_thread(read) if len(body) > _INLINE_BYTES else read()
 
     async def _write(
-        self, write: GraphWrite, request: HttpRequest, response: HttpResponse, headers: list[tuple[str, str]]
+        self,
+        write: GraphWrite,
+        fingerprint: str,
+        request: HttpRequest,
+        response: HttpResponse,
+        location: str | None = None,
     ) -> None:
+        """Apply a write and respond. `location` is the name of the graph, if the broker has generated it."""
+        key = read_key(request)
+        if key is not None:
+            write = key.attach(write, request.access, fingerprint)
         started = time.perf_counter()
         updated = await self._writes.submit(write, bulk=request.is_bulk)
         assert updated is not None
         milliseconds = (time.perf_counter() - started) * 1e3
         log.info("graph %s ok %.1fms, %d notifications", write.edit.value, milliseconds, updated.notified)
+        is_forwarded = key is not None and key.forwarded_fingerprint is not None
+        if updated.replayed and (location or is_forwarded):
+            location = updated.graph  # the name that the first request generated
+        headers = replay_headers(updated) + ([("Location", location)] if location else [])
         rights = request.access.rights
         created = updated.created and rights.may_read(write.graph or DEFAULT)
         await response.send(201 if created else 204, None, b"", headers, told_sequence(updated, rights.read))

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import re
+import asyncio
 import time
-from dataclasses import replace
 from typing import TYPE_CHECKING, Protocol
 
 from triplewire.broker.engine.scheduler import Scheduler
@@ -17,6 +16,7 @@ from triplewire.gates.http.prepared import Later, Operation, Waiting
 from triplewire.gates.http.request import FORM
 from triplewire.gates.http.response import JSON_TYPE, Reply
 
+from .idempotency import fingerprint_update, read_key, replay_headers
 from .request_log import tell
 
 if TYPE_CHECKING:
@@ -29,11 +29,11 @@ if TYPE_CHECKING:
     from triplewire.gates.http.response import HttpResponse
 
 SPARQL_UPDATE = "application/sparql-update"
-KEY = "Idempotency-Key"
-_KEY = re.compile(r'"?([A-Za-z0-9_.~-]{1,64}:[0-9]{1,18})"?', re.ASCII)
+_MAX_INLINE_FINGERPRINT_CHARS = 256 * 1024
 METHODS = ("POST", "OPTIONS")
 # isJson as SEPA's engine spells it; its clients look at the status alone
 _DONE = b'{"response": {"body": "Update done", "isJson": false}}'
+_REPLAYED = b'{"response": {"body": "Update done", "isJson": false}, "replayed": true}'
 _DONE_FOR = b'{"response": {"body": "Update done, %d notifications", "isJson": false}}'
 
 
@@ -47,10 +47,8 @@ class Writes(Protocol):
 class UpdateGate:
     """Serves the update path."""
 
-    def __init__(self, writes: Writes, *, for_others: bool = False) -> None:
-        """With `for_others`, its clients are brokers, whose keys are those of their own clients."""
+    def __init__(self, writes: Writes) -> None:
         self._writes = writes
-        self._for_others = for_others
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Carry out an update; answered when every subscription has been looked at.
@@ -71,7 +69,7 @@ class UpdateGate:
             return None
         if request.media_type not in {SPARQL_UPDATE, FORM}:
             return None
-        is_form, key, quads = request.media_type == FORM, _key(request), _quads_wanted(request)
+        is_form, key, quads = request.media_type == FORM, read_key(request), _quads_wanted(request)
         using, using_named = _graphs(request.parameters())
 
         def answer(body: bytes, access: Access, waiting: Waiting) -> Reply | Later[Reply] | None:
@@ -79,57 +77,39 @@ class UpdateGate:
                 update = update_of(request.form_in(body), access)
             else:
                 update = Update(request.decoded(body).removeprefix(MARK), using, using_named, access.rights)
-            if key:
-                update = self._keyed(update, key, access)
+            if key is not None:
+                update = key.attach(update, access, fingerprint_update(update))
             started = time.perf_counter()
             updated = scheduler.at_once(update)
             if updated is not None:
-                return _told(updated, access.rights.read, quads, started)
+                return _build_response(updated, access.rights.read, quads, started)
             if waiting is Waiting.NEVER:
                 return None
             done = scheduler.queue(update, is_alone=waiting is Waiting.ALONE)
             if isinstance(done, Updated):
-                return _told(done, access.rights.read, quads, started)
-            return Later(done, lambda: _told(done.result(), access.rights.read, quads, started))
+                return _build_response(done, access.rights.read, quads, started)
+            return Later(done, lambda: _build_response(done.result(), access.rights.read, quads, started))
 
         return Operation(Scope.UPDATE, answer)
 
     async def _carry_out(self, update: Update, request: HttpRequest, response: HttpResponse) -> None:
         request.access.need(Scope.UPDATE)
-        key, quads = _key(request), _quads_wanted(request)
-        if key:
-            update = self._keyed(update, key, request.access)
+        key, quads = read_key(request), _quads_wanted(request)
+        if key is not None:
+            if len(update.sparql) > _MAX_INLINE_FINGERPRINT_CHARS:
+                fingerprint = await asyncio.to_thread(fingerprint_update, update)
+            else:
+                fingerprint = fingerprint_update(update)
+            update = key.attach(update, request.access, fingerprint)
         started = time.perf_counter()
         updated = await self._writes.submit(update, bulk=request.is_bulk)
-        await response.send(*_told(updated, request.access.rights.read, quads, started))
-
-    def _keyed(self, update: Update, key: str, access: Access) -> Update:
-        """The update with the key that its sender gave it, which is this client's alone."""
-        client = "" if self._for_others else access.client
-        return replace(update, key=f"{client} {key}" if client else key)
+        await response.send(*_build_response(updated, request.access.rights.read, quads, started))
 
 
-def _key(request: HttpRequest) -> str:
-    """The request's Idempotency-Key; empty where it has none.
-
-    Raises:
-        MalformedRequest: the key is not a name and a number.
-    """
-    written = request.header("idempotency-key")
-    if written is None:
-        return ""
-    found = _KEY.fullmatch(written)
-    if found is None:
-        raise MalformedRequest(
-            f"the Idempotency-Key {written!r:.100} is not NAME:NUMBER, as 3f2a9c:17; a name's numbers rise"
-        )
-    return found[1]
-
-
-def _told(
+def _build_response(
     updated: Updated | None, readable: Graphs, quads: Callable[[QuadDelta], str] | None, started: float
 ) -> Reply:
-    """What the sender of an update is told, who may read these graphs; see `_quads_wanted`."""
+    """Build the response to an update, omitting graphs that the client may not read; see `_quads_wanted`."""
     assert updated is not None, "an update has a reply"
     delta, notified, took_ms = updated.delta, updated.notified, (time.perf_counter() - started) * 1e3
     if delta is None:
@@ -137,13 +117,15 @@ def _told(
     else:
         sizes = len(delta.inserted), len(delta.deleted)
         tell("update ok %.1fms +%d -%d quads, %d notifications", took_ms, *sizes, notified)
-    # How many others heard of it would tell of what the sender may not read
+    # The number of notifications would reveal changes that the client may not read
     body = _DONE if readable is not None else _DONE_FOR % notified
-    if quads is None or delta is None:
-        return Reply(200, JSON_TYPE, body, (), told_sequence(updated, readable))
-    body = b'%b, "quads": %b}' % (body[:-1], quads(delta.seen_by(readable)).encode())
-    applied = [("Preference-Applied", "return=representation")]
-    return Reply(200, JSON_TYPE, body, applied, told_sequence(updated, readable))
+    if updated.replayed:
+        body = _REPLAYED
+    headers = replay_headers(updated)
+    if quads is not None and delta is not None:
+        body = b'%b, "quads": %b}' % (body[:-1], quads(delta.seen_by(readable)).encode())
+        headers.append(("Preference-Applied", "return=representation"))
+    return Reply(200, JSON_TYPE, body, headers, told_sequence(updated, readable))
 
 
 def told_sequence(updated: Updated, readable: Graphs) -> int | None:

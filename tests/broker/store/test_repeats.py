@@ -1,102 +1,138 @@
-"""Updates that come a second time."""
+"""Receipts of requests with idempotency keys are as durable as their changes."""
 
 from __future__ import annotations
 
 import json
+import shutil
 
 import pytest
-from support.stores import ask, embedded
+from pyoxigraph import NamedNode, Quad
+from support.stores import embedded
 
-from triplewire.broker.model import Update
+from triplewire.broker.config import JournalConfig
+from triplewire.broker.errors import AlreadyApplied
+from triplewire.broker.journal.backup import back_up
+from triplewire.broker.journal.receipts import encode_origin, read_checkpoint_sequence
+from triplewire.broker.model import QuadDelta, Receipt, Replay, Update
 from triplewire.broker.store import repeats
 
-ADD = Update("INSERT { :s :n ?next } WHERE { { SELECT (COUNT(*) AS ?next) { :s :n ?o } } }")
-COUNT = "SELECT (COUNT(*) AS ?n) { :s :n ?o }"
+SMALL_JOURNAL = JournalConfig(segment_bytes=500, keep_bytes=0, keep_s=0, snapshots_kept=1, fsync="never")
 
 
-def add(store, key=""):
-    """One more value; the quads that came."""
-    text = f"PREFIX : <http://example.org/> {ADD.sparql}"
-    return len(store.apply(Update(text, key=key)).inserted)
+def apply(store, key="", sender="", text="INSERT DATA { [] <urn:p> 1 }"):
+    """Send an update, and return whether it was applied."""
+    try:
+        store.apply(Update(text, key=key, sender=sender, fingerprint="f" if key else ""))
+    except AlreadyApplied:
+        return False
+    return True
 
 
-def killed(store):
-    """What a process leaves that ends without a word."""
+def kill(store):
+    """Leave the directory as the death of the process would."""
     store.dataset.kept.journal.close()
-    store.dataset._store = None  # its files are let go of with it
+    store.dataset._store = None  # releases the files of the disk engine
 
 
 @pytest.fixture(params=["memory", "disk"])
-def reopened(request, tmp_path):
-    """Opens a store in the same directory each time."""
-    return lambda: embedded(data=str(tmp_path), engine=request.param)
+def open_store(request, tmp_path):
+    return lambda name="data", **options: embedded(data=str(tmp_path / name), engine=request.param, **options)
 
 
-def test_an_update_is_carried_out_once():
-    """Whatever is sent again, and whatever comes late; without a key it is another one each time."""
-    store = embedded()
-    assert [add(store, key) for key in ("a:1", "a:1", "a:2", "b:1", "a:1", "a:2", "", "")] == [
-        1,
-        0,
-        1,
-        1,
-        0,
-        0,
-        1,
-        1,
-    ]
-    assert ask(store, COUNT) == ["5"]
-
-
-def test_one_that_failed_was_not_carried_out():
-    """It may come again."""
-    store = embedded()
-    with pytest.raises(Exception, match=r"SPARQL|expected"):
-        store.apply(Update("INSERT nonsense", key="a:1"))
-    assert add(store, "a:1") == 1
-
-
-def test_it_is_known_after_a_kill(reopened):
-    """The key is in the change's own record."""
-    store = reopened()
-    add(store)
-    assert add(store, "Ann a:7") == 1
-    killed(store)
-
-    store = reopened()
-    assert [add(store, "Ann a:7"), add(store, "Ann a:8"), add(store, "Bob a:7")] == [0, 1, 1]
-    store.close()
-    store = reopened()
-    assert add(store, "Ann a:8") == 0
+@pytest.mark.parametrize("key", ["a:7", "uuid", "a b:7 %20,\\"])
+@pytest.mark.parametrize("sender", ["", "urn:Ann B%20"])
+def test_key_is_known_after_a_kill(open_store, key, sender):
+    store = open_store()
+    apply(store)
+    assert apply(store, key, sender)
+    kill(store)
+    store = open_store()
+    assert [apply(store, key, sender), apply(store, key, "Bob")] == [False, True]
     store.close()
 
 
-def test_a_start_reads_few_records(reopened, monkeypatch, tmp_path):
-    """Those behind the file, which is written again after so many."""
-    monkeypatch.setattr(repeats, "_RECORDS", 10)
-    store = reopened()
+def test_key_of_a_compressed_record_is_known_after_a_kill(open_store):
+    store = open_store()
+    apply(store, "large", text=f"INSERT DATA {{ [] <urn:p> '{'x' * 10_000}' }}")
+    kill(store)
+    store = open_store()
+    assert not apply(store, "large")
+    store.close()
+
+
+@pytest.mark.parametrize("checkpoints", [True, False])
+def test_keys_outlive_snapshots_and_retention(open_store, tmp_path, checkpoints):
+    """The journal drops records only when the checkpoint has their receipts. A backup has both."""
+    store = open_store(journal=SMALL_JOURNAL)
+    for number in range(30):
+        apply(store, f"key-{number}")
+        if checkpoints and number == 20:
+            store.keep()
+    store.dataset.snapshot()
+    assert (store.dataset.kept.journal.first_sequence > 1) is checkpoints
+    back_up(tmp_path / "data", tmp_path / "backup")
+    kill(store)
+    for name in ("data", "backup"):
+        store = open_store(name)
+        assert not any(apply(store, f"key-{number}") for number in range(30))
+        store.close()
+
+
+def test_damaged_checkpoint_is_rebuilt_from_the_journal(open_store, monkeypatch, tmp_path):
+    monkeypatch.setattr(repeats, "CHECKPOINT_RECORDS", 10)
+    store = open_store()
     for number in range(25):
-        add(store, f"a:{number}")
-        add(store)
-    killed(store)
-    assert json.loads((tmp_path / "repeats.json").read_text())["record"] >= 40
-
-    (tmp_path / "repeats.json").write_text("damaged")
-    store = reopened()
-    assert [add(store, "a:24"), add(store, "a:25")] == [0, 1]
+        apply(store, f"a:{number}")
+        store.keep()
+    kill(store)
+    assert read_checkpoint_sequence(tmp_path / "data") == 20
+    (tmp_path / "data" / "repeats.json").write_text("damaged")
+    store = open_store()
+    assert [apply(store, "a:24"), apply(store, "a:25")] == [False, True]
     store.close()
 
 
-def test_names_are_forgotten_in_the_end(monkeypatch):
-    """That whose last update is the oldest."""
-    monkeypatch.setattr(repeats, "_MOST_NAMES", 2)
+def test_receipt_of_a_lost_record_is_forgotten(monkeypatch, tmp_path):
+    """The checkpoint is newer than the journal, as after a repair."""
+    monkeypatch.setattr(repeats, "CHECKPOINT_RECORDS", 1)
+    store = embedded(data=str(tmp_path / "data"))
+    apply(store, "kept")
+    back_up(tmp_path / "data", tmp_path / "short")
+    apply(store, "lost")
+    store.keep()
+    store.close()
+    shutil.copy(tmp_path / "data" / "repeats.json", tmp_path / "short")
+    for expected in ([False, True], [False, False]):
+        store = embedded(data=str(tmp_path / "short"))
+        assert [apply(store, "kept"), apply(store, "lost")] == expected
+        store.close()
+
+
+def test_keys_of_an_earlier_version_are_known(open_store, tmp_path):
+    store = open_store()
+    node = NamedNode("urn:x")
+    store.dataset.write(QuadDelta(frozenset({Quad(node, node, node)}), frozenset()), "Ann B late:3")
+    store.close()
+    (tmp_path / "data" / "repeats.json").write_text(json.dumps({"record": 0, "last": {"early": 5}}))
+    store = open_store()
+    assert [apply(store, "early:5"), apply(store, "late:3", "Ann B")] == [False, False]
+    assert [apply(store, "early:6"), apply(store, "late:4", "Ann B")] == [True, True]
+    assert [record.client for record in store.dataset.kept.journal.read(1)] == ["early:6", "Ann B late:4"]
+    store.close()
+
+
+@pytest.mark.parametrize("key", ["a:7", "uuid"])
+def test_rolled_back_change_loses_its_receipt(key):
     store = embedded()
-    assert [add(store, key) for key in ("a:1", "b:1", "a:2", "c:1", "a:2", "b:1")] == [1, 1, 1, 1, 0, 1]
+    nothing, origin = QuadDelta(frozenset(), frozenset()), encode_origin(Receipt("Ann", key, "f"))
+    store.replay(Replay(nothing, 1, client=origin))
+    assert not apply(store, key, "Ann")
+    store.replay(Replay(nothing, 0, leap=True, client=origin, is_undone=True))
+    assert apply(store, key, "Ann")
 
 
-def test_without_keys_there_is_no_file(reopened, tmp_path):
-    """And nothing to read at a start."""
-    store = reopened()
-    add(store)
+def test_without_keys_there_is_no_checkpoint(open_store, tmp_path):
+    store = open_store()
+    apply(store)
     store.close()
-    assert not (tmp_path / "repeats.json").exists()
+    assert not (tmp_path / "data" / "repeats.json").exists()

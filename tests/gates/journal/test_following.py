@@ -11,6 +11,7 @@ import httpx
 import pytest
 from support.faults import until
 from support.following import caught_up, dataset, following, journal, rows, update
+from support.idempotency import assert_replayed, send_keyed_requests
 from support.running import RunningBroker
 
 from triplewire.clients.subscriber import Subscriber
@@ -27,6 +28,12 @@ def test_it_begins_with_what_there_is(pair):
     caught_up(pair.leader, follower)
     assert dataset(follower) == dataset(pair.leader)
     assert following(follower)["snapshots"] == 1
+
+
+def test_idempotency_keys_hold_at_the_leader_and_its_followers(pair):
+    follower = pair.follow()
+    assert_replayed(pair.leader, "a", send_keyed_requests(follower, "a"))
+    assert_replayed(follower, "b", send_keyed_requests(pair.leader, "b"))
 
 
 def test_what_is_written_to_it_is_there_when_it_answers(pair):

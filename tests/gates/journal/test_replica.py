@@ -12,6 +12,7 @@ import httpx
 import pytest
 from aiokafka import AIOKafkaConsumer, TopicPartition
 from support.following import PREFIX, dataset, following, rows, update
+from support.idempotency import assert_replayed, send_keyed_requests
 from support.sharing import Client, Folded, Sharing
 from support.subscriber import Subscriber, values
 
@@ -126,6 +127,7 @@ def test_a_newcomer_begins_with_a_snapshot(kafka):
             "headers": headers,
         }
         assert httpx.post(f"{broker.http}/update", timeout=60, **first).status_code == 200
+        in_snapshot = send_keyed_requests(broker, "early")
         for number in range(20):
             update(broker, f"INSERT DATA {{ GRAPH :g{number % 3} {{ :n{number} :p '{'x' * 2000}', [] }} }}")
         until = time.monotonic() + 60
@@ -135,8 +137,12 @@ def test_a_newcomer_begins_with_a_snapshot(kafka):
         update(broker, "DELETE WHERE { GRAPH :g1 { ?s ?p ?o } }")
         newcomer = sharing.start()
         assert following(newcomer)["snapshots"] == 1
+        forwarded = send_keyed_requests(newcomer, "late")
+        assert_replayed(newcomer, "late", forwarded)
         same(sharing.brokers)
         sharing.kill(broker)
+        assert_replayed(newcomer, "early", in_snapshot)
+        assert_replayed(newcomer, "late", forwarded)
         assert httpx.post(f"{newcomer.http}/update", timeout=60, **first).status_code == 200
         assert len(rows(newcomer, "SELECT ?t { :a :made ?t }")) == 1
     finally:

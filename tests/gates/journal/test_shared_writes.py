@@ -7,7 +7,7 @@ import pytest
 
 from triplewire.broker.errors import EndpointError, NotTheWriter, OutcomeUnknown, Overloaded, TooManyRequests
 from triplewire.broker.model import GraphEdit, GraphWrite, Update
-from triplewire.gates.journal.shared_writes import may_be_sent_again, shared_key
+from triplewire.gates.journal.shared_writes import may_be_sent_again
 
 UPDATE, WRITE = Update("CLEAR ALL", key="a:1"), GraphWrite(GraphEdit.DROP, None)
 
@@ -35,11 +35,5 @@ def test_what_is_sent_again(error, update, write):
     assert may_be_sent_again(WRITE, error) is write
 
 
-def test_a_key_is_its_clients_at_every_broker():
-    """Two clients may give the same name."""
-    assert shared_key("name:7") == "name:7"
-    mine, yours = shared_key("me name:7"), shared_key("you name:7")
-    assert mine != yours
-    assert mine == shared_key("me name:7")
-    assert mine.endswith(":7")
-    assert " " not in mine
+def test_graph_write_with_a_key_is_sent_again():
+    assert may_be_sent_again(GraphWrite(GraphEdit.DROP, None, key="a:1"), OutcomeUnknown("x"))

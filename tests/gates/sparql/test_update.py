@@ -207,27 +207,6 @@ def test_the_answer_has_no_quads_unasked(broker):
     assert "quads" not in found
 
 
-def keyed(broker, text, key):
-    headers = {"Content-Type": UPDATE, "Idempotency-Key": key}
-    return httpx.post(f"{broker.http}/update", content=text, headers=headers, timeout=30)
-
-
-def test_an_update_with_a_key_is_carried_out_once(broker, sparql):
-    """However often it comes, and it is answered each time."""
-    text = "INSERT { [] <http://ex/once> 1 } WHERE {}"
-    assert [keyed(broker, text, key).status_code for key in ("one:1", '"one:1"', "one:2", "one:1")] == [
-        200
-    ] * 4
-    assert len(sparql.rows("SELECT ?s { ?s <http://ex/once> 1 }")) == 2
-
-
-@pytest.mark.parametrize("key", ["", "one", "one:", "one:-1", "a b:1", "one:1:x"])
-def test_a_key_is_a_name_and_a_number(broker, key):
-    """Nothing else says what came before it."""
-    answer = keyed(broker, "CLEAR ALL", key)
-    assert (answer.status_code, "NAME:NUMBER" in answer.text) == (400, True)
-
-
 def test_several_rows_of_forced_bindings(sparql):
     """As SEPA's Java client writes them: VALUES before the last brace, with UNDEF for what a row does not have."""
     sparql.update(

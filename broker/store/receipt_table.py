@@ -1,0 +1,168 @@
+"""The receipts of applied requests in memory, by sender and idempotency key.
+
+There are two kinds of keys:
+
+- An opaque key, such as a UUID, has one receipt, which expires after `idempotency.keep_s`.
+- A numbered key, `NAME:NUMBER`, comes from a sender that counts up. A name needs only its latest receipts, because no
+  request with a lower number may be applied any more. So a fast sender takes constant space, and its receipts never expire.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections import OrderedDict
+from collections.abc import Callable, Iterator
+from typing import Generic, TypeVar
+
+from triplewire.broker.config import IdempotencyConfig
+from triplewire.broker.errors import KeyOutOfOrder, KeyReused
+from triplewire.broker.journal.receipts import NUMBERED_KEY
+from triplewire.broker.model import Receipt
+
+MAX_NAMES = 10_000
+RECEIPTS_PER_NAME = 10
+_PURGE_INTERVAL_MS = 60_000
+
+_Value = TypeVar("_Value")
+
+
+class FairCache(Generic[_Value]):
+    """A mapping of bounded size that senders share. When it is full, the sender with most entries loses its oldest."""
+
+    def __init__(self, capacity: int) -> None:
+        self._capacity = capacity
+        self._size = 0
+        self._entries: dict[str, OrderedDict[str, _Value]] = {}
+        # Finds the largest sender in constant time. The inner dictionaries are ordered sets.
+        self._senders_by_size: dict[int, OrderedDict[str, None]] = {}
+        self._largest_size = 0
+
+    def get(self, sender: str, key: str) -> _Value | None:
+        """Return the value of a sender's key, or None."""
+        entries = self._entries.get(sender)
+        return None if entries is None else entries.get(key)
+
+    def put(self, sender: str, key: str, value: _Value) -> None:
+        """Store a value as the sender's newest entry."""
+        entries = self._entries.get(sender)
+        if entries is None:
+            entries = self._entries[sender] = OrderedDict()
+        old_size = len(entries)
+        entries[key] = value
+        entries.move_to_end(key)
+        if len(entries) > old_size:
+            self._resize(sender, old_size, len(entries))
+        if self._size > self._capacity:
+            largest = next(iter(self._senders_by_size[self._largest_size]))
+            self.remove(largest, next(iter(self._entries[largest])))
+
+    def remove(self, sender: str, key: str) -> None:
+        """Remove a sender's key, if it is present."""
+        entries = self._entries.get(sender)
+        if entries is not None and key in entries:
+            del entries[key]
+            self._resize(sender, len(entries) + 1, len(entries))
+            if not entries:
+                del self._entries[sender]
+
+    def remove_oldest_while(self, condition: Callable[[_Value], bool]) -> None:
+        """Remove the entries of each sender, oldest first, until one does not meet the condition."""
+        for sender, entries in list(self._entries.items()):
+            while entries and condition(entries[key := next(iter(entries))]):
+                self.remove(sender, key)
+
+    def values(self) -> Iterator[_Value]:
+        """Iterate over all values, those of each sender from the oldest to the newest."""
+        for entries in self._entries.values():
+            yield from entries.values()
+
+    def _resize(self, sender: str, old_size: int, new_size: int) -> None:
+        """Record that a sender has gained or lost one entry."""
+        self._size += new_size - old_size
+        if old_size:
+            del self._senders_by_size[old_size][sender]
+            if not self._senders_by_size[old_size]:
+                del self._senders_by_size[old_size]
+        if new_size:
+            self._senders_by_size.setdefault(new_size, OrderedDict())[sender] = None
+        if new_size > self._largest_size or self._largest_size not in self._senders_by_size:
+            self._largest_size = new_size
+
+
+class ReceiptTable:
+    """The receipts that the broker remembers. The table is not thread-safe."""
+
+    def __init__(self, config: IdempotencyConfig, clock: Callable[[], float] = time.time) -> None:
+        self._keep_ms = config.keep_s * 1000
+        self._clock = clock
+        self._opaque: FairCache[Receipt] = FairCache(config.keys)
+        self._numbered: FairCache[dict[int, Receipt]] = FairCache(MAX_NAMES)
+        self._next_purge_ms = 0
+
+    def find(self, sender: str, key: str, fingerprint: str) -> Receipt | None:
+        """Return the receipt of a request that was already applied, or None if the request is new.
+
+        Raises:
+            KeyReused: The sender used the key for a different request.
+            KeyOutOfOrder: The key is numbered, has no receipt, and a higher number was applied.
+        """
+        if numbered := NUMBERED_KEY.fullmatch(key):
+            receipt = self._find_numbered(sender, numbered[1], int(numbered[2]))
+        else:
+            receipt = self._opaque.get(sender, key)
+            if receipt is not None and self._is_expired(receipt):
+                return None
+        if receipt is not None and receipt.fingerprint and receipt.fingerprint != fingerprint:
+            raise KeyReused(
+                f"the Idempotency-Key {key!r} was already used for a different request, so this request was not "
+                "applied; send it with a new key"
+            )
+        return receipt
+
+    def add(self, receipt: Receipt) -> None:
+        """Remember a receipt."""
+        if numbered := NUMBERED_KEY.fullmatch(receipt.key):
+            receipts = self._numbered.get(receipt.sender, numbered[1]) or {}
+            receipts[int(numbered[2])] = receipt
+            if len(receipts) > RECEIPTS_PER_NAME:
+                del receipts[min(receipts)]
+            self._numbered.put(receipt.sender, numbered[1], receipts)
+        elif not self._is_expired(receipt):
+            if receipt.time_ms >= self._next_purge_ms:
+                self._opaque.remove_oldest_while(self._is_expired)
+                self._next_purge_ms = receipt.time_ms + _PURGE_INTERVAL_MS
+            self._opaque.put(receipt.sender, receipt.key, receipt)
+
+    def remove(self, receipt: Receipt) -> None:
+        """Forget a receipt, because its change was rolled back."""
+        if numbered := NUMBERED_KEY.fullmatch(receipt.key):
+            receipts = self._numbered.get(receipt.sender, numbered[1]) or {}
+            receipts.pop(int(numbered[2]), None)
+            if not receipts:
+                self._numbered.remove(receipt.sender, numbered[1])
+        else:
+            self._opaque.remove(receipt.sender, receipt.key)
+
+    def export(self) -> list[Receipt]:
+        """Return all receipts, in an order in which `add` rebuilds the table."""
+        numbered = (receipt for receipts in self._numbered.values() for receipt in receipts.values())
+        return [*numbered, *self._opaque.values()]
+
+    def _find_numbered(self, sender: str, name: str, number: int) -> Receipt | None:
+        receipts = self._numbered.get(sender, name)
+        if receipts is None and sender:
+            # In Kafka topics, earlier versions stored a digest of the sender and the name
+            digest = hashlib.blake2b(f"{sender} {name}".encode(errors="replace"), digest_size=16)
+            receipts = self._numbered.get("", digest.hexdigest())
+        if receipts is None:
+            return None
+        if number not in receipts and number < max(receipts):
+            raise KeyOutOfOrder(
+                f"the Idempotency-Key '{name}:{number}' has a lower number than '{name}:{max(receipts)}', so this "
+                "request was not applied; keys of the form NAME:NUMBER must count up, other keys may come in any order"
+            )
+        return receipts.get(number)
+
+    def _is_expired(self, receipt: Receipt) -> bool:
+        return self._clock() * 1000 - receipt.time_ms > self._keep_ms

@@ -1,0 +1,105 @@
+"""The `Idempotency-Key` header (draft-ietf-httpapi-idempotency-key-header) of updates and Graph Store writes.
+
+A key belongs to the authenticated client that sent it. A *fingerprint* of the request tells a retry from a different
+request under the same key. A broker that forwards a request passes on the client and the fingerprint, because it
+authenticates as itself and may encode the request differently.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import NamedTuple, TypeVar
+from urllib.parse import quote, unquote
+
+from triplewire.broker.errors import MalformedRequest
+from triplewire.broker.model import GraphWrite, Update, Updated
+from triplewire.broker.rights import Access, Scope
+from triplewire.gates.http.request import HttpRequest
+from triplewire.gates.http.response import REPLAYED
+
+KEY = "Idempotency-Key"
+FORWARDED_KEY = "Triplewire-Forwarded-Key"
+MAX_KEY_CHARS = 255
+
+_STRING = re.compile(r'"((?:[^"\\]|\\["\\])*)"')  # RFC 8941, 3.3.3
+_ESCAPE = re.compile(r"\\(.)")
+_FORWARDED = re.compile(r"([0-9a-f]{32})?;([!-~]{0,2048})")
+
+_Write = TypeVar("_Write", Update, GraphWrite)
+
+
+class RequestKey(NamedTuple):
+    """The key in the headers of a request, and what a forwarding broker says about it."""
+
+    text: str
+    forwarded_sender: str = ""
+    forwarded_fingerprint: str | None = None
+
+    def attach(self, write: _Write, access: Access, fingerprint: str) -> _Write:
+        """Return the write with this key, in the namespace of its client.
+
+        Raises:
+            Forbidden: A client other than an administrator claims to forward the request.
+        """
+        sender = access.client
+        if self.forwarded_fingerprint is not None:
+            access.need(Scope.ADMIN)
+            sender, fingerprint = self.forwarded_sender or sender, self.forwarded_fingerprint
+        return replace(write, key=self.text, sender=sender, fingerprint=fingerprint)
+
+
+def read_key(request: HttpRequest) -> RequestKey | None:
+    """Return the key of a request, which may be in quotes, or None if it has no key.
+
+    Raises:
+        MalformedRequest: The key is empty, too long, or not printable ASCII.
+    """
+    value = request.header("idempotency-key")
+    if value is None:
+        return None
+    text = value.strip(" \t")
+    if string := _STRING.fullmatch(text):
+        text = _ESCAPE.sub(r"\1", string[1])
+    if not (0 < len(text) <= MAX_KEY_CHARS and text.isascii() and text.isprintable()):
+        raise MalformedRequest(
+            f"the {KEY} must have 1 to {MAX_KEY_CHARS} printable ASCII characters, as a UUID has, not {value!r:.100}"
+        )
+    forwarded = request.header("triplewire-forwarded-key")
+    if forwarded is None:
+        return RequestKey(text)
+    parts = _FORWARDED.fullmatch(forwarded)
+    if parts is None:
+        raise MalformedRequest(f"{FORWARDED_KEY} must be FINGERPRINT;CLIENT, not {forwarded!r:.100}")
+    return RequestKey(text, unquote(parts[2]), parts[1] or "")
+
+
+def forwarding_headers(write: Update | GraphWrite) -> dict[str, str]:
+    """Return the headers that pass the key of a write on to another broker."""
+    if not write.key:
+        return {}
+    escaped = write.key.replace("\\", "\\\\").replace('"', '\\"')
+    return {KEY: f'"{escaped}"', FORWARDED_KEY: f"{write.fingerprint};{quote(write.sender, safe='')}"}
+
+
+def compute_fingerprint(parts: Iterable[str | bytes]) -> str:
+    """Compute a digest of the parts of a request that determine its effect."""
+    digest = hashlib.blake2b(digest_size=16)
+    for part in parts:
+        data = part.encode(errors="surrogatepass") if isinstance(part, str) else part
+        digest.update(b"%d:" % len(data))
+        digest.update(data)
+    return digest.hexdigest()
+
+
+def fingerprint_update(update: Update) -> str:
+    """Compute the fingerprint of an update, which is the same for a form and for a direct POST."""
+    graphs = (str(len(update.using_graphs)), *update.using_graphs, *update.using_named_graphs)
+    return compute_fingerprint(("update", update.sparql, *graphs))
+
+
+def replay_headers(updated: Updated) -> list[tuple[str, str]]:
+    """Return the header that marks the response to a repeated request, if the request is one."""
+    return [(REPLAYED, "true")] if updated.replayed else []

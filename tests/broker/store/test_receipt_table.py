@@ -1,0 +1,74 @@
+"""How long and how many idempotency keys are remembered."""
+
+from __future__ import annotations
+
+import hashlib
+from collections import Counter
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from triplewire.broker.config import IdempotencyConfig
+from triplewire.broker.errors import KeyOutOfOrder
+from triplewire.broker.journal.receipts import receipts_from_counters
+from triplewire.broker.model import Receipt
+from triplewire.broker.store.receipt_table import RECEIPTS_PER_NAME, FairCache, ReceiptTable
+
+
+def test_opaque_keys_expire_and_numbered_keys_do_not():
+    now = 0
+    table = ReceiptTable(IdempotencyConfig(keep_s=100), lambda: now)
+    table.add(Receipt("ann", "key", "f"))
+    table.add(Receipt("ann", "name:1", "f"))
+    now = 100
+    assert table.find("ann", "key", "f")
+    now = 101
+    assert table.find("ann", "key", "other") is None
+    table.add(Receipt("bob", "key", "f", time_ms=101_000))
+    assert [(receipt.sender, receipt.key) for receipt in table.export()] == [
+        ("ann", "name:1"),
+        ("bob", "key"),
+    ]
+
+
+def test_busy_client_does_not_evict_the_keys_of_others():
+    table = ReceiptTable(IdempotencyConfig(keys=4), lambda: 0)
+    table.add(Receipt("ann", "rare"))
+    for number in range(100):
+        table.add(Receipt("bob", f"key-{number}"))
+    assert [receipt.key for receipt in table.export()] == ["rare", "key-97", "key-98", "key-99"]
+
+
+def test_name_keeps_its_latest_receipts_and_refuses_older_numbers():
+    table = ReceiptTable(IdempotencyConfig())
+    for number in range(100):
+        table.add(Receipt("", f"name:{number}"))
+    assert table.find("", f"name:{100 - RECEIPTS_PER_NAME}", "")
+    with pytest.raises(KeyOutOfOrder):
+        table.find("", f"name:{99 - RECEIPTS_PER_NAME}", "")
+
+
+def test_counter_from_a_kafka_topic_of_an_earlier_version_is_found():
+    table = ReceiptTable(IdempotencyConfig())
+    (receipt,) = receipts_from_counters({hashlib.blake2b(b"ann name", digest_size=16).hexdigest(): 7})
+    table.add(receipt)
+    assert table.find("ann", "name:7", "any") == receipt
+    assert table.find("bob", "name:7", "any") is None
+
+
+@given(st.lists(st.tuples(st.booleans(), st.sampled_from("abc"), st.sampled_from("uvwxyz")), max_size=60))
+def test_fair_cache_evicts_only_from_a_largest_sender(operations):
+    cache = FairCache(5)
+    for is_put, sender, key in operations:
+        expected = set(cache.values())
+        if is_put:
+            cache.put(sender, key, (sender, key))
+            expected.add((sender, key))
+        else:
+            cache.remove(sender, key)
+            expected.discard((sender, key))
+        sizes = Counter(owner for owner, _ in expected)
+        evicted = expected - set(cache.values())
+        assert len(evicted) == max(0, len(expected) - 5)
+        assert all(sizes[owner] == max(sizes.values()) for owner, _ in evicted)

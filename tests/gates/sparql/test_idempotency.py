@@ -1,0 +1,155 @@
+"""The Idempotency-Key header of updates and Graph Store writes."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from uuid import uuid4
+
+import httpx
+import pytest
+from support.following import rows
+from support.idempotency import REPLAYED, assert_replayed, post, send_keyed_requests
+from support.running import RunningBroker
+from support.secured import SecuredBroker
+
+from triplewire.broker.journal.backup import back_up
+from triplewire.broker.model import Update
+from triplewire.gates.sparql.idempotency import forwarding_headers
+
+
+def insert(name):
+    return f"INSERT DATA {{ [] <urn:{name}> 1 }}"
+
+
+def count(broker, name):
+    return len(rows(broker, f"SELECT ?s {{ ?s <urn:{name}> 1 }}"))
+
+
+def test_repeated_requests_are_replayed(broker):
+    assert_replayed(broker, "kinds", send_keyed_requests(broker, "kinds"))
+
+
+@pytest.mark.parametrize("key", [str(uuid4()), "one", "one:", "one:-1", "a b:1", "one:1:x", "k" * 255])
+def test_any_key_works_with_or_without_quotes(broker, key):
+    name = uuid4()
+    first, second = post(broker, key, insert(name)), post(broker, f'"{key}"', insert(name))
+    assert (first.status_code, second.status_code) == (200, 200)
+    assert ("replayed" in first.json(), second.json()["replayed"]) == (False, True)
+    assert count(broker, name) == 1
+
+
+@pytest.mark.parametrize("key", [b"", b'""', b"k" * 256, "ä".encode()])
+def test_malformed_key_is_refused(broker, key):
+    assert post(broker, key, insert("malformed")).status_code == 400
+    assert count(broker, "malformed") == 0
+
+
+@pytest.mark.parametrize("key", ["reused", "reused:1"])
+def test_key_of_another_request_is_refused(broker, key):
+    assert post(broker, key, insert("first")).status_code == 200
+    for other in (
+        [insert("second")],
+        ["garbage"],
+        [insert("first"), "/update?using-graph-uri=urn:g"],
+        ["[] <urn:second> 1 .", "/rdf-graph-store?default", "text/turtle"],
+    ):
+        response = post(broker, key, *other)
+        assert (response.status_code, response.json()["error"]) == (422, "idempotency_key_reused")
+    assert count(broker, "second") == 0
+
+
+def test_numbered_keys_count_up(broker):
+    """An earlier request is replayed, and a new request with a lower number is refused."""
+    keys = ["order:1000", "order:1002", "order:1000", "order:1001"]
+    responses = [post(broker, key, insert("order")) for key in keys]
+    assert [response.status_code for response in responses] == [200, 200, 200, 409]
+    assert [REPLAYED in response.headers for response in responses] == [False, False, True, False]
+    assert count(broker, "order") == 2
+
+
+def test_failed_request_does_not_use_up_its_key(broker):
+    assert post(broker, "failed", "garbage").status_code == 400
+    assert REPLAYED not in post(broker, "failed", insert("failed")).headers
+    assert count(broker, "failed") == 1
+
+
+def test_form_repeats_a_direct_post(broker):
+    text = insert("form") + " " * 300_000
+    post(broker, "form", text)
+    again = httpx.post(
+        f"{broker.http}/sparql", data={"update": text}, headers={"Idempotency-Key": "form"}, timeout=30
+    )
+    assert again.headers[REPLAYED] == "true"
+
+
+def test_concurrent_retries_are_applied_once(broker):
+    with ThreadPoolExecutor(8) as pool:
+        responses = list(pool.map(lambda _: post(broker, "concurrent", insert("concurrent")), range(8)))
+    assert {response.status_code for response in responses} == {200}
+    assert sum(REPLAYED in response.headers for response in responses) == 7
+    assert count(broker, "concurrent") == 1
+
+
+def test_graph_store_put_and_delete_are_replayed(broker):
+    def send(method, key, body=""):
+        return post(
+            broker, key, body, "/rdf-graph-store?graph=urn:replaced", "text/turtle", method
+        ).status_code
+
+    assert [send("PUT", "put", "[] <urn:p> 1 ."), send("DELETE", "delete")] == [201, 204]
+    assert [send("PUT", "put", "[] <urn:p> 1 ."), send("DELETE", "delete")] == [201, 204]
+    assert [send("POST", "put", "[] <urn:p> 1 ."), send("DELETE", "delete-again")] == [422, 404]
+
+
+def test_multipart_retry_may_have_another_boundary(broker):
+    url, files = (
+        f"{broker.http}/rdf-graph-store?default",
+        {"a": ("a.ttl", "[] <urn:parts> 1 .", "text/turtle")},
+    )
+    for _ in range(2):
+        assert (
+            httpx.post(url, files=files, headers={"Idempotency-Key": "parts"}, timeout=30).status_code == 204
+        )
+    assert count(broker, "parts") == 1
+
+
+@pytest.mark.slow
+def test_keys_survive_a_kill_and_a_backup(tmp_path):
+    broker = RunningBroker.start("--data", str(tmp_path / "data"), memory=False)
+    try:
+        responses = send_keyed_requests(broker, "durable")
+        back_up(tmp_path / "data", tmp_path / "backup")
+    finally:
+        broker.kill()
+    for directory in ("data", "backup"):
+        broker = RunningBroker.start("--data", str(tmp_path / directory), memory=False)
+        try:
+            assert_replayed(broker, "durable", responses)
+            again = post(broker, "durable:7", "INSERT DATA { [] <urn:durable> 2 }")
+            assert again.headers["Triplewire-Sequence"] == responses[2].headers["Triplewire-Sequence"]
+        finally:
+            broker.stop()
+
+
+@pytest.mark.slow
+def test_each_client_has_its_own_keys(tmp_path):
+    with SecuredBroker(tmp_path) as secured:
+        tokens = {client: secured.headers(client) for client in ("all", "some", "admin")}
+
+        def send(client, name, headers):
+            response = secured.update(insert(name), tokens[client] | headers)
+            return response.status_code, REPLAYED in response.headers
+
+        for key in ("shared", "shared:5"):
+            headers = {"Idempotency-Key": key}
+            assert send("all", "a", headers) == send("some", "a", headers) == (200, False)
+            assert send("admin", "b", headers) == (200, False)
+            assert send("all", "a", headers) == (200, True)
+        assert send("all", "a", {"Idempotency-Key": "shared:9"}) == (200, False)
+        assert send("some", "a", {"Idempotency-Key": "shared:6"}) == (200, False)
+
+        # A forwarding broker is an administrator, and keeps the keys of its clients apart
+        for sender in ("ann", "bob b:1"):
+            forwarded = forwarding_headers(Update("", key="k", sender=sender, fingerprint="0" * 32))
+            assert [send("admin", "c", forwarded) for _ in range(2)] == [(200, False), (200, True)]
+            assert send("some", "c", forwarded) == (403, False)
