@@ -14,7 +14,7 @@ from collections.abc import Iterable
 
 from triplewire.broker.config import IdempotencyConfig
 from triplewire.broker.dataset.dataset import Dataset, Kept
-from triplewire.broker.errors import AlreadyApplied, StoreError
+from triplewire.broker.errors import AlreadyApplied, JournalDamaged, StoreError
 from triplewire.broker.journal.receipts import (
     CHECKPOINT_NAME,
     decode_origin,
@@ -23,6 +23,7 @@ from triplewire.broker.journal.receipts import (
     write_checkpoint,
 )
 from triplewire.broker.journal.record import origin_of
+from triplewire.broker.journal.snapshot import snapshot_sequences
 from triplewire.broker.model import GraphWrite, QuadDelta, Receipt, Replay, Update
 
 from .receipt_table import ReceiptTable
@@ -158,7 +159,15 @@ class Repeats:
         if sequence > last:
             self._save(kept, last, self._table.export())
             return
-        with journal.read(max(sequence, journal.first_sequence - 1)) as reader:
-            self.restore(
-                decode_origin(origin_of(frame), frame.sequence, frame.time_ms) for frame in reader.frames()
-            )
+        try:
+            self._read_journal(kept, max(sequence, journal.first_sequence - 1))
+        except JournalDamaged as error:
+            # The dataset has opened, so it needs none of the damaged records
+            log.warning("! idempotency keys from before the newest snapshot may be lost: %s", error)
+            self._read_journal(kept, max([sequence, *snapshot_sequences(kept.directory)]))
+
+    def _read_journal(self, kept: Kept, after: int) -> None:
+        with kept.journal.read(after) as reader:
+            for frame in reader.frames():
+                self._checkpoint_bytes -= len(frame.payload)  # `appended_bytes` starts at 0 in each run
+                self.restore([decode_origin(origin_of(frame), frame.sequence, frame.time_ms)])

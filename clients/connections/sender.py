@@ -195,10 +195,11 @@ class Sender:
             return verdict
         if url not in self._is_broker and reply.status not in UNAVAILABLE_STATUSES:
             query_url = self._find_query_url()
-            if query_url and await self._driver.run(
-                detect_other_server(self._flows, self._failover.there(query_url))
-            ):
-                self._is_broker[url] = False
+            if query_url:
+                detection = detect_other_server(self._flows, self._failover.there(query_url))
+                is_other_server = await self._driver.run(detection)
+                if is_other_server:
+                    self._is_broker[url] = False
         return verdict if self._is_broker.get(url, True) else judge_status(reply.status)
 
     def _fail_waiters(self, url: str, error: Exception) -> None:

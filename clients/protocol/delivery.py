@@ -14,7 +14,13 @@ import json
 from enum import Enum, auto
 from typing import Any
 
-from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ClientError, ConnectionLost
+from triplewire.broker.errors import (
+    BrokerMisbehaved,
+    BrokerRefused,
+    ClientError,
+    ConnectionLost,
+    KeyOutOfOrder,
+)
 from triplewire.broker.model import Query
 
 from .flows import ANSWERS, Flow, Method, Reply, SparqlFlows, answer, query_call
@@ -23,7 +29,7 @@ UNAVAILABLE_STATUSES = frozenset({429, 502, 503})
 # Errors of the broker that any other update of this client would get as well
 _ACCESS_STATUSES = frozenset({401, 404, 405})
 _ACCESS_CODES = frozenset({"insufficient_scope"})
-_UPDATE_CODES = frozenset({"graph_not_found"})
+_UPDATE_CODES = frozenset({"graph_not_found"})  # has one of those statuses, but concerns the update
 
 
 class Verdict(Enum):
@@ -53,6 +59,9 @@ def judge(reply: Reply) -> Verdict:
     )
     if reply.status < 400 or not is_brokers_error:
         return Verdict.UNKNOWN
+    if code == KeyOutOfOrder.code:
+        # An outbox counts up, so it has finished this update before; a power failure has brought the entry back
+        return Verdict.APPLIED
     if code == "store_error":  # a full disk
         return Verdict.UNAVAILABLE
     if code in _ACCESS_CODES:

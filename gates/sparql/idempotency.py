@@ -47,7 +47,7 @@ class RequestKey(NamedTuple):
         sender = access.client
         if self.forwarded_fingerprint is not None:
             access.need(Scope.ADMIN)
-            sender, fingerprint = self.forwarded_sender or sender, self.forwarded_fingerprint
+            sender, fingerprint = self.forwarded_sender, self.forwarded_fingerprint
         return replace(write, key=self.text, sender=sender, fingerprint=fingerprint)
 
 

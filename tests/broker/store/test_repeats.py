@@ -92,6 +92,20 @@ def test_damaged_checkpoint_is_rebuilt_from_the_journal(open_store, monkeypatch,
     store.close()
 
 
+def test_damage_before_the_snapshot_does_not_stop_the_start(tmp_path):
+    store = embedded(data=str(tmp_path), journal=SMALL_JOURNAL)
+    for number in range(20):
+        apply(store, f"key-{number}")
+    store.dataset.snapshot()
+    apply(store, "recent")
+    store.close()
+    segment = min((tmp_path / "journal").iterdir())
+    segment.write_bytes(segment.read_bytes().replace(b"urn:p", b"urn:q"))
+    store = embedded(data=str(tmp_path), journal=SMALL_JOURNAL)
+    assert not apply(store, "recent")
+    store.close()
+
+
 def test_receipt_of_a_lost_record_is_forgotten(monkeypatch, tmp_path):
     """The checkpoint is newer than the journal, as after a repair."""
     monkeypatch.setattr(repeats, "CHECKPOINT_RECORDS", 1)

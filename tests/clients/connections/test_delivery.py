@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import random
+import shutil
 import subprocess
 import sys
 import time
@@ -126,6 +127,20 @@ async def test_denied_access_fails_waiting_callers_and_keeps_other_updates(fake,
             await app.update("INSERT DATA { <urn:a> <urn:n> 3 }")
         await app.sent()
     assert [quad.object.value for quad in fake.store] == ["2"]
+
+
+def test_older_copy_of_an_outbox_repeats_nothing(broker, tmp_path):
+    name, refusals = create_list(broker.http, "urn:list:copied"), []
+    with connect(f"http://127.0.0.1:{free_port()}", outbox=tmp_path / "out", settings=QUICK) as app:
+        append(app, name, range(15))
+    shutil.copy(tmp_path / "out", tmp_path / "copy")
+    for file in ("out", "copy"):
+        with connect(
+            broker.http, outbox=tmp_path / file, on_refused=lambda *args: refusals.append(args)
+        ) as app:
+            app.sent()
+    assert refusals == []
+    assert_complete(broker.http, name, 15)
 
 
 def test_outbox_follows_a_changed_url(broker, tmp_path):

@@ -14,7 +14,7 @@ from support.secured import SecuredBroker
 
 from triplewire.broker.journal.backup import back_up
 from triplewire.broker.model import Update
-from triplewire.gates.sparql.idempotency import forwarding_headers
+from triplewire.gates.sparql.idempotency import fingerprint_update, forwarding_headers
 
 
 def insert(name):
@@ -149,7 +149,11 @@ def test_each_client_has_its_own_keys(tmp_path):
         assert send("some", "a", {"Idempotency-Key": "shared:6"}) == (200, False)
 
         # A forwarding broker is an administrator, and keeps the keys of its clients apart
-        for sender in ("ann", "bob b:1"):
+        for sender in ("", "ann", "bob b:1"):
             forwarded = forwarding_headers(Update("", key="k", sender=sender, fingerprint="0" * 32))
             assert [send("admin", "c", forwarded) for _ in range(2)] == [(200, False), (200, True)]
             assert send("some", "c", forwarded) == (403, False)
+        forwarded = forwarding_headers(
+            Update("", key="shared", sender="all", fingerprint=fingerprint_update(Update(insert("a"))))
+        )
+        assert send("admin", "a", forwarded) == (200, True)
