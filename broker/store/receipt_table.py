@@ -103,12 +103,20 @@ class ReceiptTable:
     def find(self, sender: str, key: str, fingerprint: str) -> Receipt | None:
         """Return the receipt of a request that was already applied, or None if the request is new.
 
+        An empty fingerprint marks a key that the broker has made itself, as for a message of an input. Inputs repeat whole
+        runs of such keys in order, so any number below the highest counts as applied.
+
         Raises:
             KeyReused: The sender used the key for a different request.
             KeyOutOfOrder: The key is numbered, has no receipt, and a higher number was applied.
         """
         if numbered := NUMBERED_KEY.fullmatch(key):
-            receipt = self._find_numbered(sender, numbered[1], int(numbered[2]))
+            try:
+                receipt = self._find_numbered(sender, numbered[1], int(numbered[2]))
+            except KeyOutOfOrder:
+                if fingerprint:
+                    raise
+                return Receipt(sender, key, changed=False)
         else:
             receipt = self._opaque.get(sender, key)
             if receipt is not None and self._is_expired(receipt):

@@ -63,6 +63,8 @@ CODES = {
     "NotAcceptable": ("not_acceptable", 406),
     "Conflict": ("conflict", 409),
     "Gone": ("gone", 410),
+    "KeyOutOfOrder": ("idempotency_key_out_of_order", 409),
+    "KeyReused": ("idempotency_key_reused", 422),
     "RequestTooLarge": ("too_large", 413),
     "UnsupportedMediaType": ("unsupported_media_type", 415),
     "UnknownSubscription": ("sid_not_found", 500),

@@ -46,7 +46,14 @@ def test_name_keeps_its_latest_receipts_and_refuses_older_numbers():
         table.add(Receipt("", f"name:{number}"))
     assert table.find("", f"name:{100 - RECEIPTS_PER_NAME}", "")
     with pytest.raises(KeyOutOfOrder):
-        table.find("", f"name:{99 - RECEIPTS_PER_NAME}", "")
+        table.find("", f"name:{99 - RECEIPTS_PER_NAME}", "fingerprint")
+
+
+def test_older_number_of_an_input_counts_as_applied():
+    table = ReceiptTable(IdempotencyConfig())
+    table.add(Receipt("", "input:500"))
+    assert table.find("", "input:1", "")
+    assert table.find("", "input:501", "") is None
 
 
 def test_counter_from_a_kafka_topic_of_an_earlier_version_is_found():
