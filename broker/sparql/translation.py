@@ -97,6 +97,20 @@ def _translate(parsed: Parsed[Select]) -> str:
         if isinstance(node, Expression):
             columns.visit(node)
             sums.visit(node)
+            _fix_empty_list(node, rewriter)
     if parsed.root.where_open:
         rewriter.insert_after(parsed.root.where_open - 1, _VALUES)
     return rewriter.text()
+
+
+def _fix_empty_list(expression: Expression, rewriter: Rewriter) -> None:
+    """Make `x IN ()` false and `x NOT IN ()` true (SPARQL 1.1 Query, 17.4.1.9).
+
+    Oxigraph gives an error unless x has a boolean value.
+    """
+    match expression:
+        case Call("IN" | "NOT IN" as name, [operand]):
+            # The operand stays, because an aggregate in it makes the query group its solutions.
+            text = rewriter.spelling(operand.start, operand.end)
+            constant = "false &&" if name == "IN" else "true ||"
+            rewriter.replace(expression.start, expression.end, f"( {constant} {text} )")

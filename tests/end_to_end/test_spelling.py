@@ -31,6 +31,7 @@ from support import sparql_strategies, timed_queries
 from support.clocked import PROLOGUE, SECOND, Clocked
 from support.examples import examples
 from support.respelling import Respelled, respell
+from support.running import RunningBroker
 from support.subscriber import Subscriber
 from w3c.isomorphism import isomorphic
 from w3c.manifests import cases, path_of
@@ -72,16 +73,15 @@ class Client:
         seen.append(("subscription", _notified_rows([first], query)))
         for number, update in enumerate(scenario.updates):
             text = spell(update).text
-            statuses = [(self._post("update", text, keep_alive=keep_alive)[0],) for _ in range(2)]
-            seen += [(f"update {number}: {text!r}", statuses)]
-            seen += [
-                (
-                    f"notifications of update {number}: {text!r}",
-                    _notified_rows(self._subscriber.all_so_far(), query),
-                )
-            ]
+            statuses, messages = [], []
+            for _ in range(2):
+                statuses.append((self._post("update", text, keep_alive=keep_alive)[0],))
+                messages += self._subscriber.all_so_far()
+            seen.append((f"update {number}: {text!r}", statuses))
+            seen.append((f"notifications of update {number}: {text!r}", _notified_rows(messages, query)))
         if "notification" in first:
-            self._subscriber.exchange({"unsubscribe": {"spuid": first["notification"]["spuid"]}})
+            reply = self._subscriber.exchange({"unsubscribe": {"spuid": first["notification"]["spuid"]}})
+            assert "unsubscribed" in reply
         if scenario.updates:
             seen.append(("stored quads", self._query(Respelled(ALL_QUADS, {}), keep_alive=True)))
         return query.text, seen
@@ -131,9 +131,12 @@ def _notified_rows(messages, query):
 
 
 @pytest.fixture(scope="module")
-def client(broker):
+def client():
+    # On a busy machine, the default would move evaluations to the background, and their notifications would come later.
+    broker = RunningBroker.start("--set", "scheduler.evaluation_s=30")
     with closing(Client(broker)) as opened:
         yield opened
+    assert broker.stop() == 0
 
 
 def check_respellings(client, scenario, rng, count):

@@ -40,6 +40,8 @@ def store():
         ("SELECT ?s { ?s a [ # anything\n ] }", [f"{EX}a"]),
         ("SELECT ?s { ?s :p '5' ^^ xsd:integer }", [f"{EX}b"]),
         ("SELECT ?s { ?s :p ?o FILTER(?o<6&&?o>4) }", [f"{EX}b"]),
+        ("SELECT ?s { ?s a :C FILTER(?s NOT IN () && ?unbound NOT IN ()) }", [f"{EX}a"]),
+        ("SELECT ?s { ?s a :C FILTER(!(?s IN ())) }", [f"{EX}a"]),
         ("SELECT ?s { ?s a:C }", [f"{EX}a"]),
         (f"PREFIX a: <{EX}> SELECT ?o {{ :b a:p ?o }}", ["5"]),
         ("SELECT (10 - 3 - 2 AS ?n) (8 / 4 * 2 AS ?m) {}", ["5 4"]),
