@@ -13,6 +13,7 @@ import hashlib
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
+from itertools import chain
 from typing import Generic, TypeVar
 
 from triplewire.broker.config import IdempotencyConfig
@@ -49,8 +50,8 @@ class FairCache(Generic[_Value]):
         if entries is None:
             entries = self._entries[sender] = OrderedDict()
         old_size = len(entries)
+        entries.pop(key, None)  # not `move_to_end`, which `values` would not see
         entries[key] = value
-        entries.move_to_end(key)
         if len(entries) > old_size:
             self._resize(sender, old_size, len(entries))
         if self._size > self._capacity:
@@ -74,8 +75,8 @@ class FairCache(Generic[_Value]):
 
     def values(self) -> Iterator[_Value]:
         """Iterate over all values, those of each sender from the oldest to the newest."""
-        for entries in self._entries.values():
-            yield from entries.values()
+        # The core waits for this, and an OrderedDict's own iterator looks each key up again
+        return chain.from_iterable(map(dict.values, self._entries.values()))
 
     def _resize(self, sender: str, old_size: int, new_size: int) -> None:
         """Record that a sender has gained or lost one entry."""

@@ -40,6 +40,15 @@ def test_busy_client_does_not_evict_the_keys_of_others():
     assert [receipt.key for receipt in table.export()] == ["rare", "key-97", "key-98", "key-99"]
 
 
+def test_fair_cache_lists_and_evicts_by_last_use():
+    cache = FairCache(2)
+    for key in "aba":
+        cache.put("", key, key)
+    assert list(cache.values()) == ["b", "a"]
+    cache.put("", "c", "c")
+    assert list(cache.values()) == ["a", "c"]
+
+
 def test_name_keeps_its_latest_receipts_and_refuses_older_numbers():
     table = ReceiptTable(IdempotencyConfig())
     for number in range(100):
