@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import os
 import random
+import signal
 import sysconfig
 from functools import cache
 
@@ -24,6 +25,10 @@ httpx._transports.default.create_ssl_context = cache(httpx.create_ssl_context)
 # Requests without a timeout of their own wait 30 s, because a busy machine can overrun httpx's 5 s.
 for _phase in ("connect", "read", "write", "pool"):
     setattr(httpx._config.DEFAULT_TIMEOUT_CONFIG, _phase, 30.0)
+
+# A shell starts background jobs with SIGINT ignored. The programs that tests interrupt would inherit that.
+if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 if sysconfig.get_config_var("Py_GIL_DISABLED"):
     os.environ["AIOKAFKA_NO_EXTENSIONS"] = "1"  # its compiled parts would turn Python's lock on again

@@ -58,7 +58,9 @@ class Subscriber:
     def __init__(self, url: str, **options: Any) -> None:
         # Of the library's newer releases only the context gives the connection.
         connects = OverTls if "ssl" in options else connect
-        self._context = connects(url, max_size=None, proxy=None, **{"open_timeout": 30} | options)
+        # The keep-alive thread would use the global `random`, which Hypothesis forbids while it draws an example.
+        defaults = {"open_timeout": 30, "ping_interval": None}
+        self._context = connects(url, max_size=None, proxy=None, **defaults | options)
         self.socket = self._context.__enter__()
 
     def __enter__(self) -> Self:
