@@ -1,16 +1,14 @@
-"""The connection to the MQTT broker: messages in order, each acknowledged when it has been dealt with and not before.
+"""A subscription at an MQTT server: messages arrive in order, and each is acknowledged after it was processed.
 
-Nothing that comes with QoS 1 is lost.  The broker keeps a session for us (MQTT 5, 4.1), with our subscriptions and every
-message that we have not acknowledged, and may send no more than `in_flight` of those at once (4.9): while updates are
-slow or the SPARQL broker is away, messages wait at the MQTT broker, up to the limits that it sets itself.  After a lost
-connection it sends what was not acknowledged again, marked as a duplicate and with the same packet identifier.  We know
-the last of those that we had, so in one run none is dealt with twice.  Across two runs one may be: the process died
-between the work and its acknowledgement.  Such a message `is_repeated`.
+The server keeps a session (MQTT 5, 4.1) with the subscriptions and every unacknowledged message of QoS 1. An MQTT 5
+server sends at most `in_flight` of those at a time (4.9), and a 3.1.1 server has a limit of its own. Further messages
+wait at the server, which drops them when its queue is full.
 
-Messages of QoS 0 come as they come.  Up to `queue` of them wait here; one more is lost, and counted.
+After a lost connection, the server sends unacknowledged messages again, marked as duplicates and with the same packet
+identifiers. The link recognizes them, so no message is delivered twice by one process. A process that dies between
+processing and acknowledging a message leaves it to the next process, where the message `is_repeated`.
 
-aiomqtt acknowledges a message when it arrives.  To do it later we take paho's client, which it is made of, into our own
-hands for that: `manual_ack_set`, `on_message` and `ack` are paho's public methods.
+Messages of QoS 0 cannot be held back. Up to `queue` of them wait in the inbox; further ones are lost and counted.
 """
 
 from __future__ import annotations
@@ -19,33 +17,32 @@ import asyncio
 import contextlib
 import logging
 from collections import deque
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.closing import finished
 from triplewire.clients.settings import ClientSettings
 
-try:
-    import aiomqtt
-    from paho.mqtt.packettypes import PacketTypes
-    from paho.mqtt.properties import Properties
-    from paho.mqtt.subscribeoptions import SubscribeOptions
-except ImportError as missing:
-    raise ImportError("MQTT needs aiomqtt: pip install 'triplewire[mqtt]'") from missing
+from .client import Dialer, MqttClient
+from .settings import MqttSettings, without_share
 
-if TYPE_CHECKING:
-    from paho.mqtt.client import MQTTMessage
-
-    from .settings import MqttSettings
+# isort: split
+# These come after `.client`, whose ImportError says what to install.
+import aiomqtt
+from paho.mqtt.client import MQTTMessage, topic_matches_sub
+from paho.mqtt.subscribeoptions import SubscribeOptions
 
 logger = logging.getLogger("triplewire.clients.mqtt")
+
+_UNUSED_TOPIC = "triplewire/unused"
 
 
 @dataclass(slots=True, eq=False)
 class MqttMessage:
-    """A message as it arrived; `connection` is the number of the connection that it came by last."""
+    """A received message. `connection` is the number of the connection on which it last arrived."""
 
     topic: str
     payload: bytes
@@ -53,149 +50,187 @@ class MqttMessage:
     packet: int
     connection: int
     is_done: bool = False
-    is_repeated: bool = False  # an earlier run may have dealt with it
+    is_repeated: bool = False  # an earlier process may have handled it
     arrived: datetime = field(default_factory=lambda: datetime.now(UTC))
+    is_retained: bool = False
+    is_acknowledged: bool = False
 
 
 class MqttLink:
-    """Fills `inbox` while `run` runs; whoever takes a message out says `done` of each, in the same order."""
+    """A subscription that fills `inbox` while `run` runs. The consumer calls `done` for each message, in order.
 
-    def __init__(self, settings: MqttSettings, patience: ClientSettings | None = None) -> None:
+    Args:
+        settings: The server, the session and the topic filters.
+        patience: The timeout and the delays between attempts to connect.
+        stale_topics: Filters of earlier settings, which the session may still have. The link unsubscribes from them.
+        is_subscribed: Whether the session is known to have exactly the current filters.
+    """
+
+    def __init__(
+        self,
+        settings: MqttSettings,
+        patience: ClientSettings | None = None,
+        *,
+        stale_topics: Collection[str] = (),
+        is_subscribed: bool = False,
+    ) -> None:
         patience = patience or ClientSettings()
         self.inbox: asyncio.Queue[MqttMessage] = asyncio.Queue()
         self.connected = asyncio.Event()
-        self.lost = 0  # of QoS 0
+        self.is_subscribed = is_subscribed
+        self.lost = 0  # messages of QoS 0
         self.repeated = 0
         self.trouble = ""  # why there is no connection
         self._settings = settings
+        self._filters = [without_share(topic) for topic in settings.topics]
+        self._stale_topics = list(stale_topics)
+        self._has_logged_stale_topic = False
         self._backoff = Backoff(patience)
-        self._timeout_s = patience.timeout_s
+        self._dialer = Dialer(settings, patience.timeout_s, self._receive)
         self._connection = 0
-        self._client: aiomqtt.Client | None = None
-        self._known: dict[int, MqttMessage] = {}  # by packet identifier
-        # The last of them; their acknowledgements may not have arrived.
+        self._client: MqttClient | None = None
+        self._by_packet: dict[int, MqttMessage] = {}
+        # The most recently processed messages, whose acknowledgements may not have arrived.
         self._done: deque[MqttMessage] = deque()
 
     async def run(self) -> None:
-        """Connect, and connect again, until cancelled.
+        """Connect and reconnect until cancelled.
 
         Raises:
-            OSError: a file with a certificate or the password can't be read.
+            OSError: If the file of a certificate or of the password cannot be read.
         """
         loop = asyncio.get_running_loop()
         while True:
-            client = self._make()
-            began = loop.time()
+            started_at = loop.time()
             try:
-                await self._stay(client)
+                await self._stay_connected()
             except aiomqtt.MqttError as error:
-                # A text: who keeps log records would keep the error's frames, and the socket in them.
+                # Log a string: a stored log record would keep the error's frames alive, and the socket in them.
                 reason = self.trouble = str(error)
                 logger.warning(
                     "! no connection to MQTT at %s:%s: %s", self._settings.host, self._settings.port, reason
                 )
-            # Only a connection that lasted makes the waits short again, as another session of our name may be about.
-            if loop.time() - began >= self._backoff.longest_s:
+            # Only a lasting connection resets the delay, because another client may be using the same session.
+            if loop.time() - started_at >= self._backoff.longest_s:
                 self._backoff.reset()
             await asyncio.sleep(self._backoff.next_s())
 
     def done(self, message: MqttMessage) -> None:
-        """The message has been dealt with; the broker may forget it."""
+        """Acknowledge a processed message, so that the server can discard it."""
         message.is_done = True
         if message.qos == 0:
             return
         self._done.append(message)
         if len(self._done) > self._settings.in_flight:
             oldest = self._done.popleft()
-            if self._known.get(oldest.packet) is oldest:
-                del self._known[oldest.packet]
+            if self._by_packet.get(oldest.packet) is oldest:
+                del self._by_packet[oldest.packet]
         self._acknowledge(message)
 
-    async def _stay(self, client: aiomqtt.Client) -> None:
-        # Before it is connected: what was not acknowledged comes right with the connection.
-        self._client = client
+    async def _stay_connected(self) -> None:
+        self._connection += 1
+        client = None
         try:
-            # Cancelled while it connects, aiomqtt would leave a socket behind.
-            await finished(client.__aenter__())
+            client = await self._dialer.connect()
+            self._adopt(client)
             await finished(self._subscribe(client))
             logger.info("= connected to MQTT at %s:%s", self._settings.host, self._settings.port)
             self.connected.set()
             self.trouble = ""
-            async for _ in client.messages:
-                pass  # none come, because they come to `_arrived`; it ends with the connection
+            await asyncio.wait({client.closed})
+            raise aiomqtt.MqttError(f"the connection was lost: {client.disconnect_reason}")
         finally:
-            self._client = None
             self.connected.clear()
-            if client._client.socket() is not None:  # noqa: SLF001 - see the module's docstring
-                with contextlib.suppress(aiomqtt.MqttError):  # it is closed, although nobody said so
-                    if self._done:
-                        # A socket that is closed while more messages come takes our last acknowledgements with it:
-                        # the answer to this tells that they were read
-                        await self._subscribe(client)
-                    await client.__aexit__(None, None, None)
+            if client is not None:
+                await self._disconnect(client)
+            self._client = None
 
-    def _make(self) -> aiomqtt.Client:
-        settings = self._settings
-        properties = Properties(PacketTypes.CONNECT)  # type: ignore[no-untyped-call]
-        properties.ReceiveMaximum = settings.in_flight
-        properties.SessionExpiryInterval = settings.session_s
-        client = aiomqtt.Client(
-            settings.host,
-            settings.port,
-            username=settings.username,
-            password=settings.password(),
-            identifier=settings.client,
-            timeout=self._timeout_s,
-            protocol=aiomqtt.ProtocolVersion.V5,
-            clean_start=False,
-            properties=properties,
-            tls_context=settings.tls.context() if settings.tls else None,
-        )
-        self._connection += 1
-        paho = client._client  # noqa: SLF001 - see the module's docstring
-        paho.manual_ack_set(True)
-        connection = self._connection
-        paho.on_message = lambda _, __, message: self._arrived(message, connection)
-        return client
+    def _adopt(self, client: MqttClient) -> None:
+        if client is not self._client and not client.has_session:
+            self._by_packet.clear()  # a new session reuses the packet identifiers
+        self._client = client
 
-    async def _subscribe(self, client: aiomqtt.Client) -> None:
-        # Retained messages only where the subscription is new (3.8.3.1): else they would come again at each connection.
-        options = SubscribeOptions(qos=1, retainHandling=SubscribeOptions.RETAIN_SEND_IF_NEW_SUB)
-        codes: Any = await client.subscribe([(topic, options) for topic in self._settings.topics])
+    async def _disconnect(self, client: MqttClient) -> None:
+        try:
+            if self._done and not client.closed.done():
+                # Closing a socket with unread data discards the last acknowledgements.
+                # The response to this request shows that the server has read them.
+                with contextlib.suppress(aiomqtt.MqttError):
+                    await client.unsubscribe(_UNUSED_TOPIC)
+        finally:
+            await client.close()
+
+    async def _subscribe(self, client: MqttClient) -> None:
+        """Bring the subscriptions of the session in line with the settings.
+
+        Retained messages are wanted only for a new subscription. MQTT 5 has an option for that (3.8.3.1), whereas
+        a 3.1.1 server sends them after every SUBSCRIBE.
+        """
+        if not client.is_v5 and client.has_session and self.is_subscribed:
+            return
+        self.is_subscribed = False
+        options: Any = 1
+        if client.is_v5:
+            options = SubscribeOptions(qos=1, retainHandling=SubscribeOptions.RETAIN_SEND_IF_NEW_SUB)
+        # Both requests are sent at once: a topic of both the old and the new filter has no subscription in between.
+        requests: list[Any] = [client.unsubscribe(self._stale_topics)] if self._stale_topics else []
+        requests.append(client.subscribe([(topic, options) for topic in self._settings.topics]))
+        codes = (await asyncio.gather(*requests))[-1]
         for topic, code in zip(self._settings.topics, codes, strict=True):
             if code.is_failure:
                 raise aiomqtt.MqttError(f"the broker refuses {topic}: {code}")
+        self._stale_topics = []
+        self.is_subscribed = True
 
-    def _arrived(self, message: MQTTMessage, connection: int) -> None:
+    def _receive(self, client: MqttClient, message: MQTTMessage) -> None:
+        self._adopt(client)  # the messages of a session can arrive before `connect` returns
         try:
             topic = message.topic
         except UnicodeDecodeError:
-            topic = "�"  # mapped to nothing
+            topic = "\ufffd"
+        if not any(topic_matches_sub(topic_filter, topic) for topic_filter in self._filters):
+            if not self._has_logged_stale_topic:
+                self._has_logged_stale_topic = True
+                logger.warning(
+                    "! dropping messages of topics that the settings do not name, such as %.200r", topic
+                )
+            client.acknowledge(message.mid, message.qos)
+            return
         if message.qos == 0:
             if self.inbox.qsize() >= self._settings.queue:
                 self.lost += 1
                 return
-        elif message.dup and self._is_repetition(topic, message, connection):
+        elif self._is_repetition(topic, message):
             return
-        arrived = MqttMessage(
-            topic, bytes(message.payload), message.qos, message.mid, connection, is_repeated=message.dup
+        received = MqttMessage(
+            topic,
+            bytes(message.payload),
+            message.qos,
+            message.mid,
+            self._connection,
+            is_repeated=message.dup,
+            is_retained=bool(message.retain),
         )
         if message.qos:
-            self._known[message.mid] = arrived
-        self.inbox.put_nowait(arrived)
+            self._by_packet[message.mid] = received
+        self.inbox.put_nowait(received)
 
-    def _is_repetition(self, topic: str, message: MQTTMessage, connection: int) -> bool:
-        """Whether we have it already: then it waits in the inbox still, or only its acknowledgement got lost."""
-        known = self._known.get(message.mid)
+    def _is_repetition(self, topic: str, message: MQTTMessage) -> bool:
+        """Recognize a message that still waits in the inbox, or whose acknowledgement was lost."""
+        known = self._by_packet.get(message.mid)
         if known is None or (known.topic, known.payload) != (topic, message.payload):
             return False
+        # Some servers omit the DUP flag, but none reuses the identifier of an unacknowledged message.
+        if known.is_acknowledged and not message.dup:
+            return False
         self.repeated += 1
-        known.connection = connection
+        known.connection = self._connection
         if known.is_done:
             self._acknowledge(known)
         return True
 
     def _acknowledge(self, message: MqttMessage) -> None:
-        # By another connection than it came by, the message has yet to come again: it is acknowledged then.
+        # A message of an earlier connection will be sent again, and is acknowledged then.
         if self._client is not None and message.connection == self._connection:
-            self._client._client.ack(message.packet, message.qos)  # noqa: SLF001 - see the module's docstring
+            self._client.acknowledge(message.packet, message.qos)
+            message.is_acknowledged |= not self._client.closed.done()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import ssl
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 PATH = "extended.mqtt"
 _PORT, _TLS_PORT = 1883, 8883
 _CLIENT = "triplewire-monitoring"
+_SHARE_PREFIX = re.compile(r"^\$(?:share/[^/]+|queue|exclusive)/")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,6 +51,8 @@ class MqttSettings:
     in_flight: int = 100  # messages that the broker may send before we have said that one is done
     queue: int = 10_000  # messages of QoS 0 that wait here; what comes on top of them is lost, and counted
     session_s: int = 86_400  # for how long the broker keeps messages for us while we are away
+    version: str = "auto"  # "5", "3.1.1", or "auto": 5 if the server supports it
+    clean_session: bool = False  # for 3.1.1, whose sessions never expire: end the session with the connection
 
     @classmethod
     def of(cls, extended: Mapping[str, Any]) -> MqttSettings:
@@ -73,10 +77,15 @@ class MqttSettings:
         )
 
     def password(self) -> str | None:
-        """The first line of the password's file; raises OSError where it can't be read."""
+        """Read the first line of the password file. Raises OSError if the file cannot be read."""
         if self.password_file is None:
             return None
-        return Path(self.password_file).read_text(encoding="utf-8").partition("\n")[0]
+        return Path(self.password_file).read_text(encoding="utf-8-sig").partition("\n")[0]
+
+
+def without_share(topic: str) -> str:
+    """Return a topic filter without the prefix of a shared subscription (MQTT 5, 4.8.2, or one of EMQX's)."""
+    return _SHARE_PREFIX.sub("", topic)
 
 
 def _tls(found: Mapping[str, Any]) -> Tls | None:

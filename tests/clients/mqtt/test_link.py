@@ -180,6 +180,22 @@ async def test_a_broker_that_says_nothing_is_given_up(caplog):
             await until(lambda: caplog.text.count("no connection to MQTT") >= 2)
 
 
+async def test_link_falls_back_if_the_server_closes_on_mqtt_5(quick):
+    """Some servers of 3.1.1 fail to parse the CONNECT packet of MQTT 5, and close without a CONNACK."""
+    versions = []
+
+    async def close_after_connect(reader, writer):
+        await reader.readuntil(b"MQTT")
+        versions.extend(await reader.readexactly(1))
+        writer.close()
+
+    async with await asyncio.start_server(close_after_connect, "127.0.0.1", 0) as server:
+        link = MqttLink(MqttSettings(host="127.0.0.1", port=server.sockets[0].getsockname()[1]), quick)
+        async with running(link.run()):
+            await until(lambda: "closed the connection" in link.trouble)
+    assert versions[:2] == [5, 4]
+
+
 def test_without_its_library_the_adapter_says_what_to_install():
     """The other agents do not need it."""
     blocked = "import sys; sys.modules['aiomqtt'] = None; import triplewire.conf.monitoring"

@@ -66,3 +66,8 @@ def test_a_wrong_setting_is_told_by_its_path(mqtt, path):
     with pytest.raises(ProfileError) as caught:
         MqttSettings.of({"mqtt": mqtt})
     assert caught.value.path == path
+
+
+def test_password_file_may_have_a_byte_order_mark_and_crlf(tmp_path):
+    (tmp_path / "secret").write_bytes(b"\xef\xbb\xbfs3cret\r\n")
+    assert MqttSettings(password_file=str(tmp_path / "secret")).password() == "s3cret"

@@ -1,0 +1,225 @@
+"""One connection to an MQTT server, in MQTT 5 or 3.1.1.
+
+aiomqtt acknowledges a message on arrival, hides the contents of CONNACK and PUBACK, and does not notice a connection that
+closes while it waits for either. `MqttClient` adds these, and is the only class that uses aiomqtt's private attributes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable
+from typing import Any
+
+from triplewire.clients.protocol.closing import finished
+
+from .settings import MqttSettings
+
+try:
+    import aiomqtt
+    from paho.mqtt.client import MQTT_ERR_SUCCESS, MQTTMessage
+    from paho.mqtt.enums import MQTTErrorCode
+    from paho.mqtt.packettypes import PacketTypes
+    from paho.mqtt.properties import Properties
+    from paho.mqtt.reasoncodes import ReasonCode
+except ImportError as missing:
+    raise ImportError("MQTT needs aiomqtt: pip install 'triplewire[mqtt]'") from missing
+
+logger = logging.getLogger("triplewire.clients.mqtt")
+
+MAX_PACKET_BYTES = 268_435_455  # MQTT 5, 1.5.5
+_UNSUPPORTED_PROTOCOL_VERSION = 0x84
+_MAX_PACKETS_PER_READ = 200
+_V5_PROBE_TIMEOUT_S = 5.0  # some 3.1.1 servers never answer the CONNECT packet of MQTT 5
+_CANCEL_GRACE_S = 2.0
+
+OnMessage = Callable[["MqttClient", MQTTMessage], None]
+
+
+class NoConnack(aiomqtt.MqttError):
+    """The server accepted the TCP connection, but did not answer CONNECT."""
+
+
+class MqttClient(aiomqtt.Client):
+    """A client for a single connection. Messages go to `on_message`, and the caller acknowledges them.
+
+    Attributes:
+        is_v5: Whether the connection uses MQTT 5.
+        has_session: Whether the server resumed an existing session.
+        max_packet_bytes: The size of the largest packet that the server accepts.
+        disconnect_reason: Why the connection ended, if that is known.
+    """
+
+    def __init__(
+        self, settings: MqttSettings, timeout_s: float, on_message: OnMessage | None, *, is_v5: bool
+    ) -> None:
+        session: dict[str, Any] = {"clean_session": settings.clean_session or not settings.client}
+        if is_v5:
+            properties = Properties(PacketTypes.CONNECT)  # type: ignore[no-untyped-call]
+            properties.ReceiveMaximum = settings.in_flight
+            properties.SessionExpiryInterval = settings.session_s
+            session = {"clean_start": not settings.client, "properties": properties}
+        super().__init__(
+            settings.host,
+            settings.port,
+            username=settings.username,
+            password=settings.password(),
+            identifier=settings.client,
+            timeout=timeout_s,
+            protocol=aiomqtt.ProtocolVersion.V5 if is_v5 else aiomqtt.ProtocolVersion.V311,
+            tls_context=settings.tls.context() if settings.tls else None,
+            **session,
+        )
+        self.is_v5 = is_v5
+        self.has_session = False
+        self.max_packet_bytes = MAX_PACKET_BYTES
+        self.disconnect_reason: ReasonCode | None = None
+        self._deliver = on_message
+        self._is_connecting = False
+        self._received = 0
+        self._acknowledgements: dict[int, asyncio.Future[ReasonCode]] = {}
+        self._client.manual_ack_set(True)
+        self._read_packet = self._client.loop_read
+        self._client.loop_read = self._read_available  # type: ignore[method-assign]
+
+    @property
+    def closed(self) -> asyncio.Future[None]:
+        """A future that is done when the connection has ended."""
+        return self._disconnected
+
+    async def connect(self) -> None:
+        """Open the connection. After a failure or a cancellation, nothing is left open.
+
+        Raises:
+            NoConnack: If the server closes the connection or stays silent.
+            aiomqtt.MqttError: If the server is unreachable or refuses the client.
+        """
+        self._is_connecting = True
+        try:
+            # If it is cancelled while it connects, aiomqtt leaves a socket behind.
+            await finished(self.__aenter__(), _CANCEL_GRACE_S)
+        except BaseException as error:
+            self._is_connecting = False
+            is_silent = type(error) is aiomqtt.MqttError and self._client.socket() is not None
+            await self._close_socket()
+            if is_silent:
+                raise NoConnack("the server did not answer CONNECT in time") from error
+            raise
+        self._is_connecting = False
+
+    async def close(self) -> None:
+        """Disconnect, and close the socket even if the server does not respond."""
+        try:
+            with contextlib.suppress(aiomqtt.MqttError):
+                await self.__aexit__(None, None, None)
+        finally:
+            await self._close_socket()
+
+    def acknowledge(self, packet: int, qos: int) -> None:
+        """Acknowledge a received message."""
+        self._client.ack(packet, qos)
+
+    def send(
+        self, topic: str, payload: bytes, properties: Properties | None, *, retain: bool
+    ) -> asyncio.Future[ReasonCode]:
+        """Publish a message with QoS 1, and return a future for the reason code of its PUBACK.
+
+        The future never completes if the connection ends first, so wait for `closed` as well.
+        """
+        packet = self._client.publish(topic, payload, 1, retain, properties).mid
+        acknowledgement = self._acknowledgements[packet] = self._loop.create_future()
+        return acknowledgement
+
+    async def _close_socket(self) -> None:
+        await asyncio.sleep(0)  # aiomqtt registers the socket with the event loop in a callback
+        self._client._sock_close()  # noqa: SLF001 - paho has no public way to drop a connection
+        if self._disconnected.done() and not self._disconnected.cancelled():
+            self._disconnected.exception()  # or asyncio logs that nobody retrieved it
+
+    def _read_available(self, max_packets: int = 1) -> MQTTErrorCode:
+        """Read the messages that have arrived. paho alone reads one per iteration of the event loop."""
+        for _ in range(_MAX_PACKETS_PER_READ):
+            received = self._received
+            result = self._read_packet(max_packets)
+            if result != MQTT_ERR_SUCCESS or self._received == received:
+                break
+        return result
+
+    def _on_connect(
+        self, client: Any, userdata: Any, flags: Any, reason_code: ReasonCode, properties: Any = None
+    ) -> None:
+        self.has_session = flags.session_present
+        self.max_packet_bytes = getattr(properties, "MaximumPacketSize", MAX_PACKET_BYTES)
+        super()._on_connect(client, userdata, flags, reason_code, properties)
+
+    def _on_disconnect(
+        self, client: Any, userdata: Any, flags: Any, reason_code: ReasonCode, properties: Any = None
+    ) -> None:
+        self.disconnect_reason = reason_code
+        if self._is_connecting and not self._connected.done():
+            self._connected.set_exception(NoConnack("the server closed the connection after CONNECT"))
+        elif not self._connected.cancelled():
+            super()._on_disconnect(client, userdata, flags, reason_code, properties)
+
+    def _on_message(self, client: Any, userdata: Any, message: MQTTMessage) -> None:  # noqa: ARG002
+        self._received += 1
+        if self._deliver is not None:
+            self._deliver(self, message)
+
+    def _on_publish(
+        self,
+        client: Any,  # noqa: ARG002
+        userdata: Any,  # noqa: ARG002
+        mid: int,
+        reason_code: ReasonCode,
+        properties: Any,  # noqa: ARG002
+    ) -> None:
+        acknowledgement = self._acknowledgements.pop(mid, None)
+        if acknowledgement is not None and not acknowledgement.done():
+            acknowledgement.set_result(reason_code)
+
+
+class Dialer:
+    """A factory of connections to one server, which falls back from MQTT 5 to 3.1.1."""
+
+    def __init__(self, settings: MqttSettings, timeout_s: float, on_message: OnMessage | None = None) -> None:
+        self._settings = settings
+        self._timeout_s = timeout_s
+        self._on_message = on_message
+        self._has_used_v5 = False
+
+    async def connect(self) -> MqttClient:
+        """Open a new connection.
+
+        Raises:
+            aiomqtt.MqttError: If the server is unreachable or refuses the client.
+            OSError: If the file of a certificate or of the password cannot be read.
+        """
+        version = self._settings.version
+        if version != "auto":
+            return await self._connect(self._timeout_s, is_v5=version == "5")
+        timeout_s = self._timeout_s if self._has_used_v5 else min(self._timeout_s, _V5_PROBE_TIMEOUT_S)
+        try:
+            client = await self._connect(timeout_s, is_v5=True)
+        except aiomqtt.MqttError as error:
+            if not self._may_lack_v5(error):
+                raise
+            logger.info(
+                "= MQTT 5 failed at %s:%s (%s); trying 3.1.1", self._settings.host, self._settings.port, error
+            )
+            return await self._connect(self._timeout_s, is_v5=False)
+        self._has_used_v5 = True
+        return client
+
+    async def _connect(self, connect_timeout_s: float, *, is_v5: bool) -> MqttClient:
+        client = MqttClient(self._settings, connect_timeout_s, self._on_message, is_v5=is_v5)
+        await client.connect()
+        client.timeout = self._timeout_s
+        return client
+
+    def _may_lack_v5(self, error: aiomqtt.MqttError) -> bool:
+        if isinstance(error, NoConnack):
+            # Some 3.1.1 servers fail to parse the packet. So does a proxy whose MQTT 5 server is restarting.
+            return not self._has_used_v5
+        return isinstance(error, aiomqtt.MqttCodeError) and error.rc == _UNSUPPORTED_PROTOCOL_VERSION
