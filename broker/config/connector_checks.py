@@ -7,7 +7,16 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ConfigError
 
-from .connectors import MECHANISMS, InputConfig, OutputConfig, ServerLogin
+from .connectors import (
+    INPUT_FORMATS,
+    MAX_IN_FLIGHT,
+    MECHANISMS,
+    MQTT_VERSIONS,
+    ConnectorConfig,
+    InputConfig,
+    OutputConfig,
+    ServerLogin,
+)
 from .stream_checks import check_subscription
 from .topic_address import SCHEMES, TopicAddress
 
@@ -17,6 +26,10 @@ if TYPE_CHECKING:
 _NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,99}")  # of a file
 _WEBHOOK = re.compile(r"https?://[^/\s]+(/\S*)?")
 _KEY = "{key}"
+_HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")  # RFC 9110, 5.1
+_HEADER_VALUE = re.compile(r"[!-~]([ -~]*[!-~])?")
+_RESERVED_HEADER = re.compile(r"(?i)content-(type|length)|transfer-encoding|(ce|webhook)-.*")
+_FILTER = re.compile(r"(([^/+#]*|\+)/)*([^/+#]*|\+|#)")  # MQTT 5, 4.7.1
 
 
 def check_connectors(config: Config) -> None:
@@ -48,10 +61,16 @@ def _check_output(path: str, output: OutputConfig) -> None:
     check_subscription(path, output)
     if output.message_bytes < 1 or output.waiting_bytes < 1 or not output.timeout_s:
         raise ConfigError(f"{path}: message_bytes, waiting_bytes and timeout_s must be more than 0")
+    if output.rejections < 0:
+        raise ConfigError(f"{path}.rejections must not be negative")
+    if output.retain and not output.url.startswith("mqtt"):
+        raise ConfigError(f"{path}.retain applies only to MQTT")
+    _check_connection(path, output)
     if output.url.startswith(("http://", "https://")):
-        if not _WEBHOOK.fullmatch(output.url):
-            raise ConfigError(f"{path}.url is no URL of a webhook")
+        _check_webhook(path, output)
         return
+    if output.body or output.body_removed or output.headers:
+        raise ConfigError(f"{path}: body, body_removed and headers apply only to webhooks")
     address = _topic(path, output.url, ("http", "https", *SCHEMES))
     if _KEY in address.topic and not (address.is_mqtt and output.key):
         raise ConfigError(f"{path}.url has {_KEY}, which only topics of MQTT can have, and with {path}.key")
@@ -60,12 +79,45 @@ def _check_output(path: str, output: OutputConfig) -> None:
     check_login(path, address, output)
 
 
+def _check_webhook(path: str, output: OutputConfig) -> None:
+    if not _WEBHOOK.fullmatch(output.url):
+        raise ConfigError(f"{path}.url is no URL of a webhook")
+    if output.content_type != OutputConfig().content_type and not (output.body or output.body_removed):
+        raise ConfigError(f"{path}.content_type needs body or body_removed")
+    if not _HEADER_VALUE.fullmatch(output.content_type):
+        raise ConfigError(f"{path}.content_type must be printable ASCII")
+    for name, value in output.headers.items():
+        if not _HEADER_NAME.fullmatch(name) or _RESERVED_HEADER.fullmatch(name):
+            raise ConfigError(f"{path}.headers: {name!r} is not a header that can be set")
+        if not _HEADER_VALUE.fullmatch(value):  # the value is often a secret, so the error omits it
+            raise ConfigError(f"{path}.headers.{name} must be printable ASCII, without spaces around it")
+
+
+def _check_connection(path: str, config: ConnectorConfig) -> None:
+    if config.mqtt_version not in MQTT_VERSIONS:
+        raise ConfigError(f"{path}.mqtt_version must be one of {', '.join(MQTT_VERSIONS)}")
+    if config.certificate_key and not config.certificate:
+        raise ConfigError(f"{path}.certificate_key needs certificate")
+    if config.certificate and not config.url.startswith(("https:", "mqtts:", "kafka+ssl:")):
+        raise ConfigError(f"{path}.certificate needs a URL with TLS: https, mqtts or kafka+ssl")
+
+
 def _check_input(path: str, input_: InputConfig) -> None:
     if not input_.jsap or not input_.id:
         raise ConfigError(f"{path} needs jsap and id: which update its messages are made")
     if not input_.timeout_s:
         raise ConfigError(f"{path}.timeout_s must be more than 0")
-    check_login(path, _topic(path, input_.url, SCHEMES), input_)
+    if input_.format not in INPUT_FORMATS:
+        raise ConfigError(f"{path}.format must be one of {', '.join(INPUT_FORMATS)}")
+    if not 1 <= input_.in_flight <= MAX_IN_FLIGHT:
+        raise ConfigError(f"{path}.in_flight must be 1 to {MAX_IN_FLIGHT}")
+    if input_.elements < 1 or input_.batch < 1:
+        raise ConfigError(f"{path}: elements and batch must be at least 1")
+    _check_connection(path, input_)
+    address = _topic(path, input_.url, SCHEMES)
+    if address.is_mqtt and not _FILTER.fullmatch(address.topic):
+        raise ConfigError(f"{path}.url: + must be a whole level of the topic, and # the whole last level")
+    check_login(path, address, input_)
 
 
 def _topic(path: str, url: str, schemes: tuple[str, ...]) -> TopicAddress:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.broker.errors import ConfigError
+from triplewire.broker.errors import ConfigError, ProfileError
 from triplewire.gates.subscribers.held_query import query_of
 
 if TYPE_CHECKING:
@@ -20,9 +20,11 @@ if TYPE_CHECKING:
     from triplewire.broker.engine.scheduler import Scheduler
     from triplewire.gates.sparql.update import Writes
 
-    from .input import Input, Source
-    from .output import Output, Sink
-    from .state import EventQueue, TakenMessages
+    from .input import Input
+    from .message import Source
+    from .output import Output
+    from .sink import Sink
+    from .taken_messages import TakenMessages
 
 log = logging.getLogger("triplewire.gates.connectors")
 
@@ -64,20 +66,12 @@ class Connectors:
             await asyncio.gather(*(each.close() for each in self._all()))
 
     def health(self) -> dict[str, Any]:
-        """What happens, in all and by name."""
+        """Return the totals, and the state of each output and input by name."""
         outputs = {name: each.health() for name, each in self._outputs.items()}
         inputs = {name: each.health() for name, each in self._inputs.items()}
         return {
-            "outputs": {
-                "sent": sum(each["sent"] for each in outputs.values()),
-                "waiting": sum(each["waiting"] for each in outputs.values()),
-                "of": outputs,
-            },
-            "inputs": {
-                "taken": sum(each["taken"] for each in inputs.values()),
-                "refused": sum(each["refused"] for each in inputs.values()),
-                "of": inputs,
-            },
+            "outputs": _with_totals(outputs, "sent", "waiting", "set_aside"),
+            "inputs": _with_totals(inputs, "taken", "refused", "unchanged", "skipped", "lost"),
         }
 
     def problems(self) -> dict[str, str]:
@@ -93,23 +87,33 @@ class Connectors:
         return [*self._outputs.values(), *self._inputs.values()]
 
     def _output(self, name: str, config: OutputConfig) -> Output:
+        from .event_queue import EventQueue  # noqa: PLC0415 - few brokers have outputs
         from .output import Output  # noqa: PLC0415 - few brokers have outputs
-        from .state import EventQueue  # noqa: PLC0415 - few brokers have outputs
 
-        path = f"outputs.{name}"
+        path, source = f"outputs.{name}", f"/outputs/{name}"
         query = query_of(path, config)
-        queue = EventQueue(self._file("outputs", name, config), config)
-        sink = _sink(path, f"/outputs/{name}", config, queue)
+        file = self._file("outputs", name, config)
+        sink: Sink
+        if config.url.startswith("http"):
+            from .webhook import Webhook  # noqa: PLC0415 - it brings an HTTP client along
+
+            sink = webhook = Webhook(path, source, config)
+            _check_template_variables(path, webhook.variables, query.sparql)
+            queue = EventQueue(file, config, webhook.variables)
+        else:
+            queue = EventQueue(file, config)
+            sink = _topic_sink(path, source, config, f"triplewire-{queue.spuid.rpartition('/')[2]}")
         return Output(name, query, (queue, sink), self._scheduler, self._config.limits)
 
     def _input(self, name: str, config: InputConfig) -> Input:
-        from .input import Input, Template  # noqa: PLC0415 - few brokers have inputs
-        from .state import TakenMessages  # noqa: PLC0415 - few brokers have inputs
+        from .input import Input  # noqa: PLC0415 - few brokers have inputs
+        from .taken_messages import TakenMessages  # noqa: PLC0415 - few brokers have inputs
+        from .template import Template  # noqa: PLC0415 - few brokers have inputs
 
         path = f"inputs.{name}"
         template = Template(path, config)
-        taken = TakenMessages(self._file("inputs", name, config))
-        return Input(name, _source(path, config, taken), taken, template, self._writes)
+        taken = TakenMessages(self._file("inputs", name, config), config.in_flight)
+        return Input(name, (_source(path, config, taken), taken), template, self._writes, config.batch)
 
     def _file(self, section: str, name: str, config: OutputConfig | InputConfig) -> Path | None:
         """Where is kept how far it is; None where nothing outlives the process."""
@@ -121,11 +125,23 @@ class Connectors:
         return place / f"{name}.db"
 
 
-def _sink(path: str, source: str, config: OutputConfig, queue: EventQueue) -> Sink:
-    if config.url.startswith("http"):
-        from .webhook import Webhook  # noqa: PLC0415 - it brings an HTTP client along
+def _with_totals(connectors: dict[str, dict[str, Any]], *counters: str) -> dict[str, Any]:
+    totals = {counter: sum(each[counter] for each in connectors.values()) for counter in counters}
+    return {**totals, "of": connectors}
 
-        return Webhook(path, source, config)
+
+def _check_template_variables(path: str, variables: set[str], sparql: str) -> None:
+    from triplewire.jsap.forced_bindings import check_names  # noqa: PLC0415 - few brokers have outputs
+
+    try:
+        check_names(sparql, dict.fromkeys(sorted(variables)))
+    except ProfileError as error:
+        raise ConfigError(
+            f"{path}: a body uses ${error.path}, but in the query {error.description}"
+        ) from error
+
+
+def _topic_sink(path: str, source: str, config: OutputConfig, transactional_id: str) -> Sink:
     address = TopicAddress.of(config.url)
     with _extra(path, address):
         if address.is_mqtt:
@@ -134,7 +150,7 @@ def _sink(path: str, source: str, config: OutputConfig, queue: EventQueue) -> Si
             return MqttSink(path, source, config, address)
         from .kafka import KafkaSink  # noqa: PLC0415 - an optional extra
 
-        return KafkaSink(path, source, config, address, f"triplewire-{queue.spuid.rpartition('/')[2]}")
+        return KafkaSink(path, source, config, address, transactional_id)
 
 
 def _source(path: str, config: InputConfig, taken: TakenMessages) -> Source:
@@ -143,7 +159,7 @@ def _source(path: str, config: InputConfig, taken: TakenMessages) -> Source:
         if address.is_mqtt:
             from .mqtt import MqttSource  # noqa: PLC0415 - an optional extra
 
-            return MqttSource(path, config, address, taken.name, is_kept=taken.is_kept)
+            return MqttSource(path, config, address, taken)
         from .kafka import KafkaSource  # noqa: PLC0415 - an optional extra
 
         return KafkaSource(path, config, address, taken.name)

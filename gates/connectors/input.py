@@ -1,250 +1,235 @@
-"""An input: each message of a topic becomes an update, one after the other, and is acknowledged when that is made.
+"""An input: each message of a topic becomes an update, and is acknowledged after that update was applied.
 
-An update that the broker has no time for, or can't write, is made again until it is.  One that is wrong never will be: it is
-counted, the log says why, and the next message comes.
+An update is retried for as long as the broker is overloaded or cannot write. A message that can never become an update is
+refused: the input counts it, logs the reason, and continues with the next message.
+
+The messages that are waiting are prepared together, and one transaction persists their idempotency keys.
+Their updates are submitted strictly one after the other, because the store takes a key's number as
+proof that all lower numbers were applied. With the setting `batch`, several messages form one update under the key of the
+last one.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
-from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Protocol
+from dataclasses import asdict, dataclass, replace
+from typing import Any
 
 from triplewire.broker.errors import (
-    BrokerError,
-    ConfigError,
-    MalformedRequest,
-    ProfileError,
+    EndpointError,
+    Forbidden,
+    Overloaded,
     RequestError,
     StoreError,
+    Unauthorized,
 )
+from triplewire.broker.model import Update, Updated
 from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.settings import ClientSettings
-from triplewire.jsap.forced_bindings import near
-from triplewire.jsap.profile import Profile
+from triplewire.gates.sparql.update import Writes
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from datetime import datetime
+from .combine import combine
+from .message import Away, Message, Source
+from .taken_messages import Key, TakenMessages
+from .template import Conversion, Template
 
-    from triplewire.broker.config.connectors import InputConfig
-    from triplewire.broker.model import Update
-    from triplewire.gates.sparql.update import Writes
-
-    from .state import TakenMessages
-
-
-_SPECIAL = ("$body", "$key", "$time", "$topic")
 log = logging.getLogger("triplewire.gates.connectors")
+
+# Errors that are not caused by the message. The last two come from a leader that does not accept this broker.
+_TEMPORARY_ERRORS = (Overloaded, StoreError, EndpointError, Unauthorized, Forbidden)
+_MAX_ATTEMPTS_AFTER_INTERNAL_ERROR = 3
+
+
+@dataclass(slots=True)
+class _Statistics:
+    taken: int = 0  # messages that were processed, including the refused ones
+    refused: int = 0
+    last_refusal: str = ""
+    unchanged: int = 0
+    last_unchanged: str = ""  # a topic
+    skipped: int = 0  # elements that lack a value, and unwanted retained messages
 
 
 @dataclass(frozen=True, slots=True)
-class Message:
-    """One message; `mark` tells it from all others, where it may come again after a restart, else it is empty.
-
-    `is_new`: it can't have come to an earlier run.  `origin` is its source's own.
-    """
-
-    topic: str
-    body: bytes
-    time: datetime
-    key: str | None = None
-    mark: str = ""
-    is_new: bool = False
-    origin: Any = None
-
-
-class Away(Exception):
-    """Where messages come from can't be reached, or gives none."""
-
-
-class Source(Protocol):
-    """Where an input's messages come from; connects when it is asked for some, and again after each failure."""
-
-    async def take(self) -> list[Message]:
-        """Wait for messages, and return those that are there, in their order; none now and then.
-
-        Raises:
-            Away: none can come.
-        """
-
-    async def done(self, messages: Sequence[Message]) -> None:
-        """All of them have been dealt with: they need not come again.
-
-        Raises:
-            Away: they may.
-        """
-
-    @property
-    def trouble(self) -> str:
-        """Why none come now; empty where they do."""
-
-    async def close(self) -> None:
-        """Let go of the connection."""
-
-
-class Template:
-    """Makes of a message the update that `config` names: its values become the update's forced bindings.
-
-    Each variable has a place in the message: a member of the JSON object that the message is, `device.name` being one in
-    another, or one of these, which need no JSON: `$body`, `$key`, `$time`, `$topic` and `$topic.2`, its second level.  Where
-    the settings say nothing, it is the member with the variable's name.
-    """
-
-    def __init__(self, path: str, config: InputConfig) -> None:
-        """`path` is that of the settings.
-
-        Raises:
-            ConfigError: there is no such update, or a binding is for none of its variables or from no place.
-        """
-        try:
-            self._profile = Profile.load(config.jsap)
-        except ProfileError as error:
-            raise ConfigError(f"{path}.jsap = {config.jsap!r}: {error}") from error
-        updates = self._profile.updates
-        if config.id not in updates:
-            raise ConfigError(
-                f"{path}.id: there is no {config.id!r} among the updates{near(config.id, updates)}"
-            )
-        variables = updates[config.id].forced_bindings
-        for name, place in config.bindings.items():
-            if name not in variables:
-                raise ConfigError(
-                    f"{path}.bindings: {config.id} has no forced binding {name!r}{near(name, variables)}"
-                )
-            if place.startswith("$") and place not in _SPECIAL and not _level(place):
-                raise ConfigError(
-                    f"{path}.bindings.{name} = {place!r}: there are {', '.join(_SPECIAL)} and $topic.1"
-                )
-        self._id = config.id
-        self._places = {name: config.bindings.get(name, name) for name in variables}
-        self._reads_json = any(not place.startswith("$") for place in self._places.values())
-
-    def update(self, message: Message) -> Update:
-        """The update that a message means.
-
-        Raises:
-            MalformedRequest: a value is missing, or none for its variable.
-        """
-        document, wrong = _object(message.body) if self._reads_json else ({}, "")
-        try:
-            values = {name: _value(place, document, message) for name, place in self._places.items()}
-            return self._profile.update(self._id, values)
-        except (ProfileError, UnicodeDecodeError) as error:
-            raise MalformedRequest(f"{error}{wrong}") from error
-
-
-def _level(place: str) -> int:
-    """The level of the topic that a place means, from 1 on; 0 where it means none."""
-    number = place.removeprefix("$topic.")
-    return int(number) if place != number and number.isdecimal() and len(number) < 4 else 0
-
-
-def _object(body: bytes) -> tuple[dict[str, Any], str]:
-    """The members of a JSON object; without one, what is to be said where a value is missed."""
-    try:
-        found = json.loads(body, parse_float=Decimal)
-    except (ValueError, RecursionError) as error:
-        return {}, f" (the message is not JSON: {error})"
-    return (found, "") if isinstance(found, dict) else ({}, " (the message is JSON, but not an object)")
-
-
-def _value(place: str, document: dict[str, Any], message: Message) -> object:
-    """None where there is none: then the variable's default holds."""
-    if place == "$body":
-        return message.body.decode()
-    if place == "$key":
-        return message.key
-    if place == "$time":
-        return message.time
-    if place == "$topic":
-        return message.topic
-    if level := _level(place):
-        levels = message.topic.split("/")
-        return levels[level - 1] if level <= len(levels) else None
-    found: Any = document
-    for name in place.split("."):
-        found = found.get(name) if isinstance(found, dict) else None
-    return found
+class _Pending:
+    index: int  # among the messages that were taken together
+    message: Message
+    key: Key
+    updates: Sequence[Update]
 
 
 class Input:
-    """Makes updates by `template` of what `source` gives, and has `writes` carry them out."""
+    """A running input, which converts messages with `template` and submits the updates to `writes`."""
 
     def __init__(
-        self, name: str, source: Source, taken: TakenMessages, template: Template, writes: Writes
+        self,
+        name: str,
+        origin: tuple[Source, TakenMessages],
+        template: Template,
+        writes: Writes,
+        batch_size: int = 1,
     ) -> None:
         self.name = f"the input {name}"
-        self.taken = 0  # messages
-        self.refused = 0
-        self._refusal = ""  # the last
+        self._statistics = _Statistics()
         self._trouble = ""
-        self._source = source
-        self._known = taken
+        self._source, self._taken = origin
         self._template = template
         self._writes = writes
+        self._batch_size = batch_size
         self._backoff = Backoff(ClientSettings())
         self._thread = ThreadPoolExecutor(1, f"input {name}")
 
     def health(self) -> dict[str, Any]:
-        """What happens, and what is wrong."""
+        """Return the counters and the current problem, for `/health`."""
         trouble = self._trouble or self._source.trouble
-        return {
-            "taken": self.taken,
-            "refused": self.refused,
-            "last_refusal": self._refusal,
-            "trouble": trouble,
-        }
+        return {**asdict(self._statistics), "lost": self._source.lost, "trouble": trouble}
 
     async def run(self) -> None:
-        """Until cancelled."""
-        loop = asyncio.get_running_loop()
+        """Process messages until cancelled."""
         while True:
             try:
-                messages = await self._source.take()
-                if messages:
-                    keys = await loop.run_in_executor(self._thread, self._known.keys, messages)
-                    for message, key in zip(messages, keys, strict=True):
-                        await self._carry_out(message, key)
-                    await self._source.done(messages)
+                if messages := await self._source.take():
+                    await self._process(messages)
             except (Away, StoreError) as error:
-                await self._fails(error)
+                await self._wait_after(error)
             else:
                 self._trouble = ""
                 self._backoff.reset()
 
     async def close(self) -> None:
-        """Let go of the source and of the file."""
+        """Close the source and the state file."""
         await self._source.close()
-        await asyncio.get_running_loop().run_in_executor(self._thread, self._known.close)
+        await asyncio.get_running_loop().run_in_executor(self._thread, self._taken.close)
         self._thread.shutdown(wait=False)
 
-    async def _carry_out(self, message: Message, key: str) -> None:
+    async def _process(self, messages: Sequence[Message]) -> None:
+        acknowledged = 0
+        for batch in _batches(await self._prepare(messages), self._batch_size):
+            await self._apply(batch)
+            if self._source.is_done_cheap:
+                end = batch[-1].index + 1
+                await self._source.done(messages[acknowledged:end])
+                acknowledged = end
+        await self._source.done(messages[acknowledged:])
+
+    async def _prepare(self, messages: Sequence[Message]) -> list[_Pending]:
+        """Convert messages to updates with idempotency keys, and account for the messages that yield none."""
+        loop = asyncio.get_running_loop()
         while True:
             try:
-                await self._writes.submit(replace(self._template.update(message), key=key))
-            except RequestError as error:
-                self._refuse(message, error)
-            except BrokerError as error:
-                await self._fails(error)
+                converted = await loop.run_in_executor(self._thread, self._convert_all, messages)
+                break
+            except StoreError as error:  # the source has moved on, so these messages must not be given up
+                await self._wait_after(error)
+        pending = []
+        for index, (conversion, key) in enumerate(converted):
+            message = messages[index]
+            if isinstance(conversion, Exception):
+                self._refuse(message, conversion)
                 continue
-            self.taken += 1
+            self._statistics.skipped += conversion.skipped
+            if conversion.updates:
+                pending.append(_Pending(index, message, key, conversion.updates))
+                continue
+            self._statistics.taken += 1
+            if not conversion.skipped:
+                self._count_unchanged(message)
+        return pending
+
+    def _convert_all(self, messages: Sequence[Message]) -> list[tuple[Conversion | Exception, Key]]:
+        """Persist a key for each message and convert it. Runs on the input's thread."""
+        converted: list[tuple[Conversion | Exception, Key]] = []
+        for message, key in zip(messages, self._taken.keys(messages), strict=True):
+            try:
+                converted.append((self._template.convert(message), key))
+            except Exception as error:  # noqa: BLE001 - no message may take its neighbors with it
+                converted.append((error, key))
+        return converted
+
+    async def _apply(self, batch: Sequence[_Pending]) -> None:
+        try:
+            updated = await self._submit(batch)
+        except Exception as error:  # noqa: BLE001 - no message may stop the input
+            if len(batch) == 1:
+                self._refuse(batch[0].message, error)
+            else:  # nothing was applied, and the culprit is unknown
+                for item in batch:
+                    await self._apply([item])
             return
+        self._statistics.taken += len(batch)
+        # A remote store does not report the change.
+        if updated is not None and updated.delta is not None and not updated.delta:
+            for item in batch:
+                if not item.key.is_reused:
+                    self._count_unchanged(item.message)
 
-    def _refuse(self, message: Message, error: RequestError) -> None:
-        self.refused += 1
-        refusal = f"{message.topic}: {error.description:.300}"
-        if refusal != self._refusal:  # a device says the same wrong thing again and again
-            log.warning("! %s: no update is made of %.100r of %s", self.name, message.body, refusal)
-        self._refusal = refusal
+    async def _submit(self, batch: Sequence[_Pending]) -> Updated | None:
+        """Submit messages as one update, and retry until it is applied or fails for good."""
+        key = next((item.key.text for item in reversed(batch) if item.key.text), "")
+        update = replace(combine([update for item in batch for update in item.updates]), key=key)
+        await asyncio.sleep(0)  # an update in memory completes without yielding to other clients
+        internal_errors = 0
+        while True:
+            try:
+                updated = await self._writes.submit(update)
+            except _TEMPORARY_ERRORS as error:
+                await self._wait_after(error)
+            except Exception as error:
+                internal_errors += 1
+                if isinstance(error, RequestError) or internal_errors == _MAX_ATTEMPTS_AFTER_INTERNAL_ERROR:
+                    raise
+                await self._wait_after(error)
+            else:
+                self._trouble = ""
+                return updated
 
-    async def _fails(self, error: Exception) -> None:
-        """Wait before it is tried again."""
+    def _refuse(self, message: Message, error: Exception) -> None:
+        statistics = self._statistics
+        statistics.taken += 1
+        statistics.refused += 1
+        reason = error.description if isinstance(error, RequestError) else repr(error)
+        refusal = f"{message.topic:.200}: {reason:.300}"
+        if refusal != statistics.last_refusal:  # a device repeats its mistake with every message
+            log.warning("! %s refused the message %r of %s", self.name, message.body[:100], refusal)
+        statistics.last_refusal = refusal
+
+    def _count_unchanged(self, message: Message) -> None:
+        statistics = self._statistics
+        statistics.unchanged += 1
+        statistics.last_unchanged = message.topic[:200]
+        # A repeated reading is normal, so only the 1st, 10th, 100th, ... is logged.
+        if str(statistics.unchanged).rstrip("0") == "1":
+            log.warning(
+                "! %s: the message %r of %.200s changed nothing (%d so far)",
+                self.name,
+                message.body[:100],
+                message.topic,
+                statistics.unchanged,
+            )
+
+    async def _wait_after(self, error: Exception) -> None:
+        """Report a failure, and wait before the next attempt."""
         if str(error) != self._trouble:
             log.warning("! %s: %.300s", self.name, error)
         self._trouble = str(error)
         await asyncio.sleep(self._backoff.next_s())
+
+
+def _batches(pending: Iterable[_Pending], size: int) -> Iterator[list[_Pending]]:
+    """Group messages into batches of up to `size` updates.
+
+    A redelivered message stays alone, since it may have been applied while its neighbors were not.
+    """
+    batch: list[_Pending] = []
+    count = 0
+    for item in pending:
+        if batch and (count + len(item.updates) > size or item.key.is_reused or batch[0].key.is_reused):
+            yield batch
+            batch, count = [], 0
+        batch.append(item)
+        count += len(item.updates)
+    if batch:
+        yield batch

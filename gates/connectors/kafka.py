@@ -3,27 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient
-from aiokafka.errors import KafkaError
+from aiokafka.errors import KafkaError, MessageSizeTooLargeError, RecordListTooLargeError
 from aiokafka.structs import OffsetAndMetadata
 
+from triplewire.broker.config.connectors import ConnectorConfig, InputConfig, OutputConfig
+from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.clients.kafka.connection import connection_of, consumer_ended, producer_ended
 
-from .input import Away, Message
-from .output import MEDIA_TYPE, Undelivered
+from .events import MEDIA_TYPE, Event
+from .message import Away, Message
+from .sink import TooLarge, Undelivered
+from .tls import create_tls_context
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from triplewire.broker.config.connectors import InputConfig, OutputConfig
-    from triplewire.broker.config.topic_address import TopicAddress
-
-    from .output import Event
-
+_SIZE_ERRORS = (MessageSizeTooLargeError, RecordListTooLargeError)
 _LEAST_REQUEST = 1024 * 1024
 _MOST = 500  # messages at once
 _LOOK_MS = 1000
@@ -52,7 +51,7 @@ class KafkaSink:
         self._name = name
         self._timeout_s = config.timeout_s
         self._most = max(_LEAST_REQUEST, 2 * config.message_bytes)
-        self._connection = connection_of(path, config, address, config.timeout_s)
+        self._connection = _connection_options(path, config, address)
         self._place = TopicPartition(address.topic, 0)
         self._producer: AIOKafkaProducer | None = None
         self._last = ""  # that was there when we connected
@@ -63,9 +62,16 @@ class KafkaSink:
             async with asyncio.timeout(self._timeout_s):
                 if self._producer is None:
                     await self._connect()
-                new = self._new(events)
-                if new:
-                    await self._transact(self._producer, new)
+                events = self._new(events)
+                if events:
+                    await self._transact(self._producer, events)
+        except _SIZE_ERRORS as error:
+            await self.close()
+            if len(events) == 1:
+                raise TooLarge(f"{self._address.shown}: {error}", events[0]) from error
+            # The transaction failed as a whole. Halving it finds the event that is too large.
+            await self.send(events[: len(events) // 2])
+            await self.send(events[len(events) // 2 :])
         except (KafkaError, TimeoutError, OSError) as error:
             await self.close()
             raise Undelivered(f"{self._address.shown}: {str(error) or 'no answer in time'}") from error
@@ -97,8 +103,14 @@ class KafkaSink:
     async def _transact(self, producer: AIOKafkaProducer, events: Sequence[Event]) -> None:
         """One that fails is not aborted, which could take as long again: the next producer's beginning does that."""
         await producer.begin_transaction()
-        sent = [await self._put(producer, event) for event in events]
-        await asyncio.gather(*sent)
+        deliveries = []
+        for event in events:
+            delivery = await self._put(producer, event)
+            # Only the first error is raised, and asyncio would log the others as never retrieved.
+            delivery.add_done_callback(lambda future: future.cancelled() or future.exception())
+            deliveries.append(delivery)
+        for delivery in deliveries:
+            await delivery
         last = OffsetAndMetadata(events[-1].sequence, events[-1].id)
         await producer.send_offsets_to_transaction({self._place: last}, self._name)
         await producer.commit_transaction()
@@ -106,7 +118,8 @@ class KafkaSink:
     async def _put(self, producer: AIOKafkaProducer, event: Event) -> asyncio.Future[Any]:
         said = {f"ce_{name}": value for name, value in event.attributes(self._source).items()}
         headers = [(name, value.encode()) for name, value in {"content-type": MEDIA_TYPE, **said}.items()]
-        key = None if event.key is None else event.key.encode()
+        # Kafka keeps the order only within a partition, and spreads records without a key over all partitions.
+        key = (self._source if event.key is None else event.key).encode()
         return await producer.send(self._address.topic, event.body, key=key, headers=headers)  # type: ignore[no-any-return]  # aiokafka has no types
 
 
@@ -115,6 +128,8 @@ class KafkaSource:
 
     Others can read the same messages; `group` is our name there.
     """
+
+    is_done_cheap = False
 
     def __init__(self, path: str, config: InputConfig, address: TopicAddress, group: str) -> None:
         """`path` is that of the settings.
@@ -125,9 +140,10 @@ class KafkaSource:
         self._address = address
         self._group = group
         self._timeout_s = config.timeout_s
-        self._connection = connection_of(path, config, address, config.timeout_s)
+        self._connection = _connection_options(path, config, address)
         self._consumer: AIOKafkaConsumer | None = None
         self.trouble = ""
+        self.lost = 0
 
     async def take(self) -> list[Message]:
         """See `Source`."""
@@ -136,7 +152,8 @@ class KafkaSource:
                 await self._connect()
             assert self._consumer is not None
             found = await self._consumer.getmany(timeout_ms=_LOOK_MS, max_records=_MOST)
-        except (KafkaError, TimeoutError, OSError) as error:
+        except Exception as error:
+            # Whatever failed, the consumer may have moved past records. A new one starts at the committed offset.
             raise await self._away(error) from error
         self.trouble = ""
         return [_message(record) for records in found.values() for record in records]
@@ -176,12 +193,21 @@ class KafkaSource:
         return Away(self.trouble)
 
 
+def _connection_options(path: str, config: ConnectorConfig, address: TopicAddress) -> dict[str, Any]:
+    options = connection_of(path, config, address, config.timeout_s)
+    return options | {"ssl_context": create_tls_context(path, config)} if address.is_tls else options
+
+
 def _message(record: Any) -> Message:
-    """A topic that was made anew counts from 0 again: so its time belongs to what tells a message from all others."""
+    """Convert a record. Its mark includes the timestamp, because the offsets of a recreated topic start at 0 again."""
+    time = None
+    if record.timestamp is not None and record.timestamp >= 0:
+        with contextlib.suppress(ValueError, OverflowError, OSError):
+            time = datetime.fromtimestamp(record.timestamp / 1000, UTC)
     return Message(
         record.topic,
         record.value or b"",
-        datetime.fromtimestamp(record.timestamp / 1000, UTC),
+        time,
         key=None if record.key is None else record.key.decode("utf-8", "replace"),
         mark=f"{record.topic} {record.partition} {record.offset} {record.timestamp}",
         origin=(record.partition, record.offset),

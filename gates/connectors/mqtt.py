@@ -1,188 +1,225 @@
-"""Sends events to a topic of MQTT 5, and takes messages from one."""
+"""Sends events to an MQTT topic, and receives messages from one."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import hashlib
-from typing import TYPE_CHECKING, Any
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from urllib.parse import quote
 
 import aiomqtt
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
+from paho.mqtt.reasoncodes import ReasonCode
 
-from triplewire.clients.auth.server_login import password_of, tls_of
-from triplewire.clients.mqtt.link import MqttLink
+from triplewire.broker.config.connectors import ConnectorConfig, InputConfig, OutputConfig
+from triplewire.broker.config.topic_address import TopicAddress
+from triplewire.clients.auth.server_login import password_of
+from triplewire.clients.mqtt.client import Dialer, MqttClient
+from triplewire.clients.mqtt.link import MqttLink, MqttMessage
 from triplewire.clients.mqtt.settings import MqttSettings, Tls
 from triplewire.clients.protocol.closing import finished
 from triplewire.clients.settings import ClientSettings
 
-from .input import Away, Message
-from .output import MEDIA_TYPE, Undelivered
+from .events import MEDIA_TYPE, Event
+from .message import Away, Message
+from .sink import Rejected, TooLarge, Undelivered
+from .taken_messages import TakenMessages
+from .tls import create_tls_context
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from triplewire.broker.config.connectors import InputConfig, OutputConfig
-    from triplewire.broker.config.topic_address import TopicAddress
-    from triplewire.clients.mqtt.link import MqttMessage
-
-    from .output import Event
-
-# What a level of a topic can't have in it (4.7.1), and what would make it two levels.
-_ESCAPED = str.maketrans({character: f"%{ord(character):02X}" for character in "/+#%\0"})
-_MOST = 100  # messages at once
-_LOOK_S = 1.0
-_KEPT_S, _NOT_KEPT_S = 7 * 24 * 3600, 60  # how long the broker keeps messages for us while we are away
+# A server may disconnect a client that sends control characters or non-characters (MQTT 5, 1.5.4).
+_FORBIDDEN = "\x00-\x1f\x7f-\x9f\ufdd0-\ufdef\ufeff" + "".join(
+    chr(plane << 16 | code) for plane in range(17) for code in (0xFFFE, 0xFFFF)
+)
+_UNSAFE_IN_STRING = re.compile(f"[{_FORBIDDEN}]")
+_UNSAFE_IN_LEVEL = re.compile(f"[{_FORBIDDEN}/+#%]")  # 4.7.1
+_MAX_STRING_BYTES = 65_535
+_PUBLISH_HEADER_BYTES = 9  # the fixed header, the length of the topic and the packet identifier
+# Reason codes (2.4) that object to one message: topic name invalid, packet too large, payload format invalid.
+_REJECTIONS = {0x90, 0x95, 0x99}
+# Unspecified error, which is also paho's code for a closed socket; malformed packet; protocol error; implementation specific.
+_VAGUE_ERRORS = {0x80, 0x81, 0x82, 0x83}
+_SMALL_PAYLOAD_BYTES = 4096  # a smaller message is not rejected for its size
+_MAX_MESSAGES_PER_TAKE = 256
+_POLL_S = 1.0
+_PERSISTENT_SESSION_S, _TRANSIENT_SESSION_S = 7 * 24 * 3600, 60
 
 
 class MqttSink:
-    """Events to a topic of MQTT 5 with QoS 1: acknowledged each, in order, with their attributes as user properties.
+    """A sink that publishes events in order with QoS 1. With MQTT 5, their attributes are user properties.
 
-    aiomqtt does not tell what an acknowledgement says, and a broker that refuses a message says so there (MQTT 5, 3.4.2.1); and it
-    waits for acknowledgements when the connection is lost.  So we look at what passes paho's client, which it is made of, and at
-    its future for the end of the connection.
+    Many servers object to a message by closing the connection. After a lost connection, the sink therefore sends the
+    affected events one at a time, which shows whether one of them is the cause.
     """
 
     at_once = 100
 
     def __init__(self, path: str, source: str, config: OutputConfig, address: TopicAddress) -> None:
-        """`path` is that of the settings.
+        """Prepare the sink of the settings at `path`.
 
         Raises:
-            ConfigError: a file that they name can't be used.
+            ConfigError: If a file that the settings name cannot be used.
         """
         self._source = source
         self._address = address
-        self._timeout_s = config.timeout_s
-        self._password = password_of(path, config)
-        self._tls = tls_of(path, config) if address.is_tls else None
-        self._client: aiomqtt.Client | None = None
-        self._refusal = ""
+        self._config = config
+        settings = replace(_connection_settings(path, config, address), client="", session_s=0)
+        self._dialer = Dialer(settings, config.timeout_s)
+        self._client: MqttClient | None = None
+        self._last_suspect = -1  # events up to this sequence number are sent one at a time
 
     async def send(self, events: Sequence[Event]) -> None:
         """See `Sink`."""
-        try:
-            client = self._client if self._client is not None else await self._connected()
-            await self._publish_all(client, events)
-        except aiomqtt.MqttError as error:
+        if self._client is not None and self._client.closed.done():
             await self.close()
-            raise Undelivered(f"{self._address.shown}: {error}") from error
+        if self._client is None:
+            try:
+                self._client = await self._dialer.connect()
+            except (aiomqtt.MqttError, OSError) as error:
+                raise Undelivered(f"{self._address.shown}: {error}") from error
+        suspects = [event for event in events if event.sequence <= self._last_suspect]
+        for event in suspects:
+            await self._publish(self._client, [event])
+        await self._publish(self._client, events[len(suspects) :])
 
     async def close(self) -> None:
         """See `Sink`."""
         client, self._client = self._client, None
-        if client is None:
-            return
-        lost = client._disconnected  # noqa: SLF001 - see the class's docstring
-        if lost.done():
-            lost.exception()  # or asyncio would tell that nobody asked for it
-        elif client._client.socket() is not None:  # noqa: SLF001 - see the class's docstring
-            with contextlib.suppress(aiomqtt.MqttError):
-                await client.__aexit__(None, None, None)
+        if client is not None:
+            await client.close()
 
-    async def _publish_all(self, client: aiomqtt.Client, events: Sequence[Event]) -> None:
-        self._refusal = ""
-        publishing = asyncio.gather(*(self._publish(client, event) for event in events))
-        lost = client._disconnected  # noqa: SLF001 - see the class's docstring
-        try:
-            both: set[asyncio.Future[Any]] = {publishing, lost}
-            await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
-            if not publishing.done():
-                raise aiomqtt.MqttError(f"the connection was lost: {lost.exception()}")
-            await publishing
-        finally:
-            publishing.cancel()
-        if self._refusal:
-            raise aiomqtt.MqttError(self._refusal)
+    async def _publish(self, client: MqttClient, events: Sequence[Event]) -> None:
+        acknowledgements, rejection = [], None
+        for event in events:
+            try:
+                topic, properties = self._encode(client, event)
+            except Rejected as error:
+                rejection = error
+                break
+            acknowledgements.append(client.send(topic, event.body, properties, retain=self._config.retain))
+        for event, acknowledgement in zip(events, acknowledgements, strict=False):
+            if not acknowledgement.done():
+                either: set[asyncio.Future[ReasonCode] | asyncio.Future[None]] = {
+                    acknowledgement,
+                    client.closed,
+                }
+                await asyncio.wait(
+                    either, timeout=self._config.timeout_s, return_when=asyncio.FIRST_COMPLETED
+                )
+            if not acknowledgement.done() or acknowledgement.result().is_failure:
+                failure = self._diagnose(client, event, acknowledgement, is_alone=len(acknowledgements) == 1)
+                self._last_suspect = max(self._last_suspect, events[-1].sequence)
+                await self.close()
+                raise failure
+        if rejection is not None:
+            raise rejection
 
-    async def _publish(self, client: aiomqtt.Client, event: Event) -> None:
-        properties = Properties(PacketTypes.PUBLISH)  # type: ignore[no-untyped-call]  # paho has no types here
-        properties.ContentType = MEDIA_TYPE
-        properties.UserProperty = [*event.attributes(self._source).items()]
-        topic = self._address.topic.replace("{key}", (event.key or "").translate(_ESCAPED))
-        await client.publish(topic, event.body, 1, properties=properties, timeout=self._timeout_s)
+    def _encode(self, client: MqttClient, event: Event) -> tuple[str, Properties | None]:
+        """Build the topic and the properties of an event.
 
-    async def _connected(self) -> aiomqtt.Client:
-        ((host, port),) = self._address.hosts
-        client = aiomqtt.Client(
-            host,
-            port,
-            username=self._address.user or None,
-            password=self._password,
-            timeout=self._timeout_s,
-            protocol=aiomqtt.ProtocolVersion.V5,
-            tls_context=self._tls,
-        )
-        client.pending_calls_threshold = self.at_once  # it would warn of more
-        paho = client._client  # noqa: SLF001 - see the class's docstring
-        passed_on = paho.on_publish
+        Raises:
+            Rejected: If MQTT or the server's maximum packet size does not allow the message.
+        """
+        topic = self._address.topic.replace("{key}", _escape(event.key or "", _UNSAFE_IN_LEVEL))
+        if topic.startswith("$") and not self._address.topic.startswith(
+            "$"
+        ):  # reserved for the server (4.7.2)
+            topic = f"%24{topic[1:]}"
+        attributes = {
+            name: _escape(value, _UNSAFE_IN_STRING) for name, value in event.attributes(self._source).items()
+        }
+        if not topic or any(len(text.encode()) > _MAX_STRING_BYTES for text in (topic, *attributes.values())):
+            raise Rejected(f"{self._address.shown}: the key is empty or too long for MQTT", event=event)
+        properties = None
+        overhead = _PUBLISH_HEADER_BYTES + len(topic.encode())
+        if client.is_v5:
+            properties = Properties(PacketTypes.PUBLISH)  # type: ignore[no-untyped-call]  # paho has no types here
+            properties.ContentType = MEDIA_TYPE
+            properties.UserProperty = [*attributes.items()]
+            overhead += len(properties.pack())  # type: ignore[no-untyped-call]
+        if overhead + len(event.body) > client.max_packet_bytes:
+            raise TooLarge(f"{self._address.shown} takes at most {client.max_packet_bytes} bytes", event)
+        return topic, properties
 
-        def on_publish(*answer: Any) -> None:
-            reason = answer[3]
-            if reason.is_failure:
-                self._refusal = str(reason)
-            assert passed_on is not None
-            passed_on(*answer)
-
-        paho.on_publish = on_publish
-        self._client = client
-        # Cancelled while it connects, aiomqtt would leave a socket behind
-        await finished(client.__aenter__())
-        return client
+    def _diagnose(
+        self, client: MqttClient, event: Event, acknowledgement: asyncio.Future[ReasonCode], *, is_alone: bool
+    ) -> Undelivered:
+        """Build the error for an event that the server refused or did not acknowledge."""
+        if acknowledgement.done():
+            code = acknowledgement.result()
+            reason, is_rejected = str(code), code.value in _REJECTIONS | _VAGUE_ERRORS
+        elif client.closed.done():
+            cause = client.disconnect_reason
+            reason = "the connection was closed after a message" + (f": {cause}" if cause else "")
+            is_rejected = is_alone and (cause is None or cause.value in _REJECTIONS | _VAGUE_ERRORS)
+        else:
+            reason, is_rejected = "no acknowledgement in time", False
+        reason = f"{self._address.shown}: {reason}"
+        if is_rejected:
+            return Rejected(reason, event=event, may_be_too_large=len(event.body) > _SMALL_PAYLOAD_BYTES)
+        return Undelivered(reason, event=event)
 
 
 class MqttSource:
-    """Messages of a topic of MQTT 5: with QoS 1 each until it is acknowledged, in a session that the broker keeps for us.
+    """A source that subscribes to a topic filter with QoS 1, in a session that the server keeps under the input's name."""
 
-    The topic may have wildcards; `session` is our name there.
-    """
+    is_done_cheap = True
 
-    def __init__(
-        self, path: str, config: InputConfig, address: TopicAddress, session: str, *, is_kept: bool
-    ) -> None:
-        """`path` is that of the settings; `is_kept`: the next run has the same name.
+    def __init__(self, path: str, config: InputConfig, address: TopicAddress, state: TakenMessages) -> None:
+        """Prepare the source of the settings at `path`.
 
         Raises:
-            ConfigError: a file that they name can't be used.
+            ConfigError: If a file that the settings name cannot be used.
+            StoreError: If the state cannot be written.
         """
-        password_of(path, config)  # both are read at each connection: what is wrong is to be said now
-        if address.is_tls:
-            tls_of(path, config)
-        ((host, port),) = address.hosts
-        settings = MqttSettings(
-            host=host,
-            port=port,
+        settings = replace(
+            _connection_settings(path, config, address),
             topics=(address.topic,),
-            client=session,
-            username=address.user or None,
-            password_file=config.secret or None,
-            tls=Tls(authority=config.ca or None) if address.is_tls else None,
-            in_flight=_MOST,
-            session_s=_KEPT_S if is_kept else _NOT_KEPT_S,
+            client=state.name,
+            in_flight=config.in_flight,
+            queue=config.in_flight,
+            # Without a state file, the next process has another name and cannot resume the session.
+            session_s=_PERSISTENT_SESSION_S if state.is_kept else _TRANSIENT_SESSION_S,
+            clean_session=not state.is_kept,
         )
-        self._shown = address.shown
-        self._link = MqttLink(settings, ClientSettings(timeout_s=config.timeout_s))
-        self._linked: asyncio.Task[None] | None = None
+        self._address = address
+        self._state = state
+        stale_topics, self._is_confirmed = state.begin_subscription(address.topic)
+        self._link = MqttLink(
+            settings,
+            ClientSettings(timeout_s=config.timeout_s),
+            stale_topics=stale_topics,
+            is_subscribed=self._is_confirmed,
+        )
+        self._link_task: asyncio.Task[None] | None = None
 
     async def take(self) -> list[Message]:
         """See `Source`."""
-        if self._linked is None:
-            self._linked = asyncio.create_task(self._link.run())
-        coming = asyncio.create_task(self._link.inbox.get())
-        try:
-            await asyncio.wait({coming, self._linked}, timeout=_LOOK_S, return_when=asyncio.FIRST_COMPLETED)
-            if self._linked.done():  # it ends by an error only
-                error, self._linked = self._linked.exception(), None
-                raise Away(f"{self._shown}: {error}")
-            if not coming.done():
-                return []
-            found = [coming.result()]
-        finally:
-            coming.cancel()
-        while len(found) < _MOST and not self._link.inbox.empty():
-            found.append(self._link.inbox.get_nowait())
-        return [_message(each) for each in found]
+        if self._link_task is None:
+            self._link_task = asyncio.create_task(self._link.run())
+        if self._link.is_subscribed and not self._is_confirmed:
+            await finished(asyncio.to_thread(self._state.confirm_subscription, self._address.topic))
+            self._is_confirmed = True
+        inbox = self._link.inbox
+        received = []
+        if inbox.empty():
+            first = asyncio.create_task(inbox.get())
+            try:
+                await asyncio.wait(
+                    {first, self._link_task}, timeout=_POLL_S, return_when=asyncio.FIRST_COMPLETED
+                )
+                if first.done():
+                    received.append(first.result())
+            finally:
+                first.cancel()
+        if not received and self._link_task.done():  # the link ends only with an error
+            error, self._link_task = self._link_task.exception(), None
+            raise Away(f"{self._address.shown}: {error}")
+        while len(received) < _MAX_MESSAGES_PER_TAKE and not inbox.empty():
+            received.append(inbox.get_nowait())
+        return [_convert(message) for message in received]
 
     async def done(self, messages: Sequence[Message]) -> None:
         """See `Source`."""
@@ -193,21 +230,58 @@ class MqttSource:
     def trouble(self) -> str:
         """See `Source`."""
         reason = self._link.trouble
-        return f"{self._shown}: {reason}" if reason else ""
+        return f"{self._address.shown}: {reason}" if reason else ""
+
+    @property
+    def lost(self) -> int:
+        """See `Source`."""
+        return self._link.lost
 
     async def close(self) -> None:
         """See `Source`."""
-        if self._linked is not None:
-            self._linked.cancel()
-            await asyncio.gather(self._linked, return_exceptions=True)
+        if self._link_task is not None:
+            self._link_task.cancel()
+            await asyncio.gather(self._link_task, return_exceptions=True)
 
 
-def _message(came: MqttMessage) -> Message:
-    """What comes again after a restart has the same packet identifier, and says that it is repeated (3.3.1.1)."""
+def _connection_settings(path: str, config: ConnectorConfig, address: TopicAddress) -> MqttSettings:
+    # The files are read for each connection. Reading them here reports a mistake at startup.
+    password_of(path, config)
+    tls = None
+    if address.is_tls:
+        create_tls_context(path, config)
+        tls = Tls(
+            authority=config.ca or None,
+            certificate=config.certificate or None,
+            key=config.certificate_key or None,
+        )
+    ((host, port),) = address.hosts
+    return MqttSettings(
+        host=host,
+        port=port,
+        username=address.user or None,
+        password_file=config.secret or None,
+        tls=tls,
+        version=config.mqtt_version,
+    )
+
+
+def _escape(text: str, unsafe: re.Pattern[str]) -> str:
+    return unsafe.sub(lambda match: quote(match[0], safe=""), text)
+
+
+def _convert(received: MqttMessage) -> Message:
+    """Convert a message. A redelivery has the same packet identifier, and the DUP flag (MQTT 5, 3.3.1.1)."""
     mark = ""
-    if came.qos:
-        said = hashlib.blake2b(came.topic.encode() + b"\0" + came.payload, digest_size=16)
-        mark = f"{came.packet} {said.hexdigest()}"
+    if received.qos:
+        digest = hashlib.blake2b(received.topic.encode() + b"\0" + received.payload, digest_size=16)
+        mark = f"{received.packet} {digest.hexdigest()}"
     return Message(
-        came.topic, came.payload, came.arrived, mark=mark, is_new=not came.is_repeated, origin=came
+        received.topic,
+        received.payload,
+        received.arrived,
+        mark=mark,
+        is_new=not received.is_repeated,
+        origin=received,
+        is_retained=received.is_retained,
     )

@@ -3,184 +3,36 @@
 The two sides do not wait for each other.  A receiver that is away costs nothing but room in the file, and when too much
 waits there, not even that: the subscription ends, and what has changed until there is room again becomes one change.
 
-What is sent are CloudEvents 1.0, whose data is a notification as a WebSocket carries it.
+An event that the receiver will never accept must not block the later ones.  It is split if it is too large and has several
+rows, and set aside otherwise.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
-from collections import Counter
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
+from typing import Any, TypeVar
 
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import Overloaded, StoreError
-from triplewire.broker.wire.results import encode_term
+from triplewire.broker.model import Notification, Query
 from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.closing import finished
 from triplewire.clients.settings import ClientSettings
 from triplewire.gates.subscribers.held_query import HeldQuery
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from .event_queue import EventQueue
+from .events import Change, Event
+from .sink import ReceiverGone, Rejected, Sink, TooLarge, Undelivered
 
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.engine.scheduler import Scheduler
-    from triplewire.broker.model import Notification, Query, Row
-
-    from .state import EventQueue
-
-MEDIA_TYPE: Final = "application/json"
 log = logging.getLogger("triplewire.gates.connectors")
 
 _T = TypeVar("_T")
 _GRACE_S = 2.0  # for the receiver's answer, when we are stopped
 _LONGEST_WAIT_S = 3600.0  # that a receiver can ask for
-
-
-@dataclass(frozen=True, slots=True)
-class Change:
-    """Rows that came and went; or, where it `is_whole`, all that there are now.
-
-    A row is the text of its object in SPARQL Results JSON all the way from here on: so it can be compared, kept and sent
-    without being read again.
-    """
-
-    vars: tuple[str, ...]
-    added: Counter[str]
-    removed: Counter[str]
-    is_whole: bool = False
-
-    @classmethod
-    def of(cls, told: Notification) -> Change:
-        """What a notification says; the first one of a subscription has the whole answer."""
-        delta = told.delta
-        added, removed = _texts(delta.vars, delta.added), _texts(delta.vars, delta.removed)
-        return cls(delta.vars, added, removed, is_whole=not told.sequence)
-
-    def __bool__(self) -> bool:
-        return bool(self.added or self.removed)
-
-
-def _texts(variables: tuple[str, ...], rows: Mapping[Row, int]) -> Counter[str]:
-    names = [f"{json.dumps(name, ensure_ascii=False)}:" for name in variables]
-    texts: Counter[str] = Counter()
-    for row, count in rows.items():
-        terms = zip(names, row, strict=True)
-        bound = ",".join([name + encode_term(term) for name, term in terms if term is not None])
-        texts["{" + bound + "}"] = count
-    return texts
-
-
-@dataclass(frozen=True, slots=True)
-class Part:
-    """As much of a change as one message has; `key` is the value that its rows share."""
-
-    key: str | None
-    removed: list[str] = field(default_factory=list)
-    added: list[str] = field(default_factory=list)
-
-    @property
-    def type(self) -> str:
-        """The attribute of that name, by which receivers choose."""
-        if self.removed:
-            return "triplewire.changed" if self.added else "triplewire.removed"
-        return "triplewire.added"
-
-    def body(self, variables: tuple[str, ...], spuid: str, sequence: int) -> bytes:
-        """The notification."""
-        head = json.dumps(variables, ensure_ascii=False)
-        added, removed = (
-            f'{{"head":{{"vars":{head}}},"results":{{"bindings":[{",".join(rows)}]}}}}'
-            for rows in (self.added, self.removed)
-        )
-        return (
-            f'{{"notification":{{"spuid":"{spuid}","sequence":{sequence},'
-            f'"addedResults":{added},"removedResults":{removed}}}}}'
-        ).encode()
-
-
-def parts(change: Change, key: str, most_bytes: int) -> Iterator[Part]:
-    """The change in messages: one for each value of the variable `key`, and none much larger than `most_bytes`.
-
-    What a large one takes away comes first.  There is one message at least.
-    """
-    groups: dict[str | None, Part] = {}
-    for row in change.removed.elements():
-        value = _value(row, key) if key else None
-        groups.setdefault(value, Part(value)).removed.append(row)
-    for row in change.added.elements():
-        value = _value(row, key) if key else None
-        groups.setdefault(value, Part(value)).added.append(row)
-    for group in groups.values() or (Part(None),):
-        yield from _cut(group, most_bytes)
-
-
-def _cut(whole: Part, most_bytes: int) -> Iterator[Part]:
-    part, size = Part(whole.key), 0
-    for place, row in enumerate((*whole.removed, *whole.added)):
-        length = len(row.encode())
-        if size and size + length > most_bytes:
-            yield part
-            part, size = Part(whole.key), 0
-        (part.removed if place < len(whole.removed) else part.added).append(row)
-        size += length
-    yield part
-
-
-def _value(row: str, variable: str) -> str | None:
-    term = json.loads(row).get(variable)
-    if term is None:
-        return None
-    value = term["value"]
-    return value if isinstance(value, str) else json.dumps(value)  # of a triple term
-
-
-class Event(NamedTuple):
-    """A message that waits for its receiver; its `id` stays the same however often it is sent."""
-
-    sequence: int
-    id: str
-    type: str
-    time: str
-    key: str | None
-    body: bytes
-
-    def attributes(self, source: str) -> dict[str, str]:
-        """What CloudEvents says of it beside its data."""
-        said = {"specversion": "1.0", "id": self.id, "source": source, "type": self.type, "time": self.time}
-        return said if self.key is None else {**said, "partitionkey": self.key}
-
-
-def size_of(events: Iterable[Event]) -> int:
-    """The bytes of their data."""
-    return sum(len(event.body) for event in events)
-
-
-class Undelivered(Exception):
-    """The receiver has not said that it has the events; it wants them after `retry_after_s` at the earliest."""
-
-    def __init__(self, reason: str, retry_after_s: float = 0.0) -> None:
-        super().__init__(reason)
-        self.retry_after_s = retry_after_s
-
-
-class Sink(Protocol):
-    """Where an output sends, up to `at_once` events; connects when it has some, and again after each failure."""
-
-    at_once: int
-
-    async def send(self, events: Sequence[Event]) -> None:
-        """Send them in their order, and return when the receiver has them all.
-
-        Raises:
-            Undelivered: it may have some of them; all are sent again.
-        """
-
-    async def close(self) -> None:
-        """Let go of the connection."""
 
 
 class Output(HeldQuery):
@@ -197,6 +49,10 @@ class Output(HeldQuery):
         """`between`: the queue that the changes go into, and the sink that it goes to."""
         super().__init__(f"the output {name}", query, scheduler, limits)
         self.sent = 0  # events
+        self.set_aside = 0
+        self._last_set_aside = ""
+        self._rejections = 0  # of the first waiting event, in a row
+        self._is_gone = False
         self._undelivered = ""
         self._queue, self._sink = between
         self._come, self._room = asyncio.Event(), asyncio.Event()
@@ -205,11 +61,13 @@ class Output(HeldQuery):
         self._thread = ThreadPoolExecutor(1, f"output {name}")
 
     def health(self) -> dict[str, Any]:
-        """What happens, and what is wrong."""
+        """Return the counters and the current problem, for `/health`."""
         return {
             "sent": self.sent,
             "waiting": self._queue.count,
             "waiting_bytes": self._queue.bytes,
+            "set_aside": self.set_aside,
+            "last_set_aside": self._last_set_aside,
             "trouble": self._undelivered or self.trouble,
         }
 
@@ -240,13 +98,16 @@ class Output(HeldQuery):
             )
 
     async def _deliver(self) -> None:
-        while True:
+        while not self._is_gone:
             self._come.clear()
             wait_s = 0.0
             try:
                 while events := await self._beside(lambda: self._queue.first(self._sink.at_once)):
-                    # Were we stopped between the two, the receiver would get them again.
-                    await finished(self._pass_on(events), _GRACE_S)
+                    # A shutdown between sending and dropping the events would send them twice.
+                    await finished(self._send_events(events), _GRACE_S)
+            except ReceiverGone as error:
+                self._fails(f"{error}; nothing more is sent until the broker restarts", 0.0)
+                self._is_gone = True
             except Undelivered as error:
                 wait_s = self._fails(str(error), error.retry_after_s)
             except StoreError as error:
@@ -256,17 +117,52 @@ class Output(HeldQuery):
             else:
                 await self._come.wait()
 
-    async def _pass_on(self, events: list[Event]) -> None:
-        await self._sink.send(events)
+    async def _send_events(self, events: list[Event]) -> None:
+        try:
+            await self._sink.send(events)
+        except Undelivered as error:
+            if error.event is not None and (count := events.index(error.event)):
+                await self._confirm(events[:count])
+            self._rejections = self._rejections + 1 if isinstance(error, Rejected) else 0
+            if error.event is None or not await self._unblock(error.event, error):
+                raise
+            self._rejections = 0
+        else:
+            await self._confirm(events)
+
+    async def _unblock(self, event: Event, error: Undelivered) -> bool:
+        """Split the first event or set it aside, if the error calls for that. Return whether the queue changed."""
+        config = self._queue.config
+        is_final = isinstance(error, TooLarge) or 0 < config.rejections <= self._rejections
+        if error.may_be_too_large:
+            # The event may have been queued before `message_bytes` was lowered.
+            max_bytes = config.message_bytes
+            if isinstance(error, TooLarge) and error.max_bytes is not None:
+                max_bytes = min(max_bytes, error.max_bytes)
+            if await self._beside(lambda: self._queue.split(event, max_bytes, must_shrink=is_final)):
+                return True
+        if not is_final or not config.rejections:
+            return False
+        await self._beside(lambda: self._queue.set_aside(event, str(error)))
+        self.set_aside += 1
+        self._last_set_aside = f"{event.id}: {error!s:.300}"
+        # This stays a problem in `/health` until the receiver accepts another event.
+        self._undelivered = f"set aside the message {self._last_set_aside}"
+        log.warning("! %s: %s", self.name, self._undelivered)
+        self._resume_if_room()
+        return True
+
+    async def _confirm(self, events: list[Event]) -> None:
         await self._beside(lambda: self._queue.drop(events))
         self.sent += len(events)
-        self._works()
-
-    def _works(self) -> None:
+        self._rejections = 0
         if self._undelivered:
             log.warning("= %s: well again", self.name)
             self._undelivered = ""
         self._backoff.reset()
+        self._resume_if_room()
+
+    def _resume_if_room(self) -> None:
         if self._queue.has_room:
             self._room.set()
 

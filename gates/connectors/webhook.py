@@ -7,25 +7,24 @@ import base64
 import binascii
 import hmac
 import time
+from collections.abc import Sequence
 from email.utils import parsedate_to_datetime
+from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 import httpx
 
+from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
-from triplewire.clients.auth.server_login import tls_of
 
-from .output import MEDIA_TYPE, Undelivered
+from .body import BodyTemplate
+from .events import Event
+from .sink import ReceiverGone, Rejected, TooLarge, Undelivered
+from .tls import create_tls_context
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from triplewire.broker.config.connectors import OutputConfig
-
-    from .output import Event
-
+# Statuses that object to one request. Others, such as 401 and 404, apply to all requests until someone fixes the cause.
+_REJECTIONS = {400, 422, 431}
 _PREFIX = "whsec_"
 _LEAST_KEY = 24  # bytes, as the specification has it
 _TOLD_BYTES = 200  # of an answer that is an error
@@ -35,52 +34,82 @@ _PLAIN = "!#$&'()*+,-./:;<=>?@[\\]^_`{|}~"
 
 
 class Webhook:
-    """Events for one URL, one after the other."""
+    """A sink that posts events to one URL, one at a time. `variables` has those that its templates use."""
 
     at_once = 1
 
     def __init__(self, path: str, source: str, config: OutputConfig) -> None:
-        """`path` is that of its settings.
+        """Prepare the webhook of the settings at `path`.
 
         Raises:
-            ConfigError: a file that they name can't be used.
+            ConfigError: If a template or a file that the settings name cannot be used.
         """
         self._source = source
         self._url = httpx.URL(config.url)
         self._key = signing_key(f"{path}.secret", config.secret) if config.secret else b""
         self._timeout_s = config.timeout_s
-        self._http = httpx.AsyncClient(timeout=config.timeout_s, verify=tls_of(path, config))
+        self._templates = {
+            name: BodyTemplate(f"{path}.{name}", text, config.content_type)
+            for name, text in (("body", config.body), ("body_removed", config.body_removed))
+            if text
+        }
+        self.variables = {name for template in self._templates.values() for name in template.variables}
+        self._http = httpx.AsyncClient(
+            timeout=config.timeout_s,
+            verify=create_tls_context(path, config),
+            headers={"content-type": config.content_type, "accept-encoding": "identity", **config.headers},
+        )
 
     async def send(self, events: Sequence[Event]) -> None:
         """See `Sink`."""
         for event in events:
-            await self._post(event)
+            body = self._render(event) if self._templates else event.body
+            if body is not None:
+                await self._post(event, body)
 
     async def close(self) -> None:
         """See `Sink`."""
         await self._http.aclose()
 
-    async def _post(self, event: Event) -> None:
+    def _render(self, event: Event) -> bytes | None:
+        """Fill the template for the row of an event. Return None if no template applies."""
+        _, removed, added = event.rows()
+        if len(removed) + len(added) > 1:  # it was queued before the templates were configured
+            raise TooLarge("a template takes one row", event, max_bytes=0)
+        template = self._templates.get("body" if added else "body_removed")
+        rows = added or removed
+        return template.render(rows[0]) if template is not None and rows else None
+
+    async def _post(self, event: Event, body: bytes) -> None:
         headers = {
-            "content-type": MEDIA_TYPE,
-            "accept-encoding": "identity",
             **{f"ce-{name}": quote(value, _PLAIN) for name, value in event.attributes(self._source).items()},
-            **signed(self._key, event, int(time.time())),
+            **signed(self._key, event._replace(body=body), int(time.time())),
         }
         try:
             async with (
                 asyncio.timeout(self._timeout_s),
-                self._http.stream("POST", self._url, content=event.body, headers=headers) as response,
+                self._http.stream("POST", self._url, content=body, headers=headers) as response,
             ):
-                said = await _beginning(response)
+                excerpt = await _beginning(response)
         except (httpx.HTTPError, TimeoutError) as error:
-            reason = str(error) or type(error).__name__
-            raise Undelivered(f"{self._url.host} can't be reached: {reason}") from error
+            # Some servers close the connection in the middle of a body that is too large.
+            was_cut_off = isinstance(error, httpx.ReadError | httpx.WriteError | httpx.RemoteProtocolError)
+            reason = f"{self._url.host} can't be reached: {str(error) or type(error).__name__}"
+            raise Undelivered(reason, event=event, may_be_too_large=was_cut_off) from error
         if not response.is_success:
-            raise Undelivered(
-                f"{self._url.host} answered {response.status_code} {said}".rstrip(),
-                _retry_after_s(response.headers.get("retry-after", "")),
-            )
+            reason = f"{self._url.host} answered {response.status_code} {excerpt}".rstrip()
+            raise _error_for(response, reason, event)
+
+
+def _error_for(response: httpx.Response, reason: str, event: Event) -> Undelivered:
+    retry_after_s = _retry_after_s(response.headers.get("retry-after", ""))
+    if response.status_code == HTTPStatus.GONE:
+        return ReceiverGone(reason)
+    # With Retry-After, 413 is temporary (RFC 9110, 15.5.14).
+    if response.status_code == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and not retry_after_s:
+        return TooLarge(reason, event)
+    kind = Rejected if response.status_code in _REJECTIONS else Undelivered
+    return kind(reason, retry_after_s, event=event, may_be_too_large=True)
 
 
 def signing_key(path: str, file: str) -> bytes:

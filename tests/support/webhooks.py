@@ -38,6 +38,7 @@ class WebhookServer:
     came: list[Came] = field(default_factory=list)
     port: int = 0
     tries: int = 0
+    check: object = lambda _body: None  # returns the status with which a body is refused, if any
 
     def start(self) -> WebhookServer:
         outer, lock = self, threading.Lock()
@@ -53,7 +54,7 @@ class WebhookServer:
                     return
                 with lock:
                     number, outer.tries = outer.tries, outer.tries + 1
-                said = outer.answer(number)
+                said = outer.check(body) or outer.answer(number)
                 status, headers = said if isinstance(said, tuple) else (said, {})
                 if status < 300:
                     outer.came.append(Came({k.lower(): v for k, v in self.headers.items()}, body))

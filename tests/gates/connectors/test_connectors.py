@@ -36,8 +36,8 @@ async def test_without_any_there_is_nothing_to_tell(broker):
     made = connectors(broker, "outputs")
     async with made.running():
         assert made.health() == {
-            "outputs": {"sent": 0, "waiting": 0, "of": {}},
-            "inputs": {"taken": 0, "refused": 0, "of": {}},
+            "outputs": {"sent": 0, "waiting": 0, "set_aside": 0, "of": {}},
+            "inputs": {"taken": 0, "refused": 0, "unchanged": 0, "skipped": 0, "lost": 0, "of": {}},
         }
         assert not any(made.problems().values())
 

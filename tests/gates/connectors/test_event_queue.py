@@ -14,8 +14,8 @@ from support.webhooks import folded
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import RequestError, StoreError
 from triplewire.broker.wire.subscribe import decode_broker
-from triplewire.gates.connectors.output import Change
-from triplewire.gates.connectors.state import EventQueue
+from triplewire.gates.connectors.event_queue import EventQueue
+from triplewire.gates.connectors.events import Change
 
 PLAIN = OutputConfig()
 
@@ -108,7 +108,7 @@ def test_a_file_is_for_one_process(tmp_path):
     queue = EventQueue(tmp_path / "a.db", PLAIN)
     program = (
         "import sys; from pathlib import Path; from triplewire.broker.config.connectors import OutputConfig; "
-        "from triplewire.gates.connectors.state import EventQueue; EventQueue(Path(sys.argv[1]), OutputConfig())"
+        "from triplewire.gates.connectors.event_queue import EventQueue; EventQueue(Path(sys.argv[1]), OutputConfig())"
     )
     done = subprocess.run(
         [sys.executable, "-P", "-c", program, str(tmp_path / "a.db")],

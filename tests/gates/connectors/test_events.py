@@ -8,7 +8,7 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import BindingsDelta, Notification
 from triplewire.broker.wire.subscribe import decode_broker
-from triplewire.gates.connectors.output import Change, Event, parts
+from triplewire.gates.connectors.events import Change, Event, parts
 
 ROOM, HALL = NamedNode("urn:room"), NamedNode("urn:hall")
 

@@ -8,16 +8,19 @@ import random
 import httpx
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
-from support.applications import seen_profile, until_async
+from aiokafka.admin import AIOKafkaAdminClient, NewTopic
+from support.applications import seen_profile, until, until_async
 from support.running import RunningBroker
 from support.webhooks import folded
 
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
+from triplewire.broker.model import Update
 from triplewire.broker.wire.subscribe import decode_broker
-from triplewire.gates.connectors.input import Away
+from triplewire.gates.connectors.events import Event
 from triplewire.gates.connectors.kafka import KafkaSink, KafkaSource
-from triplewire.gates.connectors.output import Event, Undelivered
+from triplewire.gates.connectors.message import Away
+from triplewire.gates.connectors.sink import Undelivered
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -121,6 +124,68 @@ async def test_messages_come_until_they_are_done(kafka):
     assert [int(each.body) for each in first] == [0, 1, 2, 3, 4]
     assert [each.mark for each in second] == [each.mark for each in first[2:]]
     assert (second[0].key, second[0].topic) == ("k", "in")
+
+
+async def create_topic(kafka, name, partitions=1, **settings):
+    admin = AIOKafkaAdminClient(bootstrap_servers=kafka.address)
+    await admin.start()
+    try:
+        await admin.create_topics([NewTopic(name, partitions, 1, topic_configs=settings)])
+    finally:
+        await admin.close()
+
+
+async def test_input_reads_every_compression(kafka, connector, profile):
+    codecs = ("gzip", "lz4", "snappy", "zstd")
+    for codec in codecs:
+        async with AIOKafkaProducer(bootstrap_servers=kafka.address, compression_type=codec) as producer:
+            await producer.send_and_wait("compressed", codec.encode() * 500)
+    update = profile("INSERT DATA { <urn:s> <urn:v> ?v }", v={})
+    url = f"kafka://{kafka.address}/compressed"
+    async with connector("inputs", url=url, bindings={"v": "$body"}, **update) as health:
+        await until(lambda: health()["taken"] == len(codecs), 60)
+        assert (health()["refused"], health()["unchanged"]) == (0, 0)
+
+
+async def test_bad_records_do_not_affect_their_neighbors(kafka, connector, profile, engine):
+    await create_topic(kafka, "odd", **{"message.timestamp.after.max.ms": str(2**63 - 1)})
+    async with AIOKafkaProducer(bootstrap_servers=kafka.address) as producer:
+        for number in range(10):
+            in_microseconds = 1_798_300_000_000_000 if number == 3 else None
+            value = "1e9999999999999999999999" if number == 6 else number
+            await producer.send_and_wait("odd", f'{{"v": {value}}}'.encode(), timestamp_ms=in_microseconds)
+    update = profile("INSERT DATA { <urn:s> <urn:v> ?v ; <urn:at> ?at }", v={}, at={})
+    url = f"kafka://{kafka.address}/odd"
+    async with connector("inputs", url=url, bindings={"at": "$time"}, **update) as health:
+        await until(lambda: health()["taken"] == 10, 60)
+        assert health()["refused"] == 2
+    rows = await engine.whole("SELECT ?v { ?s <urn:v> ?v }")
+    assert sorted(int(row[0].value) for row in rows) == [0, 1, 2, 4, 5, 7, 8, 9]
+
+
+async def test_events_without_a_key_stay_in_order(kafka):
+    await create_topic(kafka, "ordered", partitions=3)
+    sink = sink_to(kafka, "ordered")
+    await arrive(sink, [event._replace(key=None) for event in events(*range(41))])
+    await sink.close()
+    records = await committed(kafka, "ordered", lambda records: len(records) == 41)
+    assert len({record.partition for record in records}) == 1
+    assert [int(record.value) for record in records] == [*range(41)]
+
+
+async def test_large_events_are_split_or_set_aside(kafka, connector, engine):
+    """The topic's limit is lower than `message_bytes`, and one row is beyond the producer's limit as well."""
+    await create_topic(kafka, "small", **{"max.message.bytes": "50000"})
+    rows = " ".join(f"<urn:s> <urn:v> {number} ." for number in range(1000))
+    settings = {"url": f"kafka://{kafka.address}/small", "query": "SELECT ?v { ?s <urn:v> ?v }"}
+    async with connector("outputs", **settings) as health:
+        await until(lambda: health()["sent"] == 1, 60)
+        for data in (rows, f'<urn:s> <urn:v> "{"x" * 1_200_000}"', '<urn:s> <urn:v> "last"'):
+            await engine.scheduler.submit(Update(f"INSERT DATA {{ {data} }}"))
+        records = await committed(kafka, "small", lambda records: records and b"last" in records[-1].value)
+        assert health()["set_aside"] == 1
+    received = folded(decode_broker(record.value) for record in records)
+    assert sorted(row[0].value for row in received.elements()) == sorted([*map(str, range(1000)), "last"])
 
 
 async def test_a_kafka_that_is_away(kafka):

@@ -7,8 +7,9 @@ import pytest
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
+from triplewire.gates.connectors.events import Event
 from triplewire.gates.connectors.mqtt import MqttSink
-from triplewire.gates.connectors.output import Event, Undelivered
+from triplewire.gates.connectors.sink import Undelivered
 
 
 def events(count, key=None):

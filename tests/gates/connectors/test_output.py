@@ -12,8 +12,8 @@ from support.webhooks import WebhookServer, folded, once
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.model import Query, Update
+from triplewire.gates.connectors.event_queue import EventQueue
 from triplewire.gates.connectors.output import Output
-from triplewire.gates.connectors.state import EventQueue
 from triplewire.gates.connectors.webhook import Webhook
 
 VALUES = Query("SELECT ?v { ?s <urn:v> ?v }")

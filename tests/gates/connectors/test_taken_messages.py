@@ -1,43 +1,50 @@
-"""Keys of messages that may come again."""
+"""The persistent state of an input."""
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+from contextlib import closing
 
-from triplewire.gates.connectors.input import Message
-from triplewire.gates.connectors.state import TakenMessages
+from triplewire.gates.connectors.message import Message
+from triplewire.gates.connectors.taken_messages import Key, TakenMessages
 
 
 def message(mark, *, is_new=False):
-    return Message("a", b"", datetime.now(UTC), mark=mark, is_new=is_new)
+    return Message("a", b"", None, mark=mark, is_new=is_new)
 
 
-def test_a_message_that_comes_again_has_its_key(tmp_path):
-    """In the next run as well; what is new has none that was there, though it looks the same."""
-    taken = TakenMessages(tmp_path / "a.db")
-    first = taken.keys([message("1"), message("2"), message("")])
-    taken.close()
-    again = TakenMessages(tmp_path / "a.db")
-    assert again.name == taken.name
-    assert again.keys([message("2"), message("1")]) == [first[1], first[0]]
-    new = again.keys([message("2", is_new=True), message("3")])
-    assert len({*first, *new}) == 5
-    assert first[2] == ""
-    assert again.keys([message("2")]) == [new[0]]
-    again.close()
+def test_redelivered_message_gets_its_key_after_a_restart(tmp_path):
+    with closing(TakenMessages(tmp_path / "a.db")) as taken:
+        first = [key.text for key in taken.keys([message("1"), message("2"), message("")])]
+    with closing(TakenMessages(tmp_path / "a.db")) as again:
+        assert again.name == taken.name
+        assert again.keys([message("2"), message("1")]) == [Key(first[1], True), Key(first[0], True)]
+        new = again.keys([message("2", is_new=True), message("3")])
+        assert len({*first, *(key.text for key in new)}) == 5
+        assert not any(key.is_reused for key in new)
+        assert first[2] == ""
+        assert again.keys([message("2")]) == [Key(new[0].text, True)]
 
 
-def test_numbers_of_a_name_rise(tmp_path):
-    """The store forgets what is below the last one."""
-    taken = TakenMessages(None)
-    names, numbers = zip(
-        *(
-            key.split(":")
-            for place in range(50)
-            for key in taken.keys([message(str(place % 7), is_new=True)])
-        ),
-        strict=True,
-    )
+def test_keys_have_one_name_and_rising_numbers():
+    with closing(TakenMessages(None)) as taken:
+        keys = taken.keys([message(str(number % 7), is_new=True) for number in range(50)])
+    names, numbers = zip(*(key.text.split(":") for key in keys), strict=True)
     assert len(set(names)) == 1
     assert [*map(int, numbers)] == sorted({*map(int, numbers)})
-    taken.close()
+
+
+def test_every_message_in_flight_is_remembered():
+    with closing(TakenMessages(None, in_flight=12_000)) as taken:
+        taken.keys([message(str(number)) for number in range(12_000)])
+        assert taken.keys([message("0")])[0].is_reused
+
+
+def test_earlier_topics_are_stale_until_the_new_one_is_confirmed():
+    with closing(TakenMessages(None)) as taken:
+        assert taken.begin_subscription("a") == ([], False)
+        taken.confirm_subscription("a")
+        assert taken.begin_subscription("a") == ([], True)
+        assert taken.begin_subscription("b") == (["a"], False)
+        assert taken.begin_subscription("a") == (["b"], False)
+        taken.confirm_subscription("a")
+        assert taken.begin_subscription("a") == ([], True)

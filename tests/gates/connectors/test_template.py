@@ -9,7 +9,8 @@ import pytest
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, MalformedRequest
-from triplewire.gates.connectors.input import Message, Template
+from triplewire.gates.connectors.message import Message
+from triplewire.gates.connectors.template import Template
 
 NOON = datetime(2026, 5, 4, 12, tzinfo=UTC)
 
@@ -38,28 +39,35 @@ def message(body, **more):
 
 def test_members_are_values(template):
     """By the variables' names, or where the settings say; numbers stay as they were written."""
-    text = template().update(message('{"room": "urn:a", "t": 21.50, "by": null, "more": []}')).sparql
+    text = (
+        template().convert(message('{"room": "urn:a", "t": 21.50, "by": null, "more": []}')).updates[0].sparql
+    )
     assert "<urn:a>" in text
     assert '"21.50"' in text
     assert '"nobody"' in text
-    text = template(t="now.t.value", by="$key").update(
+    text = template(t="now.t.value", by="$key").convert(
         message('{"room": "urn:a", "now": {"t": {"value": 3}}}', key="me")
     )
-    assert '"3"' in text.sparql
-    assert '"me"' in text.sparql
+    assert '"3"' in text.updates[0].sparql
+    assert '"me"' in text.updates[0].sparql
 
 
 def test_a_message_need_not_be_json(template):
     """Its text, its topic and its time are values as well."""
     made = template(room="$topic", t="$body", by="$topic.2")
     with pytest.raises(MalformedRequest, match="home/kitchen/t"):  # no absolute IRI
-        made.update(message("21.5"))
-    text = template(room="$key", t="$body", by="$topic.2").update(message("21.5", key="urn:a")).sparql
+        made.convert(message("21.5"))
+    text = (
+        template(room="$key", t="$body", by="$topic.2")
+        .convert(message("21.5", key="urn:a"))
+        .updates[0]
+        .sparql
+    )
     assert '"21.5"' in text
     assert '"kitchen"' in text
     assert (
         "2026-05-04T12:00:00"
-        in template(room="$key", t="$body", by="$time").update(message("1", key="urn:a")).sparql
+        in template(room="$key", t="$body", by="$time").convert(message("1", key="urn:a")).updates[0].sparql
     )
 
 
@@ -78,7 +86,7 @@ def test_a_message_need_not_be_json(template):
 def test_what_makes_no_update_says_why(template, body, expected):
     """No value can be more than a term."""
     with pytest.raises(MalformedRequest, match=expected):
-        template().update(message(body))
+        template().convert(message(body))
 
 
 def test_settings_that_fit_nothing_stop_the_start(template):

@@ -13,7 +13,8 @@ from support.webhooks import WebhookServer
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.gates.connectors import webhook
-from triplewire.gates.connectors.output import Event, Undelivered
+from triplewire.gates.connectors.events import Event
+from triplewire.gates.connectors.sink import Undelivered
 from triplewire.gates.connectors.webhook import Webhook, signed, signing_key
 
 NOW = 1_800_000_000

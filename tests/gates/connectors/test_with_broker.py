@@ -75,13 +75,15 @@ def test_a_webhook_hears_everything_across_kills(start, server):
     assert len({each.spuid for each in told}) == 1
 
 
+@pytest.mark.parametrize("batch", [1, 20])
 @pytest.mark.parametrize("kills", [3, pytest.param(10, marks=pytest.mark.soak)])
-async def test_messages_of_mqtt_count_once_across_kills(start, tmp_path, mosquitto, kills):
+async def test_messages_of_mqtt_count_once_across_kills(start, tmp_path, mosquitto, kills, batch):
     """Each is an update that would show if it was made twice; one that makes none is told of."""
     settings = (
         f"--set=inputs.seen.url=mqtt://127.0.0.1:{mosquitto.port}/rooms/+",
         f"--set=inputs.seen.jsap={seen_profile(tmp_path)}",
         "--set=inputs.seen.id=SEEN",
+        f"--set=inputs.seen.batch={batch}",
     )
     broker = start(*settings)
     await until(lambda: "SUBSCRIBE" in mosquitto.log.read_text())

@@ -1,0 +1,111 @@
+"""Templates for the body of a webhook request, which is filled with the values of one row.
+
+A placeholder is `$name` or `${name}`, and `$$` is a dollar sign. Values are escaped for the content type, so that no value
+can alter the structure of the body.
+"""
+
+from __future__ import annotations
+
+import html
+import json
+import re
+import string
+from collections.abc import Callable, Mapping
+from decimal import Decimal
+from typing import Any
+from urllib.parse import quote_plus
+
+from triplewire.broker.errors import ConfigError
+from triplewire.jsap.lexical import INTEGERS, XSD
+
+from .events import text_of
+
+Term = Mapping[str, Any]  # as in SPARQL Results JSON
+Encoder = Callable[[Term | None], str]
+
+_NUMBER_TYPES = INTEGERS | {XSD + "decimal", XSD + "double", XSD + "float"}
+_NUMBER = re.compile(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]{1,4})?")
+_NOT_IN_XML = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
+_JSON_ESCAPE = re.compile(r"\\.")
+
+
+class _Syntax(string.Template):
+    idpattern = r"[^\W\d]\w*"  # SPARQL variables are not limited to ASCII
+    braceidpattern = r"\w+"
+
+
+class BodyTemplate:
+    """A compiled template. `variables` has the names of its placeholders."""
+
+    def __init__(self, path: str, template: str, content_type: str) -> None:
+        """Compile the template of the setting at `path`.
+
+        Raises:
+            ConfigError: If the template is malformed, or values cannot be escaped for the content type.
+        """
+        media_type = content_type.partition(";")[0].strip().lower()
+        is_json = media_type.endswith(("/json", "+json"))
+        encode = _encode_json_value if is_json else _encoder_for(path, media_type)
+        self._parts: list[tuple[str, str, Encoder]] = []  # literal text, then a variable and its encoder
+        literal, position, is_in_string = "", 0, False
+        for match in _Syntax.pattern.finditer(template):
+            literal += template[position : match.start()]
+            position = match.end()
+            if match["invalid"] is not None:
+                raise ConfigError(
+                    f"{path}: the $ at character {position} starts no variable; write $$ for a $"
+                )
+            if match["escaped"] is not None:
+                literal += "$"
+                continue
+            if is_json:
+                if "\\" in _JSON_ESCAPE.sub("", literal):
+                    raise ConfigError(f"{path}: a backslash cannot stand before {match[0]}")
+                is_in_string ^= _JSON_ESCAPE.sub("", literal).count('"') % 2 == 1
+            name = match["named"] or match["braced"]
+            self._parts.append((literal, name, _encode_in_json_string if is_in_string else encode))
+            literal = ""
+        self._end = literal + template[position:]
+        self.variables = frozenset(name for _, name, _ in self._parts)
+        if is_json:
+            try:
+                json.loads(self.render({}))
+            except ValueError as error:
+                raise ConfigError(f"{path} is not JSON, as content_type says: {error}") from error
+
+    def render(self, row: Mapping[str, Term]) -> bytes:
+        """Fill the template with the values of a row. An unbound variable is empty, or `null` in JSON."""
+        filled = "".join(literal + encode(row.get(name)) for literal, name, encode in self._parts)
+        return (filled + self._end).encode()
+
+
+def _encoder_for(path: str, media_type: str) -> Encoder:
+    if media_type == "application/x-www-form-urlencoded":
+        return lambda term: quote_plus(_text(term))
+    if media_type.endswith(("/xml", "+xml", "/html")):
+        return lambda term: html.escape(_NOT_IN_XML.sub("\ufffd", _text(term)))
+    if media_type == "text/plain":
+        return _text
+    raise ConfigError(
+        f"{path}: values cannot be escaped for the content_type {media_type}; "
+        "use JSON, XML, HTML, application/x-www-form-urlencoded or text/plain"
+    )
+
+
+def _text(term: Term | None) -> str:
+    return "" if term is None else text_of(term)
+
+
+def _encode_in_json_string(term: Term | None) -> str:
+    return json.dumps(_text(term), ensure_ascii=False)[1:-1]
+
+
+def _encode_json_value(term: Term | None) -> str:
+    if term is None:
+        return "null"
+    text, datatype = text_of(term), term.get("datatype")
+    if datatype in _NUMBER_TYPES and _NUMBER.fullmatch(text):
+        return str(Decimal(text))  # JSON allows none of +1, 01 and .5
+    if datatype == XSD + "boolean" and text in {"true", "1", "false", "0"}:
+        return json.dumps(text in {"true", "1"})
+    return json.dumps(text, ensure_ascii=False)

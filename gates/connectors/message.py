@@ -1,0 +1,68 @@
+"""Incoming messages, and the interface of the sources that deliver them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Protocol
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """A message of MQTT or a record of Kafka.
+
+    Attributes:
+        time: The time of arrival, or Kafka's timestamp. None if the timestamp is invalid.
+        mark: An identifier by which a redelivery is recognized. Empty if the message is never redelivered.
+        is_new: Whether the message is certainly not a redelivery.
+        origin: What the source needs in order to acknowledge the message.
+    """
+
+    topic: str
+    body: bytes
+    time: datetime | None
+    key: str | None = None
+    mark: str = ""
+    is_new: bool = False
+    origin: Any = None
+    is_retained: bool = False
+
+
+class Away(Exception):
+    """The server of a source is unreachable or refuses the client."""
+
+
+class Source(Protocol):
+    """The origin of an input's messages. A source connects on first use, and again after each failure.
+
+    Attributes:
+        is_done_cheap: Whether `done` returns without waiting for the server, so that it can follow each update.
+    """
+
+    is_done_cheap: bool
+
+    async def take(self) -> list[Message]:
+        """Return the available messages in order, or an empty list after a short wait.
+
+        Raises:
+            Away: If no messages can be received.
+        """
+
+    async def done(self, messages: Sequence[Message]) -> None:
+        """Acknowledge processed messages.
+
+        Raises:
+            Away: If the acknowledgement fails. The messages are then delivered again.
+        """
+
+    @property
+    def trouble(self) -> str:
+        """The reason why no messages can be received, or an empty string."""
+
+    @property
+    def lost(self) -> int:
+        """The number of messages that the source dropped because too many were waiting."""
+
+    async def close(self) -> None:
+        """Close the connection."""

@@ -1,0 +1,57 @@
+"""Resolves the records of a SenML pack in JSON (RFC 8428, 4.6)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import UTC, datetime
+from decimal import Decimal
+from typing import Any
+
+from .times import format_epoch
+
+_VERSION = 10
+_MIN_ABSOLUTE_TIME = 2**28  # smaller times are relative to now (4.5.3)
+_MAX_TIME = 2**37
+_NUMBER = (int, Decimal)
+_BASE_FIELDS = {"bn": (str,), "bu": (str,), "bt": _NUMBER, "bv": _NUMBER, "bs": _NUMBER, "bver": (int,)}
+_FIELDS = {**_BASE_FIELDS, "n": (str,), "u": (str,), "t": _NUMBER, "v": _NUMBER, "s": _NUMBER}
+
+
+def resolve(pack: Iterable[Any], received_at: datetime | None) -> list[dict[str, Any]]:
+    """Apply the base fields to each record. `t` becomes an xsd:dateTime, and `bn` stays available.
+
+    Raises:
+        ValueError: If the pack is not valid SenML.
+    """
+    now = Decimal(f"{(received_at or datetime.now(UTC)).timestamp():.6f}")
+    base: dict[str, Any] = {}
+    records = []
+    for record in pack:
+        _check(record)
+        base |= {name: record[name] for name in _BASE_FIELDS if name in record}
+        time = base.get("bt", 0) + record.get("t", 0)
+        if abs(time) >= _MAX_TIME:
+            raise ValueError(f"the SenML time {time} is not in seconds")
+        resolved = record | {
+            "bn": base.get("bn"),
+            "n": base.get("bn", "") + record.get("n", "") or None,
+            "u": record.get("u", base.get("bu")),
+            "t": format_epoch(Decimal(time) if time >= _MIN_ABSOLUTE_TIME else now + time),
+        }
+        for name, base_name in (("v", "bv"), ("s", "bs")):
+            if name in record and base_name in base:
+                resolved[name] += base[base_name]
+        records.append(resolved)
+    return records
+
+
+def _check(record: Any) -> None:
+    if not isinstance(record, dict):
+        raise ValueError("a SenML pack is an array of objects")  # noqa: TRY004 - the type is data
+    for name, value in record.items():
+        if name.endswith("_"):  # 4.4
+            raise ValueError(f"the mandatory SenML field {name!r} is not supported")
+        if name in _FIELDS and type(value) not in _FIELDS[name]:
+            raise ValueError(f"the SenML field {name} cannot be {value!r:.50}")
+    if record.get("bver", _VERSION) > _VERSION:
+        raise ValueError(f"SenML version {record['bver']} is not supported")

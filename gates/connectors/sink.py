@@ -1,0 +1,63 @@
+"""The interface of the destinations of outputs, and the ways in which a delivery fails."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from .events import Event
+
+
+class Undelivered(Exception):
+    """The receiver has not confirmed the events, so they must be sent again.
+
+    Attributes:
+        retry_after_s: The delay that the receiver asks for.
+        event: The first unconfirmed event, if the sink knows it. All earlier events were delivered.
+        may_be_too_large: Whether the size of `event` could be the cause.
+    """
+
+    def __init__(
+        self,
+        reason: str,
+        retry_after_s: float = 0.0,
+        *,
+        event: Event | None = None,
+        may_be_too_large: bool = False,
+    ) -> None:
+        super().__init__(reason)
+        self.retry_after_s = retry_after_s
+        self.event = event
+        self.may_be_too_large = may_be_too_large
+
+
+class Rejected(Undelivered):
+    """The receiver objects to `event` itself. After several rejections, the output splits it or sets it aside."""
+
+
+class TooLarge(Rejected):
+    """`event` is certainly too large. Its rows should be cut into parts of `max_bytes`; by default, halves."""
+
+    def __init__(self, reason: str, event: Event, max_bytes: int | None = None) -> None:
+        super().__init__(reason, event=event, may_be_too_large=True)
+        self.max_bytes = max_bytes
+
+
+class ReceiverGone(Undelivered):
+    """The receiver wants no further events."""
+
+
+class Sink(Protocol):
+    """A destination for up to `at_once` events at a time. A sink connects on first use, and again after each failure."""
+
+    at_once: int
+
+    async def send(self, events: Sequence[Event]) -> None:
+        """Send events in order, and return when the receiver has confirmed all of them.
+
+        Raises:
+            Undelivered: If the receiver has not confirmed all events.
+        """
+
+    async def close(self) -> None:
+        """Close the connection."""

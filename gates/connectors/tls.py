@@ -1,0 +1,27 @@
+"""The TLS context with which an output or an input connects to its server."""
+
+from __future__ import annotations
+
+import ssl
+
+from triplewire.broker.config.connectors import ConnectorConfig
+from triplewire.broker.errors import ConfigError
+from triplewire.clients.auth.server_login import tls_of
+
+
+def create_tls_context(path: str, config: ConnectorConfig) -> ssl.SSLContext:
+    """Create a context that trusts `ca` and presents `certificate`.
+
+    Raises:
+        ConfigError: If one of the files cannot be used.
+    """
+    shared_context = tls_of(path, config)
+    if not config.certificate:
+        return shared_context
+    context = ssl.create_default_context(cafile=config.ca or None)
+    try:
+        # With an empty password, an encrypted key fails instead of prompting on the terminal.
+        context.load_cert_chain(config.certificate, config.certificate_key or None, password="")
+    except OSError as error:
+        raise ConfigError(f"{path}.certificate = {config.certificate!r}: {error}") from error
+    return context

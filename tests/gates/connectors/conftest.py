@@ -1,0 +1,76 @@
+"""Fixtures that run outputs and inputs over a real scheduler and store."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from contextlib import asynccontextmanager
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from support.npm import installed
+from support.requirements import program
+from support.scheduling import Running
+from support.webhooks import WebhookServer
+
+from triplewire.broker.config import Config, build
+from triplewire.broker.config.checks import check
+from triplewire.gates.connectors.connectors import Connectors
+
+
+@pytest.fixture
+async def engine():
+    running = Running()
+    yield running
+    await running.scheduler.close()
+
+
+@pytest.fixture
+def receiver():
+    server = WebhookServer().start()
+    yield server
+    server.stop()
+
+
+@pytest.fixture
+def profile(tmp_path):
+    """Write a profile whose update is called U, and return the settings that name it."""
+
+    def write(sparql, **forced_bindings):
+        path = tmp_path / "profile.jsap"
+        path.write_text(json.dumps({"updates": {"U": {"sparql": sparql, "forcedBindings": forced_bindings}}}))
+        return {"jsap": str(path), "id": "U"}
+
+    return write
+
+
+@pytest.fixture
+def connector(engine, tmp_path):
+    """Run one output or input, and yield a function that returns its health. Its state outlives the block."""
+
+    @asynccontextmanager
+    async def run(section, writes=None, **settings):
+        config = build(Config, {section: {"a": {"directory": str(tmp_path), **settings}}})
+        check(config)
+        connectors = Connectors(config, engine.scheduler, writes or engine.scheduler)
+        async with connectors.running():
+            yield lambda: connectors.health()[section]["of"]["a"]
+
+    return run
+
+
+@pytest.fixture(scope="session")
+def aedes_folder():
+    return installed("aedes", Path(__file__).parent / "aedes", "server.mjs")
+
+
+@pytest.fixture
+def aedes(aedes_folder):
+    """An MQTT server that supports only 3.1.1."""
+    command = [program("node"), "server.mjs"]
+    with subprocess.Popen(command, cwd=aedes_folder, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield SimpleNamespace(port=int(process.stdout.readline()))
+        finally:
+            process.kill()

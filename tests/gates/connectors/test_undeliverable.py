@@ -1,0 +1,169 @@
+"""Events that a receiver will never accept must not stop an output."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from contextlib import asynccontextmanager
+
+import aiomqtt
+import pytest
+from support.applications import until
+from support.webhooks import folded
+
+from triplewire.broker.model import Update
+from triplewire.broker.wire.subscribe import decode_broker
+
+QUERY = "SELECT ?v { ?s <urn:v> ?v }"
+NUMBERS = [str(number) for number in range(1000)]
+
+
+async def insert(engine, *values):
+    objects = ", ".join(json.dumps(value) for value in values)
+    await engine.scheduler.submit(Update(f"INSERT DATA {{ <urn:s> <urn:v> {objects} }}"))
+
+
+def values_of(bodies):
+    return sorted(row[0].value for row in folded(map(decode_broker, bodies)).elements())
+
+
+def sequences_of(bodies):
+    return [decode_broker(body).sequence for body in bodies]
+
+
+def bodies_at(receiver):
+    return [request.body for request in receiver.came]
+
+
+@asynccontextmanager
+async def subscriber(server, protocol=aiomqtt.ProtocolVersion.V311):
+    """Collect all messages of an MQTT server in a list."""
+    messages = []
+
+    async def collect():
+        async for message in client.messages:
+            messages.append(message)  # noqa: PERF401 - the list is read while it grows
+
+    async with aiomqtt.Client("127.0.0.1", server.port, protocol=protocol, timeout=30) as client:
+        await client.subscribe("#", qos=1)
+        task = asyncio.create_task(collect())
+        try:
+            yield messages
+        finally:
+            task.cancel()
+
+
+async def test_413_splits_the_event(connector, engine, receiver):
+    receiver.check = lambda body: 413 if len(body) > 10_000 else None
+    await insert(engine, *NUMBERS)
+    async with connector("outputs", url=receiver.url, query=QUERY) as health:
+        await until(lambda: receiver.came and not health()["waiting"])
+        assert (health()["waiting_bytes"], health()["set_aside"], health()["trouble"]) == (0, 0, "")
+    async with connector("outputs", url=receiver.url, query=QUERY):
+        await insert(engine, "last")
+        await until(lambda: b"last" in receiver.came[-1].body)
+    assert values_of(bodies_at(receiver)) == sorted([*NUMBERS, "last"])
+    assert sequences_of(bodies_at(receiver)) == [*range(len(receiver.came))]
+    assert len({request.id for request in receiver.came}) == len(receiver.came)
+
+
+async def test_lower_message_bytes_applies_to_queued_events(connector, engine, receiver):
+    receiver.check = lambda body: 500 if len(body) > 10_000 else None
+    await insert(engine, *NUMBERS)
+    async with connector("outputs", url=receiver.url, query=QUERY) as health:
+        await until(lambda: "500" in health()["trouble"])
+    async with connector("outputs", url=receiver.url, query=QUERY, message_bytes=5000) as health:
+        await until(lambda: not health()["waiting"])
+    assert values_of(bodies_at(receiver)) == sorted(NUMBERS)
+
+
+@pytest.mark.parametrize("status", [400, 413, 422])
+async def test_rejected_event_is_set_aside(connector, engine, receiver, tmp_path, status):
+    receiver.check = lambda body: status if b"poison" in body else None
+    await insert(engine, "poison")
+    async with connector("outputs", url=receiver.url, query=QUERY, rejections=2) as health:
+        await until(lambda: health()["set_aside"] == 1)
+        assert str(status) in health()["trouble"]
+        await insert(engine, "next")
+        await until(lambda: health()["sent"] == 1)
+        assert health()["trouble"] == ""
+        assert str(status) in health()["last_set_aside"]
+    assert values_of(bodies_at(receiver)) == ["next"]
+    record = json.loads((tmp_path / "outputs" / "a.set-aside.jsonl").read_text())
+    assert values_of([json.dumps(record["data"])]) == ["poison"]
+
+
+@pytest.mark.parametrize(
+    ("response", "rejections"),
+    [(401, 1), (404, 1), (429, 1), (500, 1), ((413, {"retry-after": "1"}), 1), (400, 0)],
+)
+async def test_other_errors_are_retried(connector, receiver, response, rejections):
+    receiver.answer = lambda number: 200 if number else response
+    async with connector("outputs", url=receiver.url, query=QUERY, rejections=rejections) as health:
+        await until(lambda: health()["sent"] == 1)
+        assert health()["set_aside"] == 0
+
+
+async def test_410_stops_the_output_until_a_restart(connector, engine, receiver):
+    receiver.answer = lambda number: 200 if number else 410
+    async with connector("outputs", url=receiver.url, query=QUERY) as health:
+        await until(lambda: "410" in health()["trouble"])
+        await insert(engine, "next")
+        await until(lambda: health()["waiting"] == 2)
+        await asyncio.sleep(0.5)
+        assert receiver.tries == 1
+    async with connector("outputs", url=receiver.url, query=QUERY) as health:
+        await until(lambda: health()["sent"] == 2)
+
+
+async def test_any_key_makes_a_valid_mqtt_message(connector, engine, mosquitto):
+    levels = {"pump\n": "pump%0A", "\x7f\x85": "%7F%C2%85", "\uffff": "%EF%BF%BF", "$SYS": "%24SYS", "ü": "ü"}
+    await insert(engine, *levels, "", "x" * 70_000)
+    url = f"mqtt://127.0.0.1:{mosquitto.port}/{{key}}"
+    async with (
+        subscriber(mosquitto, aiomqtt.ProtocolVersion.V5) as messages,
+        connector("outputs", url=url, query=QUERY, key="v", rejections=1) as health,
+    ):
+        await until(lambda: len(messages) == len(levels) and not health()["waiting"])
+        assert health()["set_aside"] == 2
+    assert {values_of([message.payload])[0]: str(message.topic) for message in messages} == levels
+
+
+@pytest.mark.parametrize(
+    ("limit", "version"),
+    [("max_packet_size", "5"), ("max_packet_size", "3.1.1"), ("message_size_limit", "5")],
+)
+async def test_size_limit_of_an_mqtt_server_is_respected(connector, engine, mosquitto_with, limit, version):
+    mosquitto = mosquitto_with(f"{limit} 20000")
+    await insert(engine, *NUMBERS)
+    settings = {"url": f"mqtt://127.0.0.1:{mosquitto.port}/a", "mqtt_version": version, "rejections": 1}
+    async with subscriber(mosquitto) as messages, connector("outputs", query=QUERY, **settings) as health:
+        await until(lambda: messages)
+        await insert(engine, "x" * 30_000)
+        await insert(engine, "last")
+        await until(lambda: b"last" in messages[-1].payload)
+        assert health()["set_aside"] == 1
+    assert values_of(message.payload for message in messages) == sorted([*NUMBERS, "last"])
+
+
+@pytest.mark.slow
+async def test_output_to_a_server_of_mqtt_311(connector, engine, aedes):
+    url = f"mqtt://127.0.0.1:{aedes.port}/a"
+    async with subscriber(aedes) as messages, connector("outputs", url=url, query=QUERY) as health:
+        await until(lambda: messages)
+        for value in ("first", "poison", "last"):
+            await insert(engine, value)
+        await until(lambda: health()["sent"] == 3 and b"last" in messages[-1].payload)
+        assert health()["set_aside"] == 1
+    assert values_of(dict.fromkeys(message.payload for message in messages)) == ["first", "last"]
+
+
+async def test_retained_output_reaches_a_later_subscriber(connector, engine, mosquitto):
+    await insert(engine, "a")
+    async with connector(
+        "outputs", url=f"mqtt://127.0.0.1:{mosquitto.port}/a", query=QUERY, retain=True
+    ) as health:
+        await until(lambda: health()["sent"])
+    async with subscriber(mosquitto) as messages:
+        await until(lambda: messages)
+    assert values_of([messages[0].payload]) == ["a"]
