@@ -112,6 +112,9 @@ nav:
       - use/jsap.md
       - use/streams.md
       - use/integrations.md
+      - use/device-messages.md
+      - use/webhooks.md
+      - use/mqtt-and-kafka.md
       - use/import.md
       - use/archive.md
       - use/web-interface.md
