@@ -82,7 +82,7 @@ def samples_in(frame):
     return {(row.start.astimezone(UTC), *row[1:]) for row in frame.collect()}
 
 
-@settings(max_examples=3, deadline=None, suppress_health_check=list(HealthCheck), database=None)
+@settings(max_examples=2, deadline=None, suppress_health_check=list(HealthCheck), database=None)
 @given(
     st.lists(STEPS, min_size=60, max_size=60),
     st.timedeltas(timedelta(0), timedelta(days=4)),

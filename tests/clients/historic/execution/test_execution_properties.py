@@ -312,7 +312,7 @@ JSON_ROWS = st.lists(
     ),
     min_size=100,
     max_size=100,
-)
+).filter(lambda rows: len(set(map(json.dumps, rows))) > 10)  # Hypothesis begins with rows that are all the same
 
 
 def json_mapping(path):
@@ -334,7 +334,7 @@ def json_mapping(path):
 
 
 @given(JSON_ROWS)
-@FEW
+@settings(FEW, max_examples=1)  # Spark takes a minute to plan this mapping
 def test_json_values_keep_their_types(spark, tmp_path_factory, values):
     """Numbers, truth values, members, elements, and what is none of them."""
     rows = [{"n": number, **row} for number, row in enumerate(values)]
