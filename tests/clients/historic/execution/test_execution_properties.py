@@ -305,6 +305,7 @@ SCALARS = st.one_of(
 VALUES = st.one_of(
     SCALARS, st.lists(SCALARS, max_size=3), st.dictionaries(st.sampled_from("ab"), SCALARS, max_size=2)
 )
+# The filter skips the first example of Hypothesis, whose rows are all the same.
 JSON_ROWS = st.lists(
     st.fixed_dictionaries(
         {"x": VALUES},
@@ -312,7 +313,7 @@ JSON_ROWS = st.lists(
     ),
     min_size=100,
     max_size=100,
-).filter(lambda rows: len(set(map(json.dumps, rows))) > 10)  # Hypothesis begins with rows that are all the same
+).filter(lambda rows: len(set(map(json.dumps, rows))) > 10)
 
 
 def json_mapping(path):
