@@ -29,7 +29,9 @@ def test_repeated_requests_are_replayed(broker):
     assert_replayed(broker, "kinds", send_keyed_requests(broker, "kinds"))
 
 
-@pytest.mark.parametrize("key", [str(uuid4()), "one", "one:", "one:-1", "a b:1", "one:1:x", "k" * 255])
+@pytest.mark.parametrize(
+    "key", ["308d6e79-895b-4279-937b-192ddd5e5eab", "one", "one:", "one:-1", "a b:1", "one:1:x", "k" * 255]
+)
 def test_any_key_works_with_or_without_quotes(broker, key):
     name = uuid4()
     first, second = post(broker, key, insert(name)), post(broker, f'"{key}"', insert(name))
