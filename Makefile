@@ -11,11 +11,13 @@ unexport PYTHONDONTWRITEBYTECODE
 run: $(VENV)/run.ok           ## start the broker on its defaults
 	$(BIN)/triplewire serve
 
-PYTEST := $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+PYTEST = $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 
 test: $(VENV)/dev.ok typing-links  ## the quick tests
 	$(PYTEST) -m "not slow and not interop and not soak"
 
+# The slow tests wait more, for kills and for Kafka, so they get another worker.
+test-all: WORKERS = 4
 test-all: $(VENV)/dev.ok typing-links  ## also the slow tests: processes, kills, Spark, Kafka, the browser
 	$(PYTEST) --hypothesis-profile=full --timeout 600 -m "not interop and not soak"
 

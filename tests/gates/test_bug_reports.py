@@ -99,7 +99,7 @@ def test_an_update_that_lacks_its_where_is_a_syntax_error(sparql, subscriber):
 
     assert response.status_code == 400
     assert response.json()["error"] == "parsing failed"
-    assert "line 2" in response.json()["error_description"]
+    assert "add WHERE" in response.json()["error_description"]
     assert heard(subscriber) == []
 
 
