@@ -32,6 +32,8 @@ _TYPOGRAPHIC_QUOTES = "\u2018\u2019\u201c\u201d\u201e"
 
 def syntax_error(text: str, offset: int, reason: str) -> SparqlSyntaxError:
     """Build the error for a mistake at `offset`."""
+    # The reason can quote the client's text, and ends up in logs and terminals.
+    reason = "".join(character if character.isprintable() else repr(character)[1:-1] for character in reason)
     line = text.count("\n", 0, offset) + 1
     column = offset - text.rfind("\n", 0, offset)
     excerpt = text[offset : offset + _EXCERPT_CHARS].partition("\n")[0].strip()
@@ -105,18 +107,15 @@ def _unknown_word(text: str, token: Token, expected: str) -> tuple[int, str] | N
     following = text[start + len(word) : start + len(word) + _EXCERPT_CHARS].lstrip()[:1]
     looks_like_name = word.islower() or not (is_keyword or word.isupper())
     if looks_like_name and "IRI" in expected and following not in {"(", "{"}:
-        return (
-            start,
-            f'{word} is not an IRI, a variable or a string; write <http://example.org/{word}>, ?{word} or "{word}"',
-        )
+        choices = f'<http://example.org/{word}>, ?{word} or "{word}"'
+        return start, f"{word} is not an IRI, a variable or a string; write {choices}"
     if is_keyword:
         return None
     for keyword in difflib.get_close_matches(word.upper(), KEYWORDS, n=1, cutoff=0.75):
         return start, f"{word} is not a SPARQL keyword; did you mean {keyword}?"
-    return (
-        start,
-        f"{word} is not a SPARQL {'function' if following == '(' else f'keyword; expected {expected}'}",
-    )
+    if following == "(":
+        return start, f"{word} is not a SPARQL function"
+    return start, f"{word} is not a SPARQL keyword; expected {expected}"
 
 
 def _stray_character(text: str, token: Token) -> tuple[int, str] | None:

@@ -109,6 +109,10 @@ def _count_patterns(query: tree.Select, features: set[tree.Feature]) -> int:
 
 def _count_steps(path: tree.Path) -> int:
     match path:
+        case tree.Sequence(parts) if not all(map(_is_single_step, parts)):
+            raise _not_allowed(
+                "a group of steps in a path"
+            )  # each group of alternatives would double the routes
         case tree.Sequence(parts) | tree.Alternative(parts):
             return sum(map(_count_steps, parts))
         case tree.Closure(tree.Link() | tree.Negated() as inner) | tree.Inverse(inner):
@@ -116,6 +120,13 @@ def _count_steps(path: tree.Path) -> int:
         case tree.Closure():
             raise _not_allowed("repeating a path of several steps")
     return 1
+
+
+def _is_single_step(path: tree.Path) -> bool:
+    match path:
+        case tree.Inverse(inner) | tree.Closure(inner):
+            return _is_single_step(inner)
+    return isinstance(path, tree.Link | tree.Negated)
 
 
 def _not_allowed(what: str) -> MalformedRequest:

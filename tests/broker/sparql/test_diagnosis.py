@@ -17,6 +17,7 @@ QUERIES = [
     ("SELECT * { ?s ?p ?o FILTER(1 < ?o ¦< 3) }", "&&"),
     ("SELECT * WHERE { ?s ?p ?o ¦?s ?q ?z }", "a dot is missing between ?o and ?s"),
     ("SELECT * {\n  ?s ?p ?o\n  ¦?s ?q ?z\n}", "a dot is missing"),
+    ("SELECT * { ?s ?p '''\x1b\n''' ¦?s ?q ?z }", "between '''\\x1b\\n''' and ?s"),
     ("SELECT * { ?s ?p ¦}", "expected an object"),
     ("SELECT * { ?s ?p ¦kitchen }", "kitchen is not an IRI"),
     ("SELECT * { ?s ¦temperature ?o }", "temperature is not an IRI"),

@@ -67,6 +67,7 @@ def test_without_rdf_nothing_passes():
         "ASK { ?s ?p ?o FILTER(ENCODE_FOR_URI(STR(?o)) = '') }",
         "ASK { ?s ?p ?o FILTER(<urn:f>(?o)) }",
         "ASK { ?s (<urn:p>|<urn:q>)* ?o }",
+        "ASK { ?s (<urn:p>|<urn:q>)/(<urn:p>|<urn:q>) ?o }",
         "ASK { << ?s ?p ?o >> ?q ?v }",
         "ASK { ?s ?p ?o } GROUP BY ?s",
         "ASK { " + "{" * 300 + "}" * 300 + " }",
