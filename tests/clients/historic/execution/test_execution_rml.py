@@ -1,10 +1,13 @@
 """RML's test cases carried out by Spark: what plain Python makes of them, Spark must make too.
 
-Spark needs over a second to plan each case. The older RML's cases mostly repeat those of RML-Core in another vocabulary,
-which Spark never sees, so only a few of them run outside `make soak`. `rml/test_mapping_cases.py` runs all cases without Spark.
+Spark needs over a second to plan each case. So `make test-all` has the first case of each numbered family, and `make soak` the
+further variants (b, c, ...) and the older RML's cases, which repeat those of RML-Core in a vocabulary that Spark never sees.
+`rml/test_mapping_cases.py` runs all cases without Spark.
 """
 
 from __future__ import annotations
+
+import re
 
 import pytest
 from support.record_lines import lines_in
@@ -33,8 +36,8 @@ def lines_from_spark(spark, mapping):
 
 
 def as_parameter(case):
-    """Wrap a case as a test parameter, marked `soak` if it repeats a case of RML-Core."""
-    is_repeat = case.set == "before" and case.name not in OLDER_CASES
+    """Wrap a case as a test parameter, marked `soak` if it repeats or varies another case."""
+    is_repeat = case.name not in OLDER_CASES if case.set == "before" else re.search(r"\d[b-z]", case.name)
     return pytest.param(case, id=str(case), marks=[pytest.mark.soak] if is_repeat else [])
 
 
