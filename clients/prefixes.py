@@ -15,7 +15,6 @@ if TYPE_CHECKING:
     from triplewire.broker.model import Term
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
-KNOWN = WELL_KNOWN_PREFIXES
 _BARE = {XSD + name for name in ("integer", "decimal", "double", "boolean")}
 # Narrower than PN_LOCAL: what needs no escape and can't be mistaken at the end of a sentence.
 _LOCAL = re.compile(r"[A-Za-z0-9_](?:[\w.\-]*[\w\-])?")
@@ -32,7 +31,7 @@ class Prefixes:
     """Shortens IRIs; of two namespaces that fit, the longer."""
 
     def __init__(self, namespaces: Mapping[str, str]) -> None:
-        named = {iri: prefix for prefix, iri in {**KNOWN, **namespaces}.items() if iri}
+        named = {iri: prefix for prefix, iri in {**WELL_KNOWN_PREFIXES, **namespaces}.items() if iri}
         self._by_length = sorted(named.items(), key=lambda pair: -len(pair[0]))
 
     @classmethod

@@ -15,6 +15,7 @@ from triplewire.broker.errors import UnsupportedOperation
 from .diagnosis import refuse_file_name
 from .lexer import splice, tokens
 from .long_texts import mentions
+from .prologue import has_scheme
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -23,7 +24,6 @@ if TYPE_CHECKING:
 
     from .lexer import Token
 
-_ABSOLUTE = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
 # Oxigraph reads `SERVICEex:a {` and `LOADex:a` as a keyword and a name, where the standard reads one name.
 _GLUED_SERVICE = re.compile(r"(?:[^:]*[.0-9])?(?:A|TRUE|FALSE){0,4}SERVICE(?:SILENT)?.*:", re.IGNORECASE)
 _GLUED_LOAD = re.compile(r"LOAD(?:SILENT)?.*:", re.IGNORECASE)
@@ -113,7 +113,7 @@ def _allowed(target: Token | None, hosts: Iterable[str]) -> bool:
     # any host.
     if target is None or target.kind != "iri" or "\\" in target.text:
         return False
-    if _ABSOLUTE.match(target.text[1:]) is None:
+    if not has_scheme(target.text):
         return False
     parts = urlsplit(target.text[1:-1])
     host = (parts.hostname or "").lower()

@@ -21,7 +21,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from .join_order import Position, path_score, pattern_score
-from .parser import Parsed, Rewriter
+from .parser import Parsed, Rewriter, unused_names
 from .tree import (
     Bind,
     Call,
@@ -138,7 +138,7 @@ class _Planner:
         self.changes: list[tuple[int, int, str]] = []
         self.assigned: set[str] = set()  # by VALUES
         self._parsed = parsed
-        self._unused_names = parsed.unused_names("blank")
+        self._unused_names = unused_names("blank", parsed.variable_names())
         self._variable_of_blank: dict[str, str] = {}
         self._run_of_blank: dict[str, list[Triples]] = {}
         self._in_each_graph = False  # inside `GRAPH ?g`

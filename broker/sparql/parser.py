@@ -14,8 +14,9 @@ The parser checks the grammar. Oxigraph checks the rest, such as the scopes of v
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import count
 from typing import Generic, TypeVar
 
 from triplewire.broker.errors import QueryTooComplex, SparqlSyntaxError
@@ -24,7 +25,7 @@ from .diagnosis import refuse_file_name
 from .lexer import Token
 from .prologue import Prologue
 from .term_parser import UndeclaredPrefix
-from .tree import Constant, Feature, Group, Select, UpdateOperation
+from .tree import Constant, Feature, Group, ModifyUpdate, Select, UpdateOperation
 from .update_parser import UpdateParser
 
 _MAX_RETRIED_CHARS = 1_000_000  # to parse a longer text twice would delay its error by seconds
@@ -50,13 +51,11 @@ class Parsed(Generic[_Root_co]):
         end = len(self.text) if end is None else end
         return list(dict.fromkeys(token.text[1:] for token in self.variables if start <= token.start < end))
 
-    def unused_names(self, stem: str) -> Iterator[str]:
-        """Yield variable names that the text does not use."""
-        taken, number = set(self.variable_names()), 0
-        while True:
-            if f"{stem}{number}" not in taken:
-                yield f"{stem}{number}"
-            number += 1
+
+def unused_names(stem: str, taken: Iterable[str]) -> Iterator[str]:
+    """Yield variable names that begin with `stem` and are not `taken`."""
+    excluded = set(taken)
+    return (name for number in count() if (name := f"{stem}{number}") not in excluded)
 
 
 def parse_query(
@@ -87,6 +86,17 @@ def parse_update(
 def parse_pattern(text: str) -> Parsed[Group]:
     """Parse a group graph pattern in normal spelling, such as the WHERE clause of an update."""
     return _parse(text, None, None, UpdateParser.group)
+
+
+def parse_roots(text: str, defaults: Prologue | None = None, *, update: bool) -> list[Select | Group]:
+    """Parse a text, and return the query or the WHERE clauses of the update. The errors are those of `parse_query`."""
+    if not update:
+        return [parse_query(text, defaults).root]
+    return [
+        operation.where
+        for operation in parse_update(text, defaults).root
+        if isinstance(operation, ModifyUpdate)
+    ]
 
 
 def _parse(
@@ -136,7 +146,6 @@ class Rewriter:
         self._starts = parsed.starts
         self._pieces = list(parsed.pieces)
         self._base_declaration = parsed.prologue.base_declaration
-        self.is_edited = False
 
     def spelling(self, start: int, end: int) -> str:
         """Return the current text of the tokens between two offsets."""
@@ -146,7 +155,6 @@ class Rewriter:
         """Replace the tokens that begin between two offsets. There must be at least one."""
         first, last = self._index(start), self._index(end)
         self._pieces[first:last] = [text, *[""] * (last - first - 1)]
-        self.is_edited = True
 
     def insert_before(self, offset: int, text: str) -> None:
         """Insert text before the token that begins at `offset`."""

@@ -9,9 +9,9 @@ slower, and because it separates dates from the times between them.
 from __future__ import annotations
 
 from .lexer import splice
-from .parser import parse_query, parse_update
+from .parser import parse_roots
 from .texts import is_update
-from .tree import ModifyUpdate, Select, TreeNode, walk
+from .tree import Select, walk
 
 _KIND = (
     'IF(!isLiteral({0}), "", IF(isNumeric({0}) && {0} = {0}, "0", '
@@ -26,15 +26,7 @@ def sorts(translated: str) -> bool:
 
 def by_kind_first(translated: str) -> str:
     """Put another sort key before each key of ORDER BY, so that only values of one kind are compared."""
-    roots: list[TreeNode]
-    if is_update(translated):
-        roots = [
-            operation.where
-            for operation in parse_update(translated).root
-            if isinstance(operation, ModifyUpdate)
-        ]
-    else:
-        roots = [parse_query(translated).root]
+    roots = parse_roots(translated, update=is_update(translated))
     keys = [key for root in roots for node in walk(root) if isinstance(node, Select) for key in node.order]
     changes = []
     for key in sorted(keys, key=lambda key: key.start):

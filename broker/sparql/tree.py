@@ -154,6 +154,11 @@ def is_counted(path: Path) -> bool:
     return False
 
 
+def is_plain_triple(triple: Triple) -> bool:
+    """Check that a triple pattern has neither a property path nor a triple term with variables."""
+    return isinstance(triple[1], Link) and not any(isinstance(node, TripleTerm) for node in triple)
+
+
 def variables_of(triple: Triple) -> set[str]:
     """Collect the variables and blank nodes of a triple pattern."""
     subject, path, object_ = triple

@@ -19,7 +19,7 @@ from triplewire.broker.errors import SparqlSyntaxError
 from . import placeholders
 from .diagnosis import syntax_error
 from .lexer import Token, tokens
-from .parser import Rewriter, parse_query, parse_update
+from .parser import Rewriter, parse_roots, parse_update
 from .prologue import Prologue
 from .translation import translate_pattern, translate_query
 from .tree import (
@@ -83,13 +83,8 @@ def explain_refusal(
     sparql: str, defaults: Prologue | None, message: str, *, update: bool
 ) -> SparqlSyntaxError:
     """Build the error for a text that Oxigraph has refused with `message`. See `parse_query` for `defaults`."""
-    roots: list[TreeNode]
     try:
-        if update:
-            operations = parse_update(sparql, defaults).root
-            roots = [operation.where for operation in operations if isinstance(operation, ModifyUpdate)]
-        else:
-            roots = [parse_query(sparql, defaults).root]
+        roots = parse_roots(sparql, defaults, update=update)
     except SparqlSyntaxError as error:
         return error
     mistakes = (mistake for root in roots for node in walk(root) for mistake in _misused_variables(node))

@@ -20,14 +20,13 @@ from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNod
 from triplewire.broker.errors import EngineError
 from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.long_texts import PIECE, Encoded, joined, mentions, occurrences, pieces
+from triplewire.broker.sparql.prologue import has_scheme
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 
     from triplewire.broker.model import GraphName, Term
 
-# What is resolved, normalized or refused by Oxigraph's reader only: relative IRIs, dots as steps of a path, escapes.
-_ABSOLUTE = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")
 _NUMBERS = (
     (re.compile(r"[+-]?[0-9]+"), NamedNode("http://www.w3.org/2001/XMLSchema#integer")),
     (re.compile(r"[+-]?[0-9]*\.[0-9]+"), NamedNode("http://www.w3.org/2001/XMLSchema#decimal")),
@@ -63,7 +62,8 @@ class Constant:
         """
         first = text[0]
         if first == "<":
-            if _ABSOLUTE.match(text) is None or "\\" in text or "/." in text or ":." in text:
+            # Only Oxigraph's reader resolves relative IRIs, dot segments and escapes.
+            if not has_scheme(text) or "\\" in text or "/." in text or ":." in text:
                 raise ValueError(text)
             return NamedNode(text[1:-1])
         if first in "\"'":
@@ -135,7 +135,7 @@ class Template:
             case [tree.InGraph(name, inner)]:
                 opening, closing, group = f"GRAPH {_as_trig(name)} {{", "}", inner
         match group.elements:
-            case [tree.Triples(items)] if all(map(_is_plain, items)):
+            case [tree.Triples(items)] if all(map(tree.is_plain_triple, items)):
                 triples = [
                     f"{_as_trig(s)} {_as_trig(p.predicate)} {_as_trig(o)} . "
                     for s, p, o in items
@@ -198,14 +198,10 @@ class Template:
         return " ".join(parts)
 
 
-def _is_plain(triple: tree.Triple) -> bool:
-    return isinstance(triple[1], tree.Link) and not any(isinstance(node, tree.TripleTerm) for node in triple)
-
-
 def _as_trig(node: tree.Node) -> str:
     if isinstance(node, tree.Constant):
         return node.text
-    assert isinstance(node, str), "see _is_plain"
+    assert isinstance(node, str), "see is_plain_triple"
     return f"_:b{node.encode().hex()}" if node.startswith("_:") else placeholders.for_variable(node)
 
 

@@ -7,8 +7,7 @@ from dataclasses import replace
 
 from triplewire.broker.model import Update
 from triplewire.broker.sparql.lexer import splice, tokens
-
-_PROLOGUE_TOKENS = {"PREFIX": 3, "BASE": 2, "VERSION": 2}
+from triplewire.broker.sparql.prologue import end_of_declarations
 
 
 def combine(updates: Sequence[Update]) -> Update:
@@ -16,12 +15,9 @@ def combine(updates: Sequence[Update]) -> Update:
     if len(updates) == 1:
         return updates[0]
     first = updates[0].sparql
-    first_tokens = list(tokens(first))
-    position = 0
-    while first_tokens[position].text.upper() in _PROLOGUE_TOKENS:
-        position += _PROLOGUE_TOKENS[first_tokens[position].text.upper()]
+    first_tokens = list(tokens(first, end_of_declarations(first)))
     # Values never stand in the prologue or after the last operation, so these are the same in each instance.
-    start = first_tokens[position].start
+    start = first_tokens[0].start
     tail = len(first) - first_tokens[-2 if first_tokens[-1].text == ";" else -1].end
     operations = [
         _rename_blank_nodes(update.sparql[start : len(update.sparql) - tail], number)

@@ -129,9 +129,15 @@ class Event(NamedTuple):
     body: bytes
 
     def attributes(self, source: str) -> dict[str, str]:
-        """What CloudEvents says of it beside its data."""
-        said = {"specversion": "1.0", "id": self.id, "source": source, "type": self.type, "time": self.time}
-        return said if self.key is None else {**said, "partitionkey": self.key}
+        """Build the CloudEvents attributes of the event, without its data."""
+        attributes = {
+            "specversion": "1.0",
+            "id": self.id,
+            "source": source,
+            "type": self.type,
+            "time": self.time,
+        }
+        return attributes if self.key is None else {**attributes, "partitionkey": self.key}
 
     def rows(self) -> tuple[tuple[str, ...], list[dict[str, Any]], list[dict[str, Any]]]:
         """Parse the body into the variables, the removed rows and the added rows."""

@@ -7,7 +7,6 @@ only has to be put together.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from itertools import count, islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from triplewire.broker.sparql.tree import (
@@ -229,9 +228,3 @@ def constant_items(select: Select) -> list[Item]:
     for expression in [*(item.expression for item in select.items if item.expression), *select.having]:
         used |= expression.variables
     return [item for item in select.items if isinstance(item.expression, Term) and item.variable not in used]
-
-
-def fresh(number: int, taken: Iterable[str]) -> tuple[str, ...]:
-    """So many names that are not taken."""
-    known = set(taken)
-    return tuple(islice((name for at in count() if (name := f"lifted{at}") not in known), number))

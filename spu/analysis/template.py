@@ -5,13 +5,21 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass
 from functools import lru_cache
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import QueryTooComplex, SparqlSyntaxError
-from triplewire.broker.sparql.parser import parse_query
+from triplewire.broker.sparql.parser import parse_query, unused_names
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import Shape
-from triplewire.broker.sparql.tree import Feature, Filter, InGraph, Link, Term, Triples, TripleTerm
+from triplewire.broker.sparql.tree import (
+    Feature,
+    Filter,
+    InGraph,
+    Term,
+    Triples,
+    is_plain_triple,
+)
 
 from . import rewriting
 from .algebra import Reader
@@ -78,7 +86,7 @@ class Template:
             if not isinstance(element, Triples):
                 return None
             items += element.items
-        return items if items and all(_is_plain(*item) for item in items) else None
+        return items if items and all(map(is_plain_triple, items)) else None
 
     def asking(self, names: tuple[str, ...]) -> Text:
         """The shape as a SELECT with more columns."""
@@ -167,7 +175,7 @@ def lifting(shape: Shape, defaults: Prologue, alike: tuple[int, ...]) -> Lifting
     if not (constants or filters) or any(pattern.closure for pattern in found.patterns):
         return None
     firsts = list(dict.fromkeys(alike))
-    fresh = rewriting.fresh(len(firsts), of.variable_names)
+    fresh = tuple(islice(unused_names("lifted", of.variable_names), len(firsts)))
     put = {constants[number].start: fresh[firsts.index(first)] for number, first in enumerate(alike)}
     if not rewriting.is_connected(select.where, put):
         return None
@@ -219,12 +227,6 @@ def _ways(patterns: Sequence[Pattern], allowed: set[str]) -> Iterator[Way | None
 
 def _without_filters(group: Group) -> list[Element]:
     return [element for element in group.elements if not isinstance(element, Filter)]
-
-
-def _is_plain(subject: Node, path: Path, object_: Node) -> bool:
-    return (
-        isinstance(path, Link) and not isinstance(subject, TripleTerm) and not isinstance(object_, TripleTerm)
-    )
 
 
 def _allowed(select: Select, found: Found, columns: tuple[str, ...]) -> set[str]:

@@ -21,7 +21,7 @@ from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Bindings, Query, QueryForm
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.lexer import splice
-from triplewire.broker.sparql.parser import Rewriter, parse_query
+from triplewire.broker.sparql.parser import Rewriter, parse_query, unused_names
 from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.sparql.tree import variables_in_scope
 
@@ -69,7 +69,10 @@ def taken_apart(query: Query) -> tuple[Query, Template] | None:
     select, block = parsed.root, parsed.root.template
     assert block is not None, "it is a CONSTRUCT"
     names = parsed.variable_names(block.start, block.end)
-    columns = " ".join(f"?{name}" for name in names) or f"(1 AS ?{next(parsed.unused_names('solution'))})"
+    columns = (
+        " ".join(f"?{name}" for name in names)
+        or f"(1 AS ?{next(unused_names('solution', parsed.variable_names()))})"
+    )
     solutions = splice(query.sparql, [(*select.head, f" SELECT {columns} ")])
     rewriter = Rewriter(parsed)
     for token in parsed.variables:

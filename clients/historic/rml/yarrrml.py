@@ -14,11 +14,11 @@ from urllib.parse import quote
 import yaml
 from pyoxigraph import BlankNode, Literal, NamedNode
 
+from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES
 from triplewire.clients.historic.errors import MappingError, Problem, Problems
 from triplewire.clients.historic.lexical import SCHEME
 from triplewire.clients.historic.short_mapping.names import PREFIXES, whole_iri
 from triplewire.clients.historic.short_mapping.table import Table, listed
-from triplewire.clients.prefixes import KNOWN
 
 from .vocabulary import CSVW, RML, UNSUPPORTED
 
@@ -83,7 +83,7 @@ class _Document:
         self._name_base = base_iri
         self._base = table.text("base") or base_iri
         own = table.table("prefixes")
-        self._prefixes = {**KNOWN, **PREFIXES, **{name: own.text(name) for name in own.names()}}
+        self._prefixes = {**WELL_KNOWN_PREFIXES, **PREFIXES, **{name: own.text(name) for name in own.names()}}
         named = table.value("sources")
         self._sources = named if isinstance(named, dict) else {}
         self._maps: dict[str, list[_Map]] = {}

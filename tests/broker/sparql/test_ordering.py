@@ -66,7 +66,7 @@ def ordered(text):
     parsed = parse_query(text)
     rewriter = Rewriter(parsed)
     order_exists_patterns(parsed, rewriter)
-    return rewriter.text() if rewriter.is_edited else text
+    return rewriter.text() if rewriter.text() != Rewriter(parsed).text() else text
 
 
 def says_the_same_twice(text):
