@@ -3,12 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
 
-from .model import BindingsDelta
-
-if TYPE_CHECKING:
-    from .model import Row
+from .model import BindingsDelta, Row
 
 
 class Composition:

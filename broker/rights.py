@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import TYPE_CHECKING, TypeAlias
@@ -12,8 +13,6 @@ from pyoxigraph import DefaultGraph, NamedNode
 from .errors import Forbidden
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from .model import GraphName
 
 # Graphs by their IRIs, the default graph by DEFAULT; None is all graphs, those to come as well.

@@ -11,14 +11,9 @@ A name is imported when it is first used, so that a program loads what it needs 
 from importlib import import_module
 from typing import TYPE_CHECKING
 
+from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ClientError, ConnectionLost, OutboxFull
+
 if TYPE_CHECKING:
-    from triplewire.broker.errors import (
-        BrokerMisbehaved,
-        BrokerRefused,
-        ClientError,
-        ConnectionLost,
-        OutboxFull,
-    )
     from triplewire.clients.connections.asynchronous import AsyncConnection
     from triplewire.clients.connections.blocking import Connection, connect
     from triplewire.clients.protocol.flows import Method

@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping
+from os import PathLike
+from typing import Any
+
+from triplewire.clients.protocol.authorization import Authorization
+from triplewire.jsap.profile import Profile
 
 from .consumer import AsyncConsumer, Consumer
 from .producer import AsyncProducer, Producer
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from os import PathLike
-
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.jsap.profile import Profile
-
-    from .settings import ClientSettings
+from .settings import ClientSettings
 
 
 class Aggregator(Consumer):

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar
 
@@ -11,6 +13,7 @@ from triplewire.broker.errors import ProfileError
 from triplewire.broker.model import Query, Update
 from triplewire.clients.auth.credentials import CredentialsFile
 from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.flows import Method
 from triplewire.jsap.entries import Entry, entry
 from triplewire.jsap.forced_bindings import check_names
@@ -21,11 +24,6 @@ from .client_credentials import ClientCredentials
 from .settings import ClientSettings
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-    from os import PathLike
-
-    from triplewire.clients.protocol.authorization import Authorization
-
     Values: TypeAlias = Mapping[str, object]
 
 logger = logging.getLogger("triplewire.clients")

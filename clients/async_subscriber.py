@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import inspect
 import time
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from random import Random
+from typing import Any, Self, Unpack
 
 from triplewire.broker.errors import ClientError, ConnectionLost
+from triplewire.broker.model import Query
 from triplewire.clients.protocol.addresses import Failover, socket_url
-from triplewire.clients.protocol.authorization import Authorize
-from triplewire.clients.protocol.backoff import Backoff
+from triplewire.clients.protocol.authorization import Authorization, Authorize
 from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.protocol.connection import (
     Close,
@@ -19,6 +21,8 @@ from triplewire.clients.protocol.connection import (
     Pause,
     Receive,
     Send,
+    Step,
+    Steps,
     Watcher,
     connection,
     deliver,
@@ -26,23 +30,12 @@ from triplewire.clients.protocol.connection import (
 )
 from triplewire.clients.protocol.session import Session
 from triplewire.clients.protocol.sockets import AsyncSocket
+from triplewire.clients.settings import create_backoff
 
-from .callbacks import Callbacks
-from .live_query import State
+from .callbacks import CallbackOptions, Callbacks
+from .live_query import LiveQuery, State
 from .settings import ClientSettings
 from .sparql import as_query
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from random import Random
-    from typing import Self, Unpack
-
-    from triplewire.broker.model import Query
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.protocol.connection import Step, Steps
-
-    from .callbacks import CallbackOptions
-    from .live_query import LiveQuery
 
 
 class AsyncSubscriber(AsyncClosing):
@@ -63,7 +56,7 @@ class AsyncSubscriber(AsyncClosing):
         self._failover = Failover(",".join(map(socket_url, Failover(url).urls)))
         self._settings = settings or ClientSettings()
         self._session = Session(reconnect=self._settings.reconnect, authorization=authorization)
-        self._backoff = Backoff(self._settings, rng)
+        self._backoff = create_backoff(self._settings, rng)
         self._watcher = Watcher(on_disconnect, on_reconnect)
         self._opening = asyncio.Lock()
         self._patient = patient

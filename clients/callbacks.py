@@ -10,18 +10,17 @@ different, as of any other change, or nothing where nothing is.
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeAlias, TypedDict
+
+from triplewire.broker.errors import ConnectionLost
+from triplewire.broker.model import Notification, Row
 
 from .solutions import Solution, solutions
 
 if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Callable, Iterator
-
-    from triplewire.broker.errors import ConnectionLost
-    from triplewire.broker.model import Notification, Row
-
     from .live_query import LiveQuery
 
 Told: TypeAlias = "tuple[Callable[[Any], object], Any]"

@@ -9,22 +9,16 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from collections.abc import Iterator
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 from triplewire.broker.composition import Composition
+from triplewire.broker.model import BindingsDelta
 from triplewire.jsap.forced_bindings import near
 
-from .callbacks import Callbacks, Changed, Ended, Failed, FirstResults
+from .callbacks import Callbacks, Changed, Ended, Event, Failed, FirstResults, Told
 from .live_query import KeptAnswer
 from .rows import Row, rows
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from triplewire.broker.model import BindingsDelta
-
-    from .callbacks import Event, Told
 
 MANY = 10_000  # rows
 

@@ -1,6 +1,6 @@
 """The command line.  Exit codes: 0 well, 1 the broker refused or problems were found, 2 usage, 3 can't connect.
 
-`SECTIONS` names each command's module in `clients/commands/`, which is imported when the command is used.
+`SECTIONS` names each command's module, which is imported when the command is used.
 """
 
 from __future__ import annotations
@@ -25,43 +25,44 @@ from triplewire.clients.commands.help import Lazy, LazyGroup
 REFUSED, USAGE, UNREACHABLE, INTERRUPTED = 1, 2, 3, 130
 UNAUTHORIZED = 401
 _LOG_IN = "; give --identity NAME, which `triplewire login` registers, or --token-file FILE"
+_SERVER_COMMANDS = "triplewire.broker.server.commands"
 
 SECTIONS = {
     "Servers": {
-        "serve": Lazy("serve", "Run a broker"),
-        "relay": Lazy("streams.relay", "Serve streams of other brokers and relays"),
-        "tracker": Lazy("serve", "Connect relays with each other"),
-        "config": Lazy("config", "Print the settings"),
+        "serve": Lazy(f"{_SERVER_COMMANDS}.serve", "Run a broker"),
+        "relay": Lazy(f"{_SERVER_COMMANDS}.relay", "Serve streams of other brokers and relays"),
+        "tracker": Lazy(f"{_SERVER_COMMANDS}.serve", "Connect relays with each other"),
+        "config": Lazy(f"{_SERVER_COMMANDS}.config", "Print the settings"),
     },
     "Data": {
-        "query": Lazy("query", "Evaluate a SPARQL query"),
-        "update": Lazy("query", "Make a SPARQL update"),
-        "subscribe": Lazy("subscribe", "Print changes in the results of a query"),
-        "load": Lazy("load", "Load RDF files"),
-        "explain": Lazy("query", "Tell what a subscription to a query costs"),
+        "query": Lazy(".query", "Evaluate a SPARQL query"),
+        "update": Lazy(".query", "Make a SPARQL update"),
+        "subscribe": Lazy(".subscribe", "Print changes in the results of a query"),
+        "load": Lazy(".load", "Load RDF files"),
+        "explain": Lazy(".query", "Tell what a subscription to a query costs"),
     },
     "Streams": {
-        "publish": Lazy("streams.publish", "Publish events to a stream"),
-        "consume": Lazy("streams.consume", "Print the events of a stream"),
-        "mirror": Lazy("streams.mirror", "Copy a stream to another server"),
+        "publish": Lazy(".streams.publish", "Publish events to a stream"),
+        "consume": Lazy(".streams.consume", "Print the events of a stream"),
+        "mirror": Lazy(".streams.mirror", "Copy a stream to another server"),
     },
     "History": {
-        "journal": Lazy("journal", "Verify, print, restore and back up a journal"),
-        "history": Lazy("history.history", "Import sensor files, archive and query changes"),
+        "journal": Lazy(f"{_SERVER_COMMANDS}.journal", "Verify, print, restore and back up a journal"),
+        "history": Lazy(".history.history", "Import sensor files, archive and query changes"),
     },
     "Access": {
-        "register": Lazy("login", "Register a client"),
-        "login": Lazy("login", "Get a token"),
-        "logout": Lazy("login", "Revoke the token"),
-        "keys": Lazy("keys", "Make a certificate for a first try"),
+        "register": Lazy(".login", "Register a client"),
+        "login": Lazy(".login", "Get a token"),
+        "logout": Lazy(".login", "Revoke the token"),
+        "keys": Lazy(f"{_SERVER_COMMANDS}.keys", "Make a certificate for a first try"),
     },
     "Tools": {
-        "top": Lazy("top", "Show load, latency and queues"),
-        "jsap": Lazy("jsap", "Check an application profile"),
-        "mcp": Lazy("mcp", "Serve a broker to language models"),
+        "top": Lazy(".top", "Show load, latency and queues"),
+        "jsap": Lazy(".jsap", "Check an application profile"),
+        "mcp": Lazy(".mcp", "Serve a broker to language models"),
     },
     "Older names": {
-        "token": Lazy("login", "As register, and login --show"),
+        "token": Lazy(".login", "As register, and login --show"),
     },
 }
 

@@ -12,29 +12,25 @@ import logging
 import math
 import threading
 import time
+from collections.abc import Callable
 from contextlib import closing
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar
+from os import PathLike
+from typing import TypeVar
 from weakref import WeakKeyDictionary
+
+import httpx
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.clients.auth import oauth
 from triplewire.clients.auth.credentials import Credentials, CredentialsFile
+from triplewire.clients.auth.oauth import Granted, Secret
 from triplewire.clients.protocol.addresses import Addresses
-from triplewire.clients.protocol.authorization import Token
+from triplewire.clients.protocol.authorization import Authorization, Token
 from triplewire.clients.protocol.exchange import HttpDriver
+from triplewire.clients.protocol.flows import Flow
 
 from .settings import ClientSettings
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from os import PathLike
-
-    import httpx
-
-    from triplewire.clients.auth.oauth import Granted, Secret
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.protocol.flows import Flow
 
 T = TypeVar("T")
 logger = logging.getLogger("triplewire.clients")

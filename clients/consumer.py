@@ -2,25 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from collections.abc import Mapping
+from os import PathLike
+from typing import Any, Generic, TypeVar
 
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
+from triplewire.jsap.profile import Profile
 
 from .application import Application
 from .async_subscriber import AsyncSubscriber
 from .callbacks import Callbacks
+from .live_query import LiveQuery
+from .settings import ClientSettings
 from .subscriber import Subscriber
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from os import PathLike
-
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.jsap.profile import Profile
-
-    from .live_query import LiveQuery
-    from .settings import ClientSettings
-
 
 S = TypeVar("S")  # the kind of subscriber
 

@@ -3,27 +3,22 @@
 from __future__ import annotations
 
 import threading
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping
+from os import PathLike
+from typing import Any
 
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.exchange import AsyncHttpDriver, HttpDriver
-from triplewire.clients.protocol.flows import SparqlFlows
+from triplewire.clients.protocol.flows import Answer, SparqlFlows
+from triplewire.jsap.profile import Profile
 
 from .application import Application
 from .async_subscriber import AsyncSubscriber
 from .callbacks import Callbacks, split
+from .live_query import LiveQuery
+from .settings import ClientSettings
 from .subscriber import Subscriber
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from os import PathLike
-
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.protocol.flows import Answer
-    from triplewire.jsap.profile import Profile
-
-    from .live_query import LiveQuery
-    from .settings import ClientSettings
 
 
 class GenericClient(Closing):

@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
+from concurrent.futures import Future
 from enum import Enum
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from triplewire.broker.model import BindingsDelta, Row
+from triplewire.broker.model import BindingsDelta, Query, Resume, Row
 
+from .callbacks import Callbacks
 from .solutions import Solution, solutions
-
-if TYPE_CHECKING:
-    import asyncio
-    from concurrent.futures import Future
-
-    from triplewire.broker.model import Query, Resume
-
-    from .callbacks import Callbacks
 
 
 class KeptAnswer:

@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from pyoxigraph import Literal, NamedNode, Triple
 
+from triplewire.broker.model import Term
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from triplewire.broker.model import Term
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 _BARE = {XSD + name for name in ("integer", "decimal", "double", "boolean")}

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
+from os import PathLike
 
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.exchange import AsyncHttpDriver, HttpDriver
 from triplewire.clients.protocol.flows import SparqlFlows
+from triplewire.jsap.profile import Profile
 
 from .application import Application
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from os import PathLike
-
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.jsap.profile import Profile
-
-    from .settings import ClientSettings
+from .settings import ClientSettings
 
 
 class Producer(Closing):

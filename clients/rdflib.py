@@ -9,34 +9,26 @@ from __future__ import annotations
 import contextlib
 import threading
 import weakref
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
+from collections.abc import Callable, Iterable, Iterator
+from threading import RLock
+from typing import Any, NoReturn, Self, TypeAlias
 
 import rdflib
-from pyoxigraph import BlankNode, Literal, NamedNode
+from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 from rdflib.plugins.stores.memory import SimpleMemory
 
 from triplewire.broker.errors import ClientError
+from triplewire.broker.model import Notification, Query, Row, Term
 from triplewire.broker.sparql.texts import first_word
+from triplewire.clients.callbacks import CallbackOptions
 from triplewire.clients.client_credentials import tokens_for
 from triplewire.clients.protocol.addresses import subscribe_url
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import Closing
+from triplewire.clients.settings import ClientSettings
+from triplewire.clients.solutions import Solution
 from triplewire.clients.sparql import as_query
 from triplewire.clients.subscriber import Subscriber
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from threading import RLock
-    from typing import Self
-
-    from pyoxigraph import Triple
-
-    from triplewire.broker.model import Notification, Query, Row, Term
-    from triplewire.clients.callbacks import CallbackOptions
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.settings import ClientSettings
-    from triplewire.clients.solutions import Solution
-
 
 __all__ = ["LiveGraph", "graph", "rows", "term"]
 

@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
 
 from triplewire.broker.model import Bindings
+from triplewire.broker.model import Row as Terms
+from triplewire.clients.protocol.flows import Answer
 from triplewire.jsap.forced_bindings import near
 from triplewire.jsap.values import value_of
 
-from .solutions import solution
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from triplewire.broker.model import Row as Terms
-    from triplewire.clients.protocol.flows import Answer
-
-    from .solutions import Solution
+from .solutions import Solution, solution
 
 
 class Row(Mapping[str, Any]):

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from random import Random
+
+from triplewire.broker.runtime.backoff import Backoff
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -23,3 +26,10 @@ class ClientSettings:
     outbox_bytes: int = 64 * 1024 * 1024  # updates that wait for a broker that is away
     ca_file: str | None = None  # a PEM file of the authorities that are believed; None: the system's
     verify: bool = True  # False believes any certificate: whoever is on the way can read and change all
+
+
+def create_backoff(settings: ClientSettings, rng: Random | None = None) -> Backoff:
+    """Return the back-off that the `backoff_*` settings describe."""
+    return Backoff(
+        settings.backoff_first_s, settings.backoff_longest_s, factor=settings.backoff_factor, rng=rng
+    )

@@ -6,15 +6,10 @@ is simply not in the mapping, and duplicates stay: answers are bags, so they are
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, TypeAlias
+from collections.abc import Iterable, Mapping
+from typing import TypeAlias
 
-from triplewire.broker.model import Term
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from triplewire.broker.model import Bindings, Row
+from triplewire.broker.model import Bindings, Row, Term
 
 Solution: TypeAlias = Mapping[str, Term]
 

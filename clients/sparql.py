@@ -2,37 +2,29 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING, TypeAlias
 
-from pyoxigraph import Literal
+import httpx
+from pyoxigraph import Literal, Triple
 
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.broker.model import Bindings, Query, Update
 from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.exchange import AsyncHttpDriver, HttpDriver
-from triplewire.clients.protocol.flows import Method, SparqlFlows
+from triplewire.clients.protocol.flows import Answer, Method, SparqlFlows
 from triplewire.jsap.forced_bindings import bind, check_names
 from triplewire.jsap.terms import ForcedBinding
 
-from .rows import rows_of
+from .rows import Row, rows_of
 from .settings import ClientSettings
-from .solutions import solutions_of
+from .solutions import Solution, solutions_of
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator, Mapping
-
-    import httpx
-    from pyoxigraph import Triple
-
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.protocol.flows import Answer
-
-    from .rows import Row
-    from .solutions import Solution
-
     Values: TypeAlias = Mapping[str, object]
 
 

@@ -9,22 +9,18 @@ pytest finds the fixture by itself, as it does with every plugin that is install
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import Unpack
 
 import pytest
 
+from triplewire.clients.connections.asynchronous import ConnectionOptions
 from triplewire.clients.connections.blocking import connect
 from triplewire.clients.protocol.addresses import subscribe_url
 from triplewire.clients.protocol.loop_thread import LoopThread
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator
-    from pathlib import Path
-    from typing import Unpack
-
-    from triplewire.clients.connections.asynchronous import ConnectionOptions
-    from triplewire.jsap.profile import Profile
+from triplewire.jsap.profile import Profile
 
 _LOOP = LoopThread()  # of all these brokers, and not that of the clients
 

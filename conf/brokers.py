@@ -10,16 +10,14 @@ import contextlib
 import logging
 import signal
 import sys
-from typing import TYPE_CHECKING, Any, TypeVar
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 import click
 
 from triplewire.broker.errors import ClientError, ConnectionLost, ProfileError
 from triplewire.clients.protocol.addresses import Addresses, socket_url
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
 
 C = TypeVar("C", bound="Callable[..., object]")
 

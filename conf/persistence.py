@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.clients import ClientSettings
-from triplewire.clients.protocol.backoff import Backoff
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+from triplewire.clients.settings import create_backoff
 
 logger = logging.getLogger("triplewire.conf")
 
@@ -28,7 +25,7 @@ async def persistently(
     Raises:
         BrokerRefused: the update itself is wrong, so it would be refused for ever.
     """
-    backoff = Backoff(settings or ClientSettings())
+    backoff = create_backoff(settings or ClientSettings())
     while True:
         try:
             await update()

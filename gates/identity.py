@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
-if TYPE_CHECKING:
-    from triplewire.broker.config import PathsConfig
-    from triplewire.clients.protocol.authorization import TokenSource
-    from triplewire.clients.settings import ClientSettings
+from triplewire.broker.config import PathsConfig
+from triplewire.clients.protocol.authorization import TokenSource
+from triplewire.clients.settings import ClientSettings
 
 
 class Identified(Protocol):

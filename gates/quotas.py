@@ -15,15 +15,12 @@ from __future__ import annotations
 import math
 import time
 from collections import Counter, OrderedDict
-from typing import TYPE_CHECKING, Literal, NamedTuple, Self, TypeAlias
+from collections.abc import Callable
+from typing import Literal, NamedTuple, Self, TypeAlias
 
+from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.security.sites import site_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.config import LimitsConfig
 
 Opened: TypeAlias = Literal["queries", "subscriptions", "sockets"]
 

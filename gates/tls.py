@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import logging
 import ssl
-from typing import TYPE_CHECKING
 
+from triplewire.broker.config import TlsConfig
 from triplewire.broker.errors import ConfigError
-
-if TYPE_CHECKING:
-    from triplewire.broker.config import TlsConfig
 
 log = logging.getLogger("triplewire.gates.tls")
 

@@ -6,10 +6,10 @@ whether it is SPARQL; nothing is evaluated and nothing reaches the network.
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import tokens
@@ -19,14 +19,8 @@ from .check_entries import Problem, entry_problems, error, place, warning
 from .documents import GRAPHS, MalformedProfile, load
 from .endpoints import FORMATS, HTTP, METHODS, SCHEMES, SE, port_number
 from .forced_bindings import did_you_mean
-from .shape import at, flag, members, strings, text
+from .shape import Members, at, flag, members, strings, text
 from .terms import checked, iri
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping
-
-    from .shape import Members
-
 
 # Each finds problems and may raise ProfileError at a member that is not of its shape; `check` reports that too.
 

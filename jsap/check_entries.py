@@ -8,7 +8,7 @@ so none of its own is run, LOAD included.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypeAlias
 
@@ -23,15 +23,13 @@ from triplewire.broker.sparql.texts import first_word
 from triplewire.broker.sparql.validation import check_syntax
 
 from . import places, prologue
+from .entries import Entry
 from .forced_bindings import changes, did_you_mean
 from .lexical import INTEGERS, XSD, XSD_NAMES, lexical
 from .shape import at
 from .terms import TYPES, ForcedBinding, iri, term
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from .entries import Entry
     from .forced_bindings import Change
 
 Severity: TypeAlias = Literal["error", "warning"]

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
 from urllib.parse import unquote, urlsplit
 
 import yaml
@@ -20,9 +20,6 @@ from triplewire.broker.errors import ProfileError
 from triplewire.broker.wire.marked_text import decoded, hint
 
 from .shape import Members, members, name_of, strings, text
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable
 
 Document: TypeAlias = dict[str, Any]
 

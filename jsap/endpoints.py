@@ -6,14 +6,11 @@ Defaults are those of SEPA's Java client, and for TLS the scheme's own port.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from triplewire.broker.errors import ProfileError
 
-from .shape import at, members, text
-
-if TYPE_CHECKING:
-    from .shape import Members
+from .shape import Members, at, members, text
 
 HTTP, SE = "sparql11protocol", "sparql11seprotocol"
 SCHEMES = {HTTP: ("http", "https"), SE: ("ws", "wss")}

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import difflib
 import re
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -24,15 +25,11 @@ from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import splice
 
 from .lexical import INTEGERS
-from .places import Place, read
+from .places import Place, Reading, Scope, Use, read
 from .shape import at
 from .terms import ForcedBinding, term
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from .places import Reading, Scope, Use
-
     Change = tuple[int, int, str]
 
 _MOST_NAMED = 10

@@ -6,17 +6,14 @@ what two texts call alike stays two things.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from itertools import count
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import splice, tokens
 from triplewire.broker.sparql.prologue import read_declarations
 
 from .terms import iri
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 
 def joined(texts: Iterable[str]) -> str:

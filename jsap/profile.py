@@ -10,9 +10,10 @@ A profile never changes: what a call binds is forgotten after it, and what it re
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from triplewire.broker.errors import ProfileError
@@ -21,16 +22,10 @@ from triplewire.broker.model import Query, Update
 from . import entries as parts
 from . import prologue
 from .documents import deeply, load, plain, resolved
-from .endpoints import HTTP, SE, http_endpoint, subscribe_endpoint
+from .endpoints import HTTP, SE, Endpoint, http_endpoint, subscribe_endpoint
+from .entries import Entry, Graphs, OAuth
 from .forced_bindings import bind, near
-from .shape import at, flag, frozen, members, text, thawed
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from .endpoints import Endpoint
-    from .entries import Entry, Graphs, OAuth
-    from .shape import Members
+from .shape import Members, at, flag, frozen, members, text, thawed
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,20 +6,15 @@ lines that an error message counts stay those of the author.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import lru_cache
 from itertools import pairwise
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ProfileError
-from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.lexer import Token, tokens
 from triplewire.broker.sparql.prologue import read_declarations
 
 from .terms import checked
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from triplewire.broker.sparql.lexer import Token
 
 
 def declared(text: str) -> frozenset[str]:

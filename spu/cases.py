@@ -8,20 +8,16 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from .numbers import NEAR, asked, holds, number
+from pyoxigraph import Variable
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+from triplewire.broker.model import Row, Term
+from triplewire.spu.analysis.analysis import Condition
 
-    from pyoxigraph import Variable
-
-    from triplewire.broker.model import Row, Term
-    from triplewire.spu.analysis.analysis import Condition
-
-    from .numbers import Number
+from .numbers import NEAR, Number, asked, holds, number
 
 
 @dataclass(slots=True)

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
+from triplewire.broker.model import Query
+from triplewire.spu.analysis.analysis import Analysis
+from triplewire.spu.analysis.occurrence import Occurrence
+from triplewire.spu.analysis.timing import Timing
 from triplewire.spu.units.choice import chosen
 from triplewire.spu.units.constructed import ConstructedSpu
 from triplewire.spu.units.grouped import GroupedSpu
@@ -13,16 +17,7 @@ from triplewire.spu.units.joined import JoinedRows
 from triplewire.spu.units.shaped import ShapedSpu
 from triplewire.spu.units.sliced import SlicedSpu
 from triplewire.spu.units.timed import TimedRows
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.model import Query
-    from triplewire.spu.analysis.analysis import Analysis
-    from triplewire.spu.analysis.occurrence import Occurrence
-    from triplewire.spu.analysis.timing import Timing
-    from triplewire.spu.units.unit import Spu
-
+from triplewire.spu.units.unit import Spu
 
 EVERY_CHANGE = "every change"
 # How often an answer is looked at whose next change by time is not foreseen, if nothing else is set.

@@ -7,17 +7,14 @@ can be taken out, and only those of one second are looked through.
 from __future__ import annotations
 
 import re
+from collections.abc import Collection, Iterator
 from datetime import date
 from functools import lru_cache
 from heapq import heapify, heappop, heappush
-from typing import TYPE_CHECKING
 
 from pyoxigraph import Literal, NamedNode
 
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
-
-    from triplewire.broker.model import Term
+from triplewire.broker.model import Term
 
 SECOND = 10**9
 _TIME = re.compile(

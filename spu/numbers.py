@@ -11,12 +11,11 @@ import operator
 import re
 from decimal import Decimal
 from functools import lru_cache
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from pyoxigraph import Literal, QuerySolutions, Store
 
-if TYPE_CHECKING:
-    from triplewire.broker.model import Term
+from triplewire.broker.model import Term
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 OPERATORS = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge, "=": operator.eq}

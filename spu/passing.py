@@ -9,26 +9,20 @@ All evaluations of a unit are as of its own moment, which goes on with each requ
 
 from __future__ import annotations
 
+from collections.abc import Callable, Collection, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 from itertools import islice
-from typing import TYPE_CHECKING
 
-from triplewire.broker.model import QuadDelta, Query
+from pyoxigraph import Quad
+
+from triplewire.broker.model import Dataset, QuadDelta, Query, Term
 from triplewire.broker.sparql.now import written
-from triplewire.spu.analysis.timing import sources_of
+from triplewire.spu.analysis.analysis import Analysis
+from triplewire.spu.analysis.clock import Period
+from triplewire.spu.analysis.timing import Source, Timing, sources_of
 
 from .moments import SECOND, Moments
 from .numbers import XSD
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator
-
-    from pyoxigraph import Quad
-
-    from triplewire.broker.model import Dataset, Term
-    from triplewire.spu.analysis.analysis import Analysis
-    from triplewire.spu.analysis.clock import Period
-    from triplewire.spu.analysis.timing import Source, Timing
 
 _MOST = 20_000  # quads of one moment; beyond, the answer is evaluated whole
 _FEW = 100  # times of one thing

@@ -11,16 +11,12 @@ constants that the known terms stand against, in indexes that are made when they
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeAlias, TypeVar
+from collections.abc import Hashable, Iterable, Iterator
+from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar
 
-from pyoxigraph import BlankNode, DefaultGraph, NamedNode
+from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
-if TYPE_CHECKING:
-    from collections.abc import Hashable, Iterable, Iterator
-
-    from pyoxigraph import Quad
-
-    from triplewire.broker.model import QuadPattern, Term
+from triplewire.broker.model import QuadPattern, Term
 
 K = TypeVar("K", bound="Hashable")
 

@@ -2,25 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable, Iterable, Iterator
 from itertools import chain
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import Generic, TypeVar
 
-from pyoxigraph import Variable
+from pyoxigraph import NamedNode, Variable
 
-from triplewire.broker.model import Candidates
+from triplewire.broker.model import Candidates, QuadDelta, Term
+from triplewire.spu.analysis.analysis import Analysis
+from triplewire.spu.analysis.occurrence import Occurrence, Place
 
-from .routing import Graphs, Mask, Router
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable, Iterable, Iterator
-
-    from pyoxigraph import NamedNode
-
-    from triplewire.broker.model import QuadDelta, Term
-    from triplewire.spu.analysis.analysis import Analysis
-    from triplewire.spu.analysis.occurrence import Occurrence, Place
-
-    from .routing import GraphPlace
+from .routing import GraphPlace, Graphs, Mask, Router
 
 K = TypeVar("K", bound="Hashable")
 

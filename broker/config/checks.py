@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING
 from triplewire.broker.errors import ConfigError
 
 from .connector_checks import check_connectors, check_login
+from .overlay import RelayConfig, TrackerConfig
 from .schema import check_bounds
 from .stream_checks import check_streams
 from .topic_address import TopicAddress
 
 if TYPE_CHECKING:
     from . import Config, StoreConfig
-    from .overlay import RelayConfig, TrackerConfig
 
 _LOOPBACK = frozenset({"localhost", "127.0.0.1", "::1"})
 _ANY = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - nothing is bound here

@@ -8,14 +8,12 @@ from __future__ import annotations
 
 import json
 import logging
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
 
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.wire.marked_text import decoded
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from pathlib import Path
 
 log = logging.getLogger("triplewire.broker.jpar")
 

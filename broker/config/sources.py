@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any, Final
 
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.wire.marked_text import toml_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from pathlib import Path
 
 _PREFIX = "TRIPLEWIRE_"
 # Settings that have a better name by now: the older ones go on working.

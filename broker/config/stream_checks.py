@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ConfigError
 
+from .connectors import OutputConfig
 from .schema import check_bounds
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
     from . import Config, StreamConfig
-    from .connectors import OutputConfig
 
 _NAME = re.compile(r"[A-Za-z0-9_.-]+")
 _ABSOLUTE = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:[^<>\"{}|^`\\\x00-\x20]*\Z")

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterator
 from dataclasses import fields, is_dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from . import Config
-
+from . import Config
 
 _PASSWORD = re.compile(r"//[^/?#\s<>\"]*@")  # with its name, in a URL
 _HIDDEN = "//***@"

@@ -7,12 +7,10 @@ from __future__ import annotations
 
 import re
 import types
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Mapping
+from typing import NamedTuple
 
 from triplewire.broker.errors import ConfigError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 # Whether it is over TLS, and the port that is meant where none is said.
 _SCHEMES: Mapping[str, tuple[bool, int]] = types.MappingProxyType(

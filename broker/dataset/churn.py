@@ -11,10 +11,8 @@ exceeds the first never costs more than twice the least possible, whatever comes
 from __future__ import annotations
 
 from array import array
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from triplewire.broker.model import QuadDelta
+from triplewire.broker.model import QuadDelta
 
 # Measured with Oxigraph 0.5 in memory: walking over a dead quad, and dumping and loading a live one.
 _WALK_S = 0.2e-6

@@ -7,22 +7,18 @@ so the broker goes on beside it.
 from __future__ import annotations
 
 import shutil
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 import pyoxigraph
-from pyoxigraph import RdfFormat
+from pyoxigraph import BlankNode, NamedNode, RdfFormat
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.quad_lines import by_blank_nodes, load_labeled, load_plain
 from triplewire.broker.model import QuadDelta
 
 from .delta_writer import write_delta
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from pyoxigraph import BlankNode, NamedNode
 
 # Loaded at once: each load is a transaction, small enough that its log does not matter.
 _BLOCK_BYTES = 4 * 1024 * 1024

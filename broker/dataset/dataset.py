@@ -17,15 +17,20 @@ import tempfile
 import threading
 import time
 from collections import deque
+from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 import pyoxigraph
 from pyoxigraph import RdfFormat
 
+from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.snapshot_writer import Draft, checkpoint, write_draft
+from triplewire.broker.model import QuadDelta
 from triplewire.broker.readers.forking import FILE, run_forked
 from triplewire.broker.runtime.threads import FairLock
 
@@ -33,18 +38,9 @@ from . import disk
 from .churn import Churn
 from .copying import copy_from, copy_of
 from .delta_writer import with_implied, write_alone, write_delta
+from .epochs import Epochs
 from .keeping import Keeper
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from triplewire.broker.config import JournalConfig
-    from triplewire.broker.journal.journal import Journal
-    from triplewire.broker.model import QuadDelta
-
-    from .epochs import Epochs
-    from .outgoing import Change, Outgoing
+from .outgoing import Change, Outgoing
 
 log = logging.getLogger("triplewire.broker.dataset")
 

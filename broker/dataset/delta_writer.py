@@ -6,23 +6,19 @@ ours gives back the term that the text can't name.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from pyoxigraph import DefaultGraph, Literal, NamedNode
+import pyoxigraph
+from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.quad_lines import graphs_of
+from triplewire.broker.model import QuadDelta
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    import pyoxigraph
-    from pyoxigraph import Quad
-
-    from triplewire.broker.model import QuadDelta
-
     Functions = dict[NamedNode, Callable[..., Any]]
 
 _TERM = NamedNode("urn:x-triplewire:term")

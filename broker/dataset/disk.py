@@ -10,22 +10,17 @@ from __future__ import annotations
 
 import json
 import shutil
+from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pyoxigraph
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.files import write_replaced
+from triplewire.broker.journal.record import Record
+from triplewire.broker.runtime.files import write_atomically
 
 from .delta_writer import write_delta
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from triplewire.broker.journal.record import Record
-
 
 _NAME = "store.json"
 _BOOT = Path("/proc/sys/kernel/random/boot_id")
@@ -115,7 +110,7 @@ def write_position(directory: Path, sequence: int, *, ended_well: bool = False) 
         OSError: it can't be written.
     """
     position = Position(sequence, this_boot(), ended_well)
-    write_replaced(directory / _NAME, json.dumps(asdict(position)).encode())
+    write_atomically(directory / _NAME, json.dumps(asdict(position)).encode())
 
 
 def remove_position(directory: Path) -> None:

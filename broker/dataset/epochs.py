@@ -9,12 +9,9 @@ from __future__ import annotations
 
 import json
 import secrets
-from typing import TYPE_CHECKING
+from pathlib import Path
 
-from triplewire.broker.journal.files import write_replaced
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from triplewire.broker.runtime.files import write_atomically
 
 _NAME = "epochs.json"
 _MOST = 1000
@@ -35,7 +32,7 @@ class Epochs:
             OSError: it can't be written.
         """
         entries = [*_read(directory / _NAME), (secrets.token_hex(8), last)][-_MOST:]
-        write_replaced(directory / _NAME, json.dumps(entries).encode())
+        write_atomically(directory / _NAME, json.dumps(entries).encode())
         return cls(entries)
 
     @property

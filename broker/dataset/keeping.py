@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import logging
 import time
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import StoreError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from .dataset import Dataset
 
 log = logging.getLogger("triplewire.broker.dataset")

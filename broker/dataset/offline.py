@@ -8,23 +8,19 @@ that the journal tells the whole history.  A file that can't be read leaves noth
 from __future__ import annotations
 
 import shutil
+from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import islice
-from typing import IO, TYPE_CHECKING, Self
+from pathlib import Path
+from typing import IO, Self
 
 import pyoxigraph
-from pyoxigraph import BlankNode, NamedNode
+from pyoxigraph import BlankNode, NamedNode, RdfFormat
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.model import QuadDelta
 
 from .opening import open_dataset
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from pyoxigraph import RdfFormat
 
 CLIENT = "load"
 _AT_ONCE = 10_000

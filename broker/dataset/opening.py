@@ -11,10 +11,10 @@ import logging
 import shutil
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pyoxigraph
 
+from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.reader import JournalReader
 from triplewire.broker.journal.recovery import recover
@@ -27,9 +27,6 @@ from .dataset import Dataset, Kept
 from .disk import catch_up, open_store, read_position, remove_position, write_position
 from .epochs import Epochs
 from .outgoing import Outgoing
-
-if TYPE_CHECKING:
-    from triplewire.broker.config import JournalConfig, StoreConfig
 
 log = logging.getLogger("triplewire.broker.dataset")
 

@@ -12,16 +12,13 @@ from __future__ import annotations
 
 import time
 from collections import deque
+from collections.abc import Callable
 from enum import Enum
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from triplewire.broker.errors import NotTheWriter, OutcomeUnknown, RequestTooLarge
 from triplewire.broker.journal.record import Record, encode
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.model import QuadDelta
+from triplewire.broker.model import QuadDelta
 
 MOST_BYTES = 64 * 1024 * 1024  # of one record
 

@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
-from triplewire.broker.model import Tick
-
-if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Callable
-
-    from triplewire.broker.model import Updated
+from triplewire.broker.model import Tick, Updated
 
 # The clock may be set, and a machine may sleep: so it is looked at again at least so often.
 _LONGEST_S = 1.0

@@ -14,7 +14,7 @@ import threading
 import time
 import traceback
 import zlib
-from typing import TYPE_CHECKING
+from collections.abc import AsyncIterator, Callable
 
 from triplewire.broker.errors import (
     BrokerError,
@@ -23,12 +23,8 @@ from triplewire.broker.errors import (
     RequestTooLarge,
     without_frames,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-
-    from triplewire.broker.model import QueryForm
-    from triplewire.broker.wire.media import AnswerFormat
+from triplewire.broker.model import QueryForm
+from triplewire.broker.wire.media import AnswerFormat
 
 log = logging.getLogger("triplewire.broker.answer")
 

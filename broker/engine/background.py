@@ -13,24 +13,34 @@ from __future__ import annotations
 import logging
 import time
 from collections import deque
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import BrokerError, OverBudget, ShuttingDown, TooManyRequests
-from triplewire.broker.model import BackgroundResults, BindingsDelta, Failure, Notification, Subscribe
+from triplewire.broker.model import (
+    BackgroundResults,
+    BindingsDelta,
+    CoreMessage,
+    Failure,
+    Notification,
+    QuadDelta,
+    Query,
+    Subscribe,
+    SubscriberId,
+    Subscription,
+    Task,
+)
+from triplewire.spu.cases import Case
 from triplewire.spu.units.naive import NaiveSpu
 from triplewire.spu.units.shaped import ShapedSpu
 
+from .query_group import QueryGroup
+from .subscriptions import Subscriptions
 from .work import BackgroundUnit, FirstAnswer, WholeAnswers, Work
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from triplewire.broker.model import CoreMessage, QuadDelta, Query, SubscriberId, Subscription, Task
     from triplewire.broker.readers.question import Check
-    from triplewire.spu.cases import Case
 
-    from .query_group import QueryGroup
-    from .subscriptions import Subscriptions
     from .work import Copied, Copy, Moment
 
 log = logging.getLogger("triplewire.broker.core")

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import logging
 import time
+from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass, replace
 from functools import partial
@@ -25,8 +26,10 @@ from triplewire.broker.errors import (
     UnitFailed,
 )
 from triplewire.broker.model import (
+    Bindings,
     BindingsDelta,
     Candidates,
+    CoreMessage,
     Done,
     Failure,
     GraphWrite,
@@ -34,9 +37,12 @@ from triplewire.broker.model import (
     Notification,
     Outcome,
     QuadDelta,
+    Query,
     Replay,
+    Request,
     Resumed,
     Subscribe,
+    SubscriberId,
     Tick,
     Unsubscribe,
     Unsubscribed,
@@ -45,21 +51,18 @@ from triplewire.broker.model import (
 )
 from triplewire.broker.sparql.budget import Rests, form_of
 from triplewire.broker.telemetry import metrics
+from triplewire.broker.telemetry.tracing import Attribute, Course
+from triplewire.spu.cases import Case
+from triplewire.spu.passing import ClockDependence
 
+from .background import BackgroundEvaluation
+from .query_group import QueryGroup
+from .subscriptions import Subscriptions
 from .work import BackgroundUnit
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.model import Bindings, CoreMessage, Query, Request, SubscriberId
     from triplewire.broker.store.embedded import Before, Store
-    from triplewire.broker.telemetry.tracing import Attribute, Course
-    from triplewire.spu.cases import Case
-    from triplewire.spu.passing import ClockDependence
 
-    from .background import BackgroundEvaluation
-    from .query_group import QueryGroup
-    from .subscriptions import Subscriptions
 
 log = logging.getLogger("triplewire.broker.core")
 

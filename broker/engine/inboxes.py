@@ -3,18 +3,13 @@
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from triplewire.broker.errors import TooManyRequests
-from triplewire.broker.model import Notification, Resumed
+from triplewire.broker.model import CoreMessage, Notification, Resumed, Subscribe, SubscriberId
+from triplewire.broker.telemetry.tracing import Course
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from triplewire.broker.model import CoreMessage, Subscribe, SubscriberId
-    from triplewire.broker.telemetry.tracing import Course
-
-    from .resumable import LostConnections, SendQueue
+from .resumable import LostConnections, SendQueue
 
 log = logging.getLogger("triplewire.broker.scheduler")
 

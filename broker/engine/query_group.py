@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Hashable, Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
+from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, Subscription
+from triplewire.spu.analysis.analysis import Analysis
+from triplewire.spu.cases import Case
 from triplewire.spu.explanation import method
+from triplewire.spu.passing import ClockDependence
 from triplewire.spu.units.shaped import ShapedSpu
+from triplewire.spu.units.unit import Spu
 
 from .work import BackgroundUnit
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Hashable, Iterator
-
-    from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, Subscription
-    from triplewire.spu.analysis.analysis import Analysis
-    from triplewire.spu.cases import Case
-    from triplewire.spu.passing import ClockDependence
-    from triplewire.spu.units.unit import Spu
 
 
 @dataclass(slots=True, eq=False)

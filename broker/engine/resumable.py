@@ -6,16 +6,14 @@ limits.resumable for the subscriptions of all, of which the oldest go first.
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
-if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Callable
-
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.model import BindingsDelta, Message, Notification, SubscriberId
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.model import BindingsDelta, Message, Notification, SubscriberId
 
 
 class SendQueue(Protocol):

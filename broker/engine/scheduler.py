@@ -14,12 +14,14 @@ import logging
 import threading
 import time
 from collections import deque
+from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass, replace
 from functools import partial
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, TypeVar
 
+from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.errors import (
     BrokerError,
     DeadlineExceeded,
@@ -31,45 +33,38 @@ from triplewire.broker.errors import (
     without_frames,
 )
 from triplewire.broker.model import (
+    BackgroundResults,
+    Bindings,
     Done,
     Leave,
     Notification,
     Outcome,
+    Query,
     Replay,
+    Request,
     Resume,
     Resumed,
     Subscribe,
+    SubscriberId,
+    Task,
     Tick,
     Update,
+    Updated,
 )
 from triplewire.broker.runtime.threads import Workers, run_side_by_side
+from triplewire.broker.store.embedded import Store
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.telemetry.tracing import COURSE
+from triplewire.broker.telemetry.tracing import COURSE, Course
 
 from .alarm import Alarm
 from .answer import Answer, call_on
+from .core import Core
 from .inboxes import Inboxes
-from .resumable import LostConnections
+from .resumable import LostConnections, SendQueue
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.config import LimitsConfig, SchedulerConfig
-    from triplewire.broker.model import (
-        BackgroundResults,
-        Bindings,
-        Query,
-        Request,
-        SubscriberId,
-        Task,
-        Updated,
-    )
     from triplewire.broker.readers.question import Choose
-    from triplewire.broker.store.embedded import Store
-    from triplewire.broker.telemetry.tracing import Course
 
-    from .core import Core
-    from .resumable import SendQueue
 
 log = logging.getLogger("triplewire.broker.scheduler")
 

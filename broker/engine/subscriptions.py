@@ -3,39 +3,34 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable, Hashable
 from functools import partial
 from heapq import nlargest
 from itertools import count
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from uuid import uuid4
 
+from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import TooManyRequests, UnknownSubscription
-from triplewire.broker.model import Query, Subscribe, SubscriberId, Subscription
+from triplewire.broker.model import Candidates, QuadDelta, Query, Subscribe, SubscriberId, Subscription
 from triplewire.broker.runtime.gc import Heap
 from triplewire.broker.sparql.guard import check_query
 from triplewire.broker.sparql.now import written
+from triplewire.spu.analysis.analysis import Analysis
 from triplewire.spu.analysis.timing import Timing
+from triplewire.spu.cases import Case
 from triplewire.spu.explanation import by_time, explained
 from triplewire.spu.passing import ClockDependence
 from triplewire.spu.units.choice import chosen, shared_key
 from triplewire.spu.units.naive import NaiveSpu
+from triplewire.spu.units.shaped import ShapedSpu
+from triplewire.spu.units.unit import Spu
 from triplewire.spu.watching import Watching
 
 from .query_group import QueryGroup
 from .timetable import Timetable
 from .work import BackgroundUnit
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable
-
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.model import Candidates, QuadDelta
-    from triplewire.spu.analysis.analysis import Analysis
-    from triplewire.spu.cases import Case
-    from triplewire.spu.units.shaped import ShapedSpu
-    from triplewire.spu.units.unit import Spu
-
 
 _NUMBER = attrgetter("number")
 

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from heapq import heapify, heappop, heappush
-from typing import TYPE_CHECKING
 
 from triplewire.spu.explanation import EVERY_S
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from .query_group import QueryGroup
+from .query_group import QueryGroup
 
 _SPARE = 1000
 

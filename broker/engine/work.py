@@ -6,22 +6,20 @@ They are made on the core thread, `run` on another one, and then the core has th
 from __future__ import annotations
 
 import time
+from collections.abc import Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Any, Protocol
 
 from triplewire.broker.composition import Composition
 from triplewire.broker.errors import BrokerError, DeadlineExceeded, EngineError, ShuttingDown, without_frames
-from triplewire.broker.model import BindingsDelta, Dataset
+from triplewire.broker.model import BindingsDelta, Dataset, QuadDelta, Query, Subscription, Term
 from triplewire.broker.sparql.lexer import tokens
+from triplewire.spu.cases import Case
+from triplewire.spu.passing import ClockDependence
 from triplewire.spu.units.naive import NaiveSpu
+from triplewire.spu.units.shaped import ShapedSpu
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
-
-    from triplewire.broker.model import QuadDelta, Query, Subscription, Term
     from triplewire.broker.readers.question import Check
-    from triplewire.spu.cases import Case
-    from triplewire.spu.passing import ClockDependence
-    from triplewire.spu.units.shaped import ShapedSpu
 
     from .query_group import QueryGroup
 

@@ -6,23 +6,18 @@ import shutil
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import zip_longest
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from triplewire.broker.errors import JournalDamaged, StoreError
+from triplewire.broker.runtime.files import sync_folder, write_synced
 
-from .files import sync_folder, write_synced
 from .inspection import verify
-from .moment import doubt
+from .moment import Moment, doubt
 from .receipts import CHECKPOINT_NAME, read_checkpoint_sequence
 from .recovery import past
 from .segment import FOLDER, first_sequences, segment_path
 from .snapshot import FOLDER as SNAPSHOTS
 from .snapshot import Snapshot, snapshot_path, snapshot_sequences
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from .moment import Moment
 
 _TRIES = 5
 

@@ -14,24 +14,20 @@ import json
 import struct
 import time
 import zlib
+from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import asdict, dataclass
-from typing import IO, TYPE_CHECKING, NamedTuple, TypeAlias
+from pathlib import Path
+from typing import IO, NamedTuple, TypeAlias
+
+import pyoxigraph
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 
 from .quad_lines import WRITER, by_blank_nodes, load_labeled, load_plain, read_graph, rewritten
-from .record import HEADER, MAGIC, Frame, decode
+from .record import HEADER, MAGIC, Frame, Record, decode
 from .segment import first_sequences
 from .snapshot import GZIP, Snapshot, snapshot_sequences
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    import pyoxigraph
-
-    from .record import Record
 
 RECORDS_TYPE = "application/vnd.triplewire.journal"
 SNAPSHOT_TYPE = "application/vnd.triplewire.snapshot"

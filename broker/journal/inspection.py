@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from triplewire.broker.errors import JournalDamaged
 
 from .reader import JournalReader
+from .record import Record
 from .segment import FOLDER, SegmentReader, first_sequences, segment_path
 from .snapshot import Snapshot, snapshot_path, snapshot_sequences
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from .record import Record
 
 
 @dataclass(frozen=True, slots=True)

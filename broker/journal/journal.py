@@ -12,13 +12,15 @@ import logging
 import os
 import time
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from pathlib import Path
 
+from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
+from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.clock import since_boot
+from triplewire.broker.runtime.files import sync_folder
 from triplewire.broker.telemetry import metrics
 
-from .files import sync_folder
 from .reader import JournalReader
 from .receipts import read_checkpoint_sequence
 from .record import Record, encode
@@ -26,12 +28,6 @@ from .repair import set_aside
 from .segment import FOLDER
 from .segments import Segments
 from .snapshot import snapshot_sequences
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from triplewire.broker.config import JournalConfig
-    from triplewire.broker.model import QuadDelta
 
 log = logging.getLogger("triplewire.broker.journal")
 

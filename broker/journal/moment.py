@@ -4,17 +4,14 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, TypeAlias
+from pathlib import Path
+from typing import TypeAlias
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 
 from .reader import JournalReader
 from .segment import EVERY, first_sequences, read_header, segment_path
 from .snapshot import Snapshot, snapshot_sequences
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
 
 # A sequence number, or a time that knows its zone.
 Moment: TypeAlias = int | datetime

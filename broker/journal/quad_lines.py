@@ -7,16 +7,13 @@ version of Oxigraph wrote it; lines of another version are read and written anew
 from __future__ import annotations
 
 import re
+from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
-from typing import TYPE_CHECKING
 
 import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.errors import MalformedRequest
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
 
 WRITER = pyoxigraph.__version__
 _AT_ONCE = 10_000

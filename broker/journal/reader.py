@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from typing import TYPE_CHECKING, Self
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Self
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 
 from .quad_lines import WRITER
-from .record import Record, decode, encode, frame_bytes
+from .record import Frame, Record, decode, encode, frame_bytes
 from .segment import EVERY, FOLDER, SegmentReader, first_sequences, segment_path
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
-
-    from .record import Frame
 
 
 class JournalReader:

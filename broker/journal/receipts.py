@@ -17,8 +17,8 @@ from pathlib import Path
 from urllib.parse import quote, unquote
 
 from triplewire.broker.model import Receipt
+from triplewire.broker.runtime.files import write_atomically
 
-from .files import write_replaced
 from .record import RECEIPT_SEPARATOR, split_origin
 
 CHECKPOINT_NAME = "repeats.json"
@@ -81,7 +81,7 @@ def write_checkpoint(directory: Path, sequence: int, receipts: Sequence[Receipt]
         OSError: The file can't be written.
     """
     lines = [json.dumps({"record": sequence}).encode(), *encode_receipts(receipts)]
-    write_replaced(directory / CHECKPOINT_NAME, b"\n".join(lines))
+    write_atomically(directory / CHECKPOINT_NAME, b"\n".join(lines))
 
 
 def read_checkpoint(directory: Path) -> tuple[int, list[Receipt]]:

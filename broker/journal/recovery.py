@@ -16,27 +16,21 @@ from __future__ import annotations
 import logging
 import time
 from bisect import bisect_right
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from pathlib import Path
+
+import pyoxigraph
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 
-from .moment import sequence_at
+from .moment import Moment, sequence_at
 from .quad_lines import by_blank_nodes, load_labeled, load_plain, read_graph
 from .reader import JournalReader
+from .record import Record
 from .segment import first_sequences
 from .snapshot import FOLDER, Snapshot, snapshot_sequences
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    import pyoxigraph
-
-    from .moment import Moment
-    from .record import Record
-
 
 log = logging.getLogger("triplewire.broker.journal.past")
 

@@ -7,16 +7,13 @@ after it is set aside, not thrown away: what is set aside ends in `.aside`.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from triplewire.broker.errors import JournalDamaged
+from triplewire.broker.runtime.files import sync_folder
 
-from .files import sync_folder
 from .segment import FOLDER, HEADER_BYTES, SegmentReader, first_sequences, segment_path
 from .snapshot import Snapshot, snapshot_path, snapshot_sequences
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 @dataclass(frozen=True, slots=True)

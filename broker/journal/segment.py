@@ -18,17 +18,15 @@ import struct
 import sys
 import threading
 import zlib
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Generator, Iterator
+from pathlib import Path
+from typing import NamedTuple
 
 from triplewire.broker.errors import JournalDamaged, StoreError
+from triplewire.broker.runtime.files import sync_folder
 
-from .files import sync_folder
 from .quad_lines import WRITER
 from .record import HEADER, MAGIC, Frame
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterator
-    from pathlib import Path
 
 FOLDER = "journal"
 EVERY = sys.maxsize

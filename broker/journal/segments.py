@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import TYPE_CHECKING, NamedTuple
+from pathlib import Path
+from typing import NamedTuple
 
+from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
+from triplewire.broker.runtime.files import sync_folder
 from triplewire.broker.telemetry import metrics
 
-from .files import sync_folder
 from .quad_lines import WRITER
 from .segment import (
     EVERY,
@@ -23,12 +26,6 @@ from .segment import (
     read_header,
     segment_path,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
-
-    from triplewire.broker.config import JournalConfig
 
 
 class StoredSegment(NamedTuple):

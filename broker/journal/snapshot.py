@@ -12,16 +12,14 @@ import json
 import re
 import shutil
 import zlib
+from collections.abc import Iterator
 from dataclasses import asdict, dataclass
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 from triplewire.broker.errors import JournalDamaged
 
 from .quad_lines import WRITER, rewritten
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
 
 FOLDER = "snapshots"
 MANIFEST = "manifest.json"

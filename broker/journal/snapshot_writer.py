@@ -6,14 +6,18 @@ import hashlib
 import shutil
 import time
 import zlib
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from pathlib import Path
 
+import pyoxigraph
 from pyoxigraph import RdfFormat
 
+from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
+from triplewire.broker.runtime.files import sync_folder, write_synced
 
-from .files import sync_folder, write_synced
+from .journal import Journal
 from .quad_lines import graph_text
 from .snapshot import (
     FOLDER,
@@ -26,16 +30,6 @@ from .snapshot import (
     snapshot_path,
     snapshot_sequences,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    import pyoxigraph
-
-    from triplewire.broker.config import JournalConfig
-
-    from .journal import Journal
 
 # A part is loaded in one piece: large enough for the loader's speed, small enough for memory.
 _PART_BYTES = 16 * 1024 * 1024

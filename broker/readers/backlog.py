@@ -7,17 +7,13 @@ so it needs no transaction: each quad is written by itself, which is much faster
 from __future__ import annotations
 
 import pickle
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+
+import pyoxigraph
+from pyoxigraph import BlankNode, NamedNode, Quad
 
 from triplewire.broker.journal.quad_lines import graph_text, graphs_of, lines, read_graph, read_lines
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    import pyoxigraph
-    from pyoxigraph import BlankNode, NamedNode, Quad
-
-    from triplewire.broker.model import QuadDelta
+from triplewire.broker.model import QuadDelta
 
 
 class Backlog:

@@ -11,23 +11,19 @@ import pickle
 import re
 import signal
 import time
-from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
+from collections.abc import Callable
+from typing import Any, NoReturn, TypeAlias
 
+import pyoxigraph
 from pyoxigraph import BlankNode, QueryBoolean, QueryResultsFormat, QuerySolutions, QueryTriples, RdfFormat
 
 from triplewire.broker.model import QueryForm
 
 from . import wire
 from .backlog import write_change
+from .memory import MemoryLimit
 from .rehearsal import rehearsed
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    import pyoxigraph
-
-    from .memory import MemoryLimit
-    from .wire import Channel, Frame
+from .wire import Channel, Frame
 
 _Result: TypeAlias = QuerySolutions | QueryBoolean | QueryTriples
 

@@ -18,17 +18,15 @@ import socket
 import threading
 import time
 import warnings
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NoReturn, Protocol
 
 from triplewire.broker.errors import StoreError
+from triplewire.broker.runtime.threads import FairLock
 
 from .wire import END, ERROR, POLL_S, Channel, ChannelClosed
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from triplewire.broker.runtime.threads import FairLock
-
     from .question import Check
 
 _PR_SET_PDEATHSIG = 1

@@ -12,14 +12,13 @@ import os
 import resource
 import threading
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import Overloaded
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from .question import Check
 
 _PAGE_BYTES = resource.getpagesize()

@@ -14,19 +14,16 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import BrokerError, ShuttingDown, StoreError
+from triplewire.broker.model import QuadDelta
 
 from .memory import Usage
-from .process import NoRoom, StoreCopy, Unsorted
+from .process import NoRoom, ReaderProcess, StoreCopy, Unsorted
 from .question import Boolean
-from .wire import POLL_S
+from .sources import Source
+from .wire import POLL_S, Frame
 
 if TYPE_CHECKING:
-    from triplewire.broker.model import QuadDelta
-
-    from .process import ReaderProcess
     from .question import Check, Choose, Question, Sink
-    from .sources import Source
-    from .wire import Frame
 
 _REAP_S = 0.1
 _CLOSE_S = 2.0

@@ -5,33 +5,28 @@ from __future__ import annotations
 import pickle
 import shutil
 import signal
+import socket
 import time
 from collections import deque
+from collections.abc import Callable
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import EngineError, MalformedRequest, OverBudget, RequestError, StoreError
-from triplewire.broker.model import QueryForm
+from triplewire.broker.model import QuadDelta, QueryForm
 from triplewire.broker.sparql.budget import form_of
 from triplewire.broker.sparql.sorting import by_kind_first, sorts
+from triplewire.broker.wire.media import AnswerFormat
 
 from . import wire
-from .backlog import encode_change
+from .backlog import Backlog, encode_change
 from .child import FAILURES, format_name
-from .forking import ended, how
+from .forking import Process, ended, how
 from .question import Boolean, Question
+from .wire import Frame
 
 if TYPE_CHECKING:
-    import socket
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from triplewire.broker.model import QuadDelta
-    from triplewire.broker.wire.media import AnswerFormat
-
-    from .backlog import Backlog
-    from .forking import Process
     from .question import Check, Choose, Sink
-    from .wire import Frame
 
 _FAILURES = {failure.__name__: failure for failure in FAILURES}
 # Forms of texts whose sorting has ended a process.  For all pools: a subscription sorts as the same query does.

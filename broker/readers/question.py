@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
-from triplewire.broker.model import QueryForm
+from pyoxigraph import DefaultGraph, NamedNode
+
+from triplewire.broker.model import Given, QueryForm
 from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.sparql.translation import TranslatedQuery
-from triplewire.broker.wire.media import CSV
+from triplewire.broker.wire.media import CSV, AnswerFormat
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from pyoxigraph import DefaultGraph, NamedNode
-
-    from triplewire.broker.model import Given
-    from triplewire.broker.wire.media import AnswerFormat
-
     Choose: TypeAlias = Callable[[QueryForm], AnswerFormat]
     # Raises where the answer is not wanted any more, or takes too long.
     Check: TypeAlias = Callable[[], None]

@@ -5,16 +5,13 @@ Its text calls `NOTE` with each solution, and `BLANK` for a new blank node.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Mapping
+from typing import Any
 
+import pyoxigraph
 from pyoxigraph import BlankNode, Literal, NamedNode
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    import pyoxigraph
-
-    from triplewire.broker.model import Row, Term
+from triplewire.broker.model import Row, Term
 
 NOTE = NamedNode("urn:x-triplewire:note")
 BLANK = NamedNode("urn:x-triplewire:blank")

@@ -10,31 +10,27 @@ import socket
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from itertools import chain
+from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
+import pyoxigraph
 from pyoxigraph import Literal
 
 from triplewire.broker.errors import MalformedRequest, StoreError
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.runtime.threads import FairLock
 
 from .backlog import Backlog, encode_change
 from .child import Child
 from .forking import fork, held
 from .memory import MemoryLimit
 from .process import ReaderProcess
-from .wire import CHANGES, REOPEN
+from .wire import CHANGES, REOPEN, Channel, Frame
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    import pyoxigraph
-
-    from triplewire.broker.model import QuadDelta
-    from triplewire.broker.runtime.threads import FairLock
-
     from .question import Check
-    from .wire import Channel, Frame
 
 # Measured: what a change and a quad of it cost, on both sides together.
 _DELTA_S = 3e-6

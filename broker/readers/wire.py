@@ -24,12 +24,11 @@
 
 from __future__ import annotations
 
+import socket
 import struct
 from typing import TYPE_CHECKING, TypeAlias
 
 if TYPE_CHECKING:
-    import socket
-
     from .question import Check
 
 Frame: TypeAlias = tuple[int, bytes]

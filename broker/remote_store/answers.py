@@ -3,22 +3,19 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import httpx
 import pyoxigraph
 from pyoxigraph import Literal, QueryBoolean, QueryResultsFormat, RdfFormat
 
+from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import BrokerError, EndpointAway, EndpointError, ProtocolError, RequestTooLarge
 from triplewire.broker.model import Bindings, QueryForm
+from triplewire.broker.store.embedded import CheckedSink
 from triplewire.broker.store.evaluation import bindings
-from triplewire.broker.wire.media import JSON, N_TRIPLES, RESULTS, XML, essence, rdf_format
+from triplewire.broker.wire.media import JSON, N_TRIPLES, RESULTS, XML, AnswerFormat, essence, rdf_format
 from triplewire.broker.wire.results import parse_results
-
-if TYPE_CHECKING:
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.store.embedded import CheckedSink
-    from triplewire.broker.wire.media import AnswerFormat
 
 _CHUNK = 64 * 1024
 _EMPTY = pyoxigraph.Store()

@@ -6,18 +6,15 @@ import logging
 import math
 import re
 import time
+from collections.abc import Generator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import httpx
 
+from triplewire.broker.config import StoreConfig
 from triplewire.broker.config.toml import without_password
 from triplewire.broker.errors import EndpointAway, EndpointError, MalformedRequest, RequestError, StoreError
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
-    from triplewire.broker.config import StoreConfig
 
 log = logging.getLogger("triplewire.broker.endpoint")
 

@@ -8,27 +8,26 @@ without it.  A query that takes longer, or fails in a way that can pass, is foll
 from __future__ import annotations
 
 import time
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import DeadlineExceeded, EndpointAway, OverBudget, StillWriting
+from triplewire.broker.model import (
+    Bindings,
+    BindingsDelta,
+    Candidates,
+    Dataset,
+    Given,
+    Match,
+    QuadDelta,
+    Query,
+)
 from triplewire.broker.runtime.threads import Workers
 from triplewire.spu.units.naive import NaiveSpu
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from triplewire.broker.model import (
-        Bindings,
-        BindingsDelta,
-        Candidates,
-        Dataset,
-        Given,
-        Match,
-        QuadDelta,
-        Query,
-    )
     from triplewire.broker.store.embedded import Before
 
 _FIRST_S, _MOST_S = 0.25, 30.0  # between two tries; twice as long each time

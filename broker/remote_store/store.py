@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import logging
 import time
+from collections.abc import Callable, Sequence, Sized
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -20,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 import pyoxigraph
 from pyoxigraph import DefaultGraph, RdfFormat
 
+from triplewire.broker.config import LimitsConfig, SparqlConfig, StoreConfig
 from triplewire.broker.errors import (
     BrokerError,
     EndpointAway,
@@ -33,21 +35,24 @@ from triplewire.broker.errors import (
 from triplewire.broker.model import (
     Bindings,
     Candidates,
+    Given,
     GraphEdit,
     GraphWrite,
+    Match,
+    QuadDelta,
     Query,
     QueryForm,
     Replay,
     Update,
 )
-from triplewire.broker.rights import ALL
+from triplewire.broker.rights import ALL, Rights
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.sparql.guard import check_query, check_update
 from triplewire.broker.sparql.network_access import allow_remote
 from triplewire.broker.sparql.prologue import declarations
 from triplewire.broker.sparql.texts import is_update, query_form
 from triplewire.broker.store.embedded import named_node, nobody, unbounded
-from triplewire.broker.update.possible_changes import NOTHING, CandidateReader
+from triplewire.broker.update.possible_changes import NOTHING, CandidateReader, Foreseen
 
 from .answers import accepted, is_true, read, write, write_truth
 from .connection import Connection
@@ -55,14 +60,8 @@ from .default_graph import default_dataset
 from .patience import PatientDataset, Writes
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence, Sized
-
-    from triplewire.broker.config import LimitsConfig, SparqlConfig, StoreConfig
-    from triplewire.broker.model import Given, Match, QuadDelta
     from triplewire.broker.readers.question import Check, Choose
-    from triplewire.broker.rights import Rights
     from triplewire.broker.store.embedded import Before, CheckedSink
-    from triplewire.broker.update.possible_changes import Foreseen
 
 log = logging.getLogger("triplewire.broker.endpoint")
 

@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from collections.abc import Callable
 
 # One that is set by more than this is noticed, and believed when it has been steady for so long.
 _STEP_S, _STEADY_S = 5.0, 600.0

@@ -6,11 +6,9 @@ import logging
 import sys
 import threading
 import time
+from collections.abc import Callable
 from queue import SimpleQueue
-from typing import TYPE_CHECKING, Self
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from typing import Self
 
 log = logging.getLogger("triplewire.broker.threads")
 

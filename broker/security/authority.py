@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Callable
+from typing import Protocol
 
-from triplewire.broker.rights import OPEN
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.rights import Access
+from triplewire.broker.rights import OPEN, Access
 
 
 class Judge(Protocol):

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from triplewire.broker.rights import Scope
 
 from .jws import refused
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 _SCOPES = {scope.value: scope for scope in Scope}
 

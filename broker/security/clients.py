@@ -10,16 +10,13 @@ from __future__ import annotations
 import os
 import sqlite3
 import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from pathlib import Path
 from threading import Lock
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ConfigError, EngineError, NotFound, Overloaded, Unauthorized
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
 
 NAME = "clients.db"
 _VERSION = 1

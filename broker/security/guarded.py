@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import time
 from collections import OrderedDict
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -17,16 +18,14 @@ from triplewire.broker.errors import ConfigError, Unauthorized
 from triplewire.broker.rights import Access
 
 from .audience import Audience
+from .authority import Revocations
+from .claims import Claims
 from .jws import MOST_CHARS, Jws, refused
+from .permissions import Permissions
+from .tokens import Tokens
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from .authority import Revocations
-    from .claims import Claims
-    from .permissions import Permissions
     from .provider import Provider
-    from .tokens import Tokens
 
 _REALM = 'Bearer realm="triplewire"'
 

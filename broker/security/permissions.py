@@ -8,20 +8,16 @@ administer.
 from __future__ import annotations
 
 import logging
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeAlias
+from pathlib import Path
+from typing import Any, TypeAlias
 
 from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.rights import ALL, DEFAULT, NONE, Rights, Scope
+from triplewire.broker.rights import ALL, DEFAULT, NONE, Graphs, Rights, Scope, Streams
 from triplewire.broker.wire.marked_text import toml_of
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
-    from pathlib import Path
-
-    from triplewire.broker.rights import Graphs, Streams
 
 _log = logging.getLogger("triplewire.broker.security")
 

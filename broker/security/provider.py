@@ -8,22 +8,19 @@ import logging
 import math
 import ssl
 import time
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Mapping
+from typing import Any
 from urllib.parse import urlsplit
 
 import httpx
 from jwt import PyJWK, PyJWTError
 
+from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, Overloaded
+from triplewire.broker.rights import Scope
 
 from .claims import Claims, check_times, moment, named_scopes, text
 from .jws import ACCESS_TOKEN, Jws, refused
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from triplewire.broker.config import SecurityConfig
-    from triplewire.broker.rights import Scope
 
 _log = logging.getLogger("triplewire.broker.security")
 

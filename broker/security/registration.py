@@ -7,15 +7,12 @@ from __future__ import annotations
 
 import hmac
 import re
-from typing import TYPE_CHECKING
 
+from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, RequestError, Unauthorized
 from triplewire.broker.rights import Scope
 
-if TYPE_CHECKING:
-    from triplewire.broker.config import SecurityConfig
-
-    from .permissions import Permissions
+from .permissions import Permissions
 
 # SEPA's test client: its secret is its name, and everybody knows it.
 TEST_IDENTITY = "SEPATest"

@@ -12,9 +12,9 @@ import math
 import secrets
 import time
 from collections import OrderedDict, deque
+from collections.abc import Callable
 from hashlib import sha256
 from threading import Lock
-from typing import TYPE_CHECKING
 
 from argon2 import PasswordHasher
 from argon2.exceptions import Argon2Error, InvalidHashError
@@ -22,9 +22,6 @@ from argon2.exceptions import Argon2Error, InvalidHashError
 from triplewire.broker.errors import ConfigError, TooManyRequests
 
 from .sites import site_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 _SECRET_BYTES = 32
 _REMEMBERED = 10_000

@@ -6,26 +6,24 @@ import math
 import secrets
 import time
 from collections import OrderedDict
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import jwt
 
+from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import RequestError
+from triplewire.broker.rights import Scope
 from triplewire.broker.telemetry import metrics
 
+from .authority import Revocations
 from .claims import Claims, check_times, moment, named_scopes, text
 from .jws import ACCESS_TOKEN, Jws, refused
+from .registration import Registration
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.config import SecurityConfig
-    from triplewire.broker.rights import Scope
-
-    from .authority import Revocations
     from .keys import Keys
-    from .registration import Registration
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,35 +5,32 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
+from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.repair import repair as repair_journal
 from triplewire.broker.readers.pool import ReaderProcesses
 from triplewire.broker.readers.sources import ForkedStore, OpenedStore
-from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.store.embedded import EmbeddedStore, Store
 from triplewire.broker.store.evaluators import Evaluators
 from triplewire.gates.tls import Certificate
 from triplewire.gates.websocket.server import WebSocketGate
 
 from . import programs
-from .ports import http_ports, websocket_ports
+from .ports import Listening, http_ports, websocket_ports
 from .status import announcement
 from .wiring import Broker, admission
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-
-    from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
-    from triplewire.broker.dataset.dataset import Dataset
     from triplewire.broker.remote_store.store import EndpointStore
-    from triplewire.broker.store.embedded import Store
 
-    from .ports import Listening
 
 log = logging.getLogger("triplewire.broker.app")
 

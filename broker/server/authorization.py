@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from fastapi import APIRouter
+
+from triplewire.broker.config import Config
 from triplewire.broker.security.clients import Clients
 from triplewire.broker.security.guarded import Guarded
 from triplewire.broker.security.keys import Keys
@@ -19,13 +22,6 @@ from triplewire.gates.oauth.routes import oauth_routes
 from triplewire.gates.oauth.server import AuthorizationServer, Parts
 
 from .wiring import Admission
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from fastapi import APIRouter
-
-    from triplewire.broker.config import Config
 
 # Whatever is below this, whoever serves it: metadata for those who have no token yet (RFC 8615).
 _WELL_KNOWN = "/.well-known/"

@@ -4,26 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Callable
 from dataclasses import asdict, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pyoxigraph import QueryResultsFormat, QuerySolutions, parse_query_results
 
+from triplewire.broker.config import Config
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError
+from triplewire.broker.model import Query, Term
 from triplewire.broker.sparql.guard import check_query
 from triplewire.broker.sparql.now import written
 from triplewire.broker.wire.media import JSON
+from triplewire.spu.analysis.analysis import Analysis
 from triplewire.spu.explanation import explanation
 from triplewire.spu.moments import turns
 from triplewire.spu.passing import ClockDependence, first_times
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.config import Config
-    from triplewire.broker.engine.scheduler import Scheduler
-    from triplewire.broker.model import Query, Term
-    from triplewire.spu.analysis.analysis import Analysis
 
 
 class Explaining:

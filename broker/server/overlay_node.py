@@ -3,22 +3,17 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Callable
+from typing import Any, NamedTuple
 
+from triplewire.broker.config import Config
 from triplewire.broker.errors import BrokerError, ClientError, ConfigError
-from triplewire.broker.rights import Scope
-from triplewire.broker.security.authority import access_of
+from triplewire.broker.rights import Access, Scope
+from triplewire.broker.security.authority import Authority, access_of
 from triplewire.broker.telemetry import metrics
 from triplewire.gates.bearer import bearer_of
 from triplewire.gates.identity import tokens_at
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.config import Config
-    from triplewire.broker.rights import Access
-    from triplewire.broker.security.authority import Authority
-    from triplewire.gates.tls import Certificate
+from triplewire.gates.tls import Certificate
 
 _JSON = "application/json"
 

@@ -9,30 +9,25 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import uvicorn
+from websockets.asyncio.server import Server
 
+from triplewire.broker.config import Config
 from triplewire.gates.http.connection import connection_class
 from triplewire.gates.http.forwarded import Forwarded
 from triplewire.gates.http.held_bodies import Bodies
+from triplewire.gates.http.prepared import Quick
+from triplewire.gates.http.router import Router
+from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.port.protocol import Connection
-from triplewire.gates.websocket.server import listen, upgraded
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterator
-
-    from websockets.asyncio.server import Server
-
-    from triplewire.broker.config import Config
-    from triplewire.gates.http.prepared import Quick
-    from triplewire.gates.http.router import Router
-    from triplewire.gates.quotas import Quotas
-    from triplewire.gates.stream.port.server import StreamServer
-    from triplewire.gates.stream.workers.workers import Workers
-    from triplewire.gates.tls import Certificate
-    from triplewire.gates.websocket.server import WebSocketGate
+from triplewire.gates.stream.port.server import StreamServer
+from triplewire.gates.stream.workers.workers import Workers
+from triplewire.gates.tls import Certificate
+from triplewire.gates.websocket.server import WebSocketGate, listen, upgraded
 
 _BACKLOG = 1024
 

@@ -8,16 +8,13 @@ import logging
 import resource
 import signal
 import sys
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from collections.abc import Callable, Iterable
+from contextlib import AbstractAsyncContextManager
+from typing import Any, Protocol, TypeVar
 
+from triplewire.broker.config import LogConfig
 from triplewire.broker.runtime.gc import give_back, settle
 from triplewire.broker.telemetry.logs import configure
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from contextlib import AbstractAsyncContextManager
-
-    from triplewire.broker.config import LogConfig
 
 log = logging.getLogger("triplewire.broker.programs")
 

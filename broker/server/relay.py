@@ -8,27 +8,22 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
+from collections.abc import AsyncIterator, Callable
 from dataclasses import asdict, dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from triplewire.broker.config import Config
 from triplewire.broker.errors import ConfigError
+from triplewire.broker.security.authority import Authority
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.relay.replication import OverlayFeed, replicated
 from triplewire.gates.relay.tracker.access import judging
-from triplewire.gates.stream.stream import folder_of, open_stream, silence_of, totals
+from triplewire.gates.stream.stream import Stream, folder_of, open_stream, silence_of, totals
 from triplewire.gates.tls import Certificate
 
 from . import programs
 from .overlay_node import OverlayNode, StreamPlaces
 from .stream_port import StreamPort
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-
-    from triplewire.broker.config import Config
-    from triplewire.broker.security.authority import Authority
-    from triplewire.gates.stream.stream import Stream
-
 
 _STREAMS_TOLD = 8
 

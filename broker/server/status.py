@@ -6,13 +6,13 @@ import re
 import time
 from typing import TYPE_CHECKING, Any
 
+from triplewire.broker.config import Config
 from triplewire.broker.runtime.clock import Clock
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.health import Health, files
 
 if TYPE_CHECKING:
-    from triplewire.broker.config import Config
     from triplewire.gates.web.metrics import Metrics
 
     from .ports import Listening

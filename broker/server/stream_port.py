@@ -4,26 +4,23 @@ from __future__ import annotations
 
 import contextlib
 import socket
-from typing import TYPE_CHECKING, Any
+from collections.abc import AsyncIterator, Mapping
+from typing import Any
 from urllib.parse import urlsplit
 
+from triplewire.broker.config import Config
+from triplewire.broker.rights import Access
+from triplewire.broker.security.authority import Authority
+from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import OwnAccounts
 from triplewire.gates.stream.directory import Directory
+from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.filters.selection import Selections
 from triplewire.gates.stream.port.server import StreamServer
 from triplewire.gates.stream.workers.workers import Workers
+from triplewire.gates.tls import Certificate
 
 from .ports import stream_ports
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Mapping
-
-    from triplewire.broker.config import Config
-    from triplewire.broker.rights import Access
-    from triplewire.broker.security.authority import Authority
-    from triplewire.gates.quotas import Quotas
-    from triplewire.gates.stream.feed import Feed
-    from triplewire.gates.tls import Certificate
 
 _ANY = frozenset({"0.0.0.0", "[::]", ""})  # noqa: S104 - nothing is bound here
 

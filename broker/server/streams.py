@@ -3,25 +3,23 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Any, Final
 
+from triplewire.broker.config import Config
+from triplewire.broker.engine.scheduler import Scheduler
+from triplewire.broker.security.authority import Authority
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.directory import PATH
 from triplewire.gates.stream.hub import Hub
+from triplewire.gates.stream.sources.store_sink import Writes
+from triplewire.gates.tls import Certificate
 
 from .overlay_node import OverlayNode, StreamPlaces
 from .stream_port import StreamPort
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
     from fastapi import APIRouter
-
-    from triplewire.broker.config import Config
-    from triplewire.broker.engine.scheduler import Scheduler
-    from triplewire.broker.security.authority import Authority
-    from triplewire.gates.stream.sources.store_sink import Writes
-    from triplewire.gates.tls import Certificate
 
 
 class Streams:

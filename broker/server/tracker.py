@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import time
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from triplewire.broker.config import Config
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.relay.protocol.tickets import TrackerKey
 from triplewire.gates.relay.tracker.access import TrackerAccess, judging
@@ -19,11 +20,6 @@ from triplewire.gates.tls import Certificate
 
 from . import programs
 from .ports import tracker_port
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-
-    from triplewire.broker.config import Config
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,30 +4,33 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
+from triplewire.broker.config import Config, TracingConfig
 from triplewire.broker.engine.background import BackgroundEvaluation
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.engine.subscriptions import Subscriptions
 from triplewire.broker.engine.timetable import Timetable
 from triplewire.broker.errors import ConfigError
+from triplewire.broker.model import Query
 from triplewire.broker.rights import Scope
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.security.authority import Authority, OpenAuthority
 from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.gates import journal_feed
 from triplewire.gates.connectors.connectors import Connectors
 from triplewire.gates.http import echo
 from triplewire.gates.http.router import Deferred, Router, TracedGate
-from triplewire.gates.journal import gate as journal_gate
-from triplewire.gates.journal.gate import JournalGate
+from triplewire.gates.journal_feed import JournalGate
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.sparql import endpoint, explain, graph_store, query, update
 from triplewire.gates.sse import gate as sse
 from triplewire.gates.web.assets import open_paths
 from triplewire.gates.web.watch import Watch
-from triplewire.spu.analysis.analysis import analyse
+from triplewire.spu.analysis.analysis import Analysis, analyse
 from triplewire.spu.analysis.foreign import analyse_foreign
 
 from .explaining import Explaining
@@ -35,21 +38,15 @@ from .status import Status
 from .streams import Streams
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterator
-
     from fastapi import APIRouter
 
-    from triplewire.broker.config import Config, TracingConfig
-    from triplewire.broker.model import Query
     from triplewire.broker.remote_store.store import EndpointStore
-    from triplewire.broker.security.authority import Authority
+    from triplewire.broker.replication.follower import Follower
+    from triplewire.broker.replication.forwarder import Forwarder
+    from triplewire.broker.replication.replica import Replica
+    from triplewire.broker.replication.shared_writes import SharedWrites
     from triplewire.broker.telemetry.trace_export import Tracer
     from triplewire.gates.http.router import ASGIApplication, Gate
-    from triplewire.gates.journal.follower import Follower
-    from triplewire.gates.journal.forwarder import Forwarder
-    from triplewire.gates.journal.replica import Replica
-    from triplewire.gates.journal.shared_writes import SharedWrites
-    from triplewire.spu.analysis.analysis import Analysis
 
 
 _UNITS_TOLD = 100  # queries that stand, for the page
@@ -117,8 +114,8 @@ class Broker:
         self.forwarder: Forwarder | SharedWrites
         self.replica: Replica | None = None  # where several brokers share the dataset
         if config.follow.url and isinstance(store, EmbeddedStore):
-            from triplewire.gates.journal.follower import Follower  # noqa: PLC0415 - few brokers are followers
-            from triplewire.gates.journal.forwarder import Forwarder  # noqa: PLC0415 - as Follower
+            from triplewire.broker.replication.follower import Follower  # noqa: PLC0415 - few brokers are followers
+            from triplewire.broker.replication.forwarder import Forwarder  # noqa: PLC0415 - as Follower
 
             self.follower = Follower(config.follow, config.paths, store.dataset)
             self.forwarder = Forwarder(
@@ -178,8 +175,8 @@ class Broker:
         router.add(paths.subscribe, events, sse.METHODS, Scope.SUBSCRIBE)
         if isinstance(self.store, EmbeddedStore):
             self.journal = JournalGate(self.store.dataset, config.journal, authority)
-            router.add(paths.journal, self.journal, journal_gate.METHODS, Scope.ADMIN)
-            router.add(f"{paths.journal}/snapshot", self.journal, journal_gate.METHODS, Scope.ADMIN)
+            router.add(paths.journal, self.journal, journal_feed.METHODS, Scope.ADMIN)
+            router.add(f"{paths.journal}/snapshot", self.journal, journal_feed.METHODS, Scope.ADMIN)
         if self.replica is not None:  # for the others: what is carried out here or nowhere
             updates_here = update.UpdateGate(self.scheduler)
             router.add(f"{paths.journal}/update", updates_here, update.METHODS, Scope.ADMIN)
@@ -239,7 +236,7 @@ class Broker:
 
 def _replica(config: Config, store: EmbeddedStore, scheduler: Scheduler) -> Replica:
     try:
-        from triplewire.gates.journal.replica import Replica  # noqa: PLC0415 - most brokers are alone
+        from triplewire.broker.replication.replica import Replica  # noqa: PLC0415 - most brokers are alone
     except ModuleNotFoundError as error:
         raise ConfigError(
             f"journal.kafka needs a client of Kafka ({error.name} is missing): pip install 'triplewire[kafka]'"

@@ -10,13 +10,11 @@ from __future__ import annotations
 import math
 import re
 import time
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Callable, Hashable
+from typing import NamedTuple
 
 from .shapes import split_unchecked
 from .sorting import sorts
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable
 
 # Solutions that a join may have to go through: some milliseconds.
 _STEPS = math.log(30_000)

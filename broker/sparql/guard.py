@@ -10,16 +10,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
+from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import QueryTooComplex, RequestTooLarge, UnsupportedOperation
 
 from .lexer import tokens
 from .long_texts import mentions, occurrences
 from .shapes import Shape, shape
-
-if TYPE_CHECKING:
-    from triplewire.broker.config import LimitsConfig
 
 _FEW_BRACES = 8
 _FEW_CHARS = 1000

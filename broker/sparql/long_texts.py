@@ -6,10 +6,7 @@ One call of `str.upper` or of a regular expression holds Python's lock until it 
 from __future__ import annotations
 
 import io
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator
 
 PIECE = 64 * 1024  # characters
 _OVERLAP = 64  # longer than any word that is looked for

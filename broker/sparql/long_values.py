@@ -8,15 +8,13 @@ of the others, are those of all.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Iterator
+from typing import NamedTuple
 
 from . import placeholders
 from .lexer import CONSTANT_TERM, tokens
 from .long_texts import PIECE, mentions
 from .prologue import end_of_declarations
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 _LONG = 256 * 1024  # characters; shorter texts are read as they are
 _ROWS_AT_ONCE = 5_000

@@ -7,22 +7,16 @@ forgery), so nothing is allowed unless a setting names its host.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 from urllib.parse import urlsplit
 
+from triplewire.broker.config import SparqlConfig
 from triplewire.broker.errors import UnsupportedOperation
 
 from .diagnosis import refuse_file_name
-from .lexer import splice, tokens
+from .lexer import Token, splice, tokens
 from .long_texts import mentions
 from .prologue import has_scheme
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from triplewire.broker.config import SparqlConfig
-
-    from .lexer import Token
 
 # Oxigraph reads `SERVICEex:a {` and `LOADex:a` as a keyword and a name, where the standard reads one name.
 _GLUED_SERVICE = re.compile(r"(?:[^:]*[.0-9])?(?:A|TRUE|FALSE){0,4}SERVICE(?:SILENT)?.*:", re.IGNORECASE)

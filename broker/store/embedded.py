@@ -14,26 +14,33 @@ from __future__ import annotations
 import contextlib
 import re
 import time
+from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from pyoxigraph import DefaultGraph, NamedNode
 
-from triplewire.broker.config import IdempotencyConfig
+from triplewire.broker.config import IdempotencyConfig, LimitsConfig, SparqlConfig
+from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import with_implied
 from triplewire.broker.errors import MalformedRequest, StoreError
 from triplewire.broker.model import (
     Bindings,
+    Candidates,
+    Given,
     GraphWrite,
+    Match,
     QuadDelta,
     Query,
     Replay,
     Update,
 )
 from triplewire.broker.readers.child import form_of_result
+from triplewire.broker.readers.pool import ReaderProcesses
 from triplewire.broker.readers.question import Question, Sink
 from triplewire.broker.rights import DEFAULT, visible
+from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.sparql.budget import form_of
 from triplewire.broker.sparql.guard import check_jena, check_query, check_update
 from triplewire.broker.sparql.long_values import without_rows
@@ -48,20 +55,11 @@ from triplewire.broker.update.short_data import ShortData
 
 from .engine_errors import engine_errors, engine_errors_of
 from .evaluation import bindings, evaluated
-from .evaluators import CopiedDataset
+from .evaluators import CopiedDataset, Evaluators
 from .repeats import Repeats
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from triplewire.broker.config import LimitsConfig, SparqlConfig
-    from triplewire.broker.dataset.dataset import Dataset
-    from triplewire.broker.model import Candidates, Given, Match
-    from triplewire.broker.readers.pool import ReaderProcesses
     from triplewire.broker.readers.question import Check, Choose
-    from triplewire.broker.runtime.threads import FairLock
-
-    from .evaluators import Evaluators
 
     # Told what is about to be written, or could be, None where nothing is known; not called where the request fails before.
     Before: TypeAlias = Callable[[QuadDelta | Candidates | None], None]

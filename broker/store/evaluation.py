@@ -4,25 +4,29 @@ from __future__ import annotations
 
 import pickle
 import time
+from collections.abc import Callable, Iterable, Sequence
 from itertools import chain
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 import pyoxigraph
-from pyoxigraph import Literal, NamedNode, QueryBoolean, QueryResultsFormat, QuerySolutions, RdfFormat
+from pyoxigraph import (
+    Literal,
+    NamedNode,
+    Quad,
+    QueryBoolean,
+    QueryResultsFormat,
+    QuerySolutions,
+    QueryTriples,
+    RdfFormat,
+    Triple,
+)
 
 from triplewire.broker.errors import OverBudget, RequestTooLarge
-from triplewire.broker.model import Bindings
-from triplewire.broker.wire.media import JSON, N_TRIPLES
+from triplewire.broker.model import Bindings, Given, QueryForm, Row
+from triplewire.broker.readers.question import Question
+from triplewire.broker.wire.media import JSON, N_TRIPLES, AnswerFormat
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from pyoxigraph import Quad, QueryTriples, Triple
-
-    from triplewire.broker.model import Given, QueryForm, Row
-    from triplewire.broker.readers.question import Question
-    from triplewire.broker.wire.media import AnswerFormat
-
     Ask: TypeAlias = Callable[[Question], Bindings]
 
 _T = TypeVar("_T")

@@ -5,11 +5,17 @@ from __future__ import annotations
 import contextlib
 import sys
 import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.errors import DeadlineExceeded, NotAtOnce, OverBudget, RequestTooLarge
+from triplewire.broker.model import Bindings, Given, Match, Query, Term
+from triplewire.broker.readers.pool import ReaderProcesses
+from triplewire.broker.readers.process import StoreCopy
 from triplewire.broker.readers.question import Question
 from triplewire.broker.readers.rehearsal import rehearsed
 from triplewire.broker.sparql.budget import Budget, form_of
@@ -19,13 +25,6 @@ from .engine_errors import engine_errors_of
 from .evaluation import Rows, bindings, evaluated, in_time
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.dataset.dataset import Dataset
-    from triplewire.broker.model import Bindings, Given, Match, Query, Term
-    from triplewire.broker.readers.pool import ReaderProcesses
-    from triplewire.broker.readers.process import StoreCopy
     from triplewire.broker.readers.question import Check
 
 _FEW_BYTES = 1024 * 1024  # of an answer that the core waits for

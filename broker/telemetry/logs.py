@@ -10,14 +10,11 @@ import os
 import sys
 import time
 from collections import deque
+from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
 from .tracing import COURSE
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 _TEXT = "%(asctime)s %(levelname)s %(name)s %(message)s"
 _write: Callable[[str], object] | None = None  # where lines of text go, once `configure` has said so

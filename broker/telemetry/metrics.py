@@ -13,13 +13,12 @@ import threading
 import time
 from bisect import bisect_right
 from collections import deque
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from itertools import accumulate
 from typing import TYPE_CHECKING, TypeVar
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
     from prometheus_client.core import Metric
     from prometheus_client.registry import Collector
 else:

@@ -7,18 +7,14 @@ out of it canonical.  Most literals of sensors are so already, and that can be s
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 import pyoxigraph
 from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import TermTooLong
+from triplewire.broker.model import Term
 from triplewire.broker.sparql.long_texts import pieces
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from triplewire.broker.model import Term
 
 _XSD = "http://www.w3.org/2001/XMLSchema#"
 _STRING = NamedNode(f"{_XSD}string")

@@ -3,19 +3,14 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING
 
 import pyoxigraph
-from pyoxigraph import RdfFormat
+from pyoxigraph import Quad, RdfFormat
 
+from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.wire.depth import check_depth
 from triplewire.broker.wire.media import GRAPHS, rdf_format
-
-if TYPE_CHECKING:
-    from pyoxigraph import Quad
-
-    from triplewire.broker.config import LimitsConfig
 
 # A load holds up the updates behind it: half of this for each wait, and no wait begins after the other half.
 _TIMEOUT_S = 10.0

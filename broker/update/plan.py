@@ -16,34 +16,28 @@ Functions like NOW() or UUID() are evaluated once: the solutions that are writte
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+import pyoxigraph
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, QuerySolutions
 
 from triplewire.broker.errors import RequestError, RequestTooLarge
+from triplewire.broker.model import QuadDelta, Term
 from triplewire.broker.readers.rehearsal import BLANK, NOTE, rehearsed
-from triplewire.broker.rights import ALL
+from triplewire.broker.rights import ALL, Rights
 from triplewire.broker.sparql import placeholders
+from triplewire.broker.sparql.long_values import LongValues
 from triplewire.broker.sparql.translation import translate_pattern
 
 from .canonical import check_lengths
-from .operations import All, Clear, Create, Data, Load, Modify, Transfer
+from .operations import All, Clear, Create, Data, GraphRef, Load, Modify, Operation, Transfer
 from .restriction import NOWHERE, only_named
 from .staged import StagedChanges
 from .templates import without_placeholders
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-
-    import pyoxigraph
-
-    from triplewire.broker.model import QuadDelta, Term
-    from triplewire.broker.rights import Rights
-    from triplewire.broker.sparql.long_values import LongValues
-
-    from .operations import GraphRef, Operation
-
     Solution = Mapping[str, Term | None]
     Solve = Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]
 

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import contextlib
 import re
+from collections.abc import Callable, Generator, Mapping
 from dataclasses import replace
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pyoxigraph
-from pyoxigraph import BlankNode, DefaultGraph, NamedNode, RdfFormat
+from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.errors import (
     GraphNotFound,
@@ -24,28 +25,20 @@ from triplewire.broker.errors import (
 from triplewire.broker.model import GraphEdit, GraphWrite, QuadDelta, Update
 from triplewire.broker.rights import ALL, name_of
 from triplewire.broker.sparql.long_texts import PIECE, sliced
+from triplewire.broker.sparql.long_values import LongValues
 from triplewire.broker.sparql.prologue import (
     DECLARATIONS,
     declarations,
     end_of_declarations,
     read_declarations,
 )
+from triplewire.broker.store.evaluators import Evaluators
 
-from .operations import All, Clear, Data, Load, Modify, OperationReader
+from .operations import All, Clear, Data, Load, Modify, Operation, OperationReader
 from .plan import Solving, UpdatePlan
 from .restriction import check, restricted
 from .staged import StagedChanges
 from .templates import Template, parsed_quads, plain_data
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Mapping
-
-    from pyoxigraph import Quad
-
-    from triplewire.broker.sparql.long_values import LongValues
-    from triplewire.broker.store.evaluators import Evaluators
-
-    from .operations import Operation
 
 # The body is cut at the text's last brace, so what has another operation in it is not plain.
 _PLAIN = re.compile(

@@ -16,28 +16,31 @@ named ones.  Unless the settings say that graphs are apart, what is written into
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 import pyoxigraph
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import RequestError
-from triplewire.broker.model import Candidates, GraphEdit, QuadPattern, Query
+from triplewire.broker.model import (
+    Bindings,
+    Candidates,
+    GraphEdit,
+    GraphName,
+    GraphWrite,
+    QuadPattern,
+    Query,
+    Term,
+    Update,
+)
 from triplewire.broker.sparql.parser import parse_pattern
 from triplewire.broker.sparql.prologue import declarations
 from triplewire.broker.sparql.tree import VOLATILE_FUNCTIONS, Call, Group, Select, Service, walk
 
 from .canonical import canonical
-from .operations import All, Clear, Create, Data, Load, Modify, OperationReader, Transfer
+from .operations import All, Clear, Create, Data, Load, Modify, Operation, OperationReader, Transfer
 from .planner import plain_data_quads
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from triplewire.broker.model import Bindings, GraphName, GraphWrite, Term, Update
-
-    from .operations import Operation
 
 NOTHING = Candidates(frozenset())
 _ANY = NamedNode("urn:x-triplewire:any")

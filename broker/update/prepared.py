@@ -7,16 +7,19 @@ variables, and each quad to be written is four slots.  All else goes the longer 
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import filterfalse, islice
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
+import pyoxigraph
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
+from triplewire.broker.config import SparqlConfig
 from triplewire.broker.errors import RequestError
-from triplewire.broker.model import Bindings, QuadDelta
+from triplewire.broker.model import Bindings, QuadDelta, Row, Term
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.budget import Rests
 from triplewire.broker.sparql.columns import star_columns
@@ -27,19 +30,10 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import Shape, shape
 
 from .canonical import may_change
-from .templates import Constant, Template, Variable, constant_node
+from .lookups import Lookup
+from .templates import Constant, Place, Template, Variable, constant_node
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
-
-    import pyoxigraph
-
-    from triplewire.broker.config import SparqlConfig
-    from triplewire.broker.model import Row, Term
-
-    from .lookups import Lookup
-    from .templates import Place
-
     Slotted = tuple[int, int, int, int]  # a quad, by the slots of its terms
 
 # Quads that all looks together may find; what has more is for who can be ended.  Each of the few of a join is looked up by itself.

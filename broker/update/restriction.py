@@ -8,27 +8,19 @@ an update is refused.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.errors import Forbidden
-from triplewire.broker.rights import DEFAULT, name_of
+from triplewire.broker.rights import DEFAULT, Rights, name_of
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.parser import Rewriter, parse_pattern
 from triplewire.broker.sparql.texts import named_node_of
 from triplewire.broker.sparql.tree import InGraph, walk
 
-from .operations import All, Clear, Create, Load, Modify, Seen, Transfer
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from triplewire.broker.rights import Rights
-
-    from .operations import GraphRef, Operation
-
+from .operations import All, Clear, Create, GraphRef, Load, Modify, Operation, Seen, Transfer
 
 # Stands for a graph that the client may not read. It is always empty, because no client can know its random name.
 NOWHERE = NamedNode(f"{placeholders.NAMESPACE}nowhere")

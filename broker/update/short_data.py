@@ -8,22 +8,18 @@ from __future__ import annotations
 
 import re
 from itertools import filterfalse
-from typing import TYPE_CHECKING
 
 import pyoxigraph
 from pyoxigraph import NamedNode, RdfFormat
 
-from triplewire.broker.model import QuadDelta
+from triplewire.broker.config import SparqlConfig
+from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.rights import ALL, name_of
 from triplewire.broker.sparql.guard import JENA_MARKS
 from triplewire.broker.sparql.prologue import DECLARATIONS, declarations
 
 from .canonical import are_canonical, canonical
 from .templates import GRAPH
-
-if TYPE_CHECKING:
-    from triplewire.broker.config import SparqlConfig
-    from triplewire.broker.model import Update
 
 # Characters; they are read in some milliseconds at most, without a pause.
 _SHORT = 32 * 1024

@@ -3,29 +3,22 @@
 from __future__ import annotations
 
 import zlib
+from collections.abc import Callable, Collection, Iterable, Iterator
 from collections.abc import Set as AbstractSet
 from hashlib import blake2b
 from itertools import islice
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
+import pyoxigraph
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.journal.quad_lines import lines, read_lines
-from triplewire.broker.model import QuadDelta
-from triplewire.broker.rights import ALL, name_of
+from triplewire.broker.model import GraphName, QuadDelta
+from triplewire.broker.rights import ALL, Rights, name_of
 
 from .canonical import canonical
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator
-
-    import pyoxigraph
-
-    from triplewire.broker.model import GraphName
-    from triplewire.broker.rights import Rights
-
-    from .operations import GraphRef
+from .operations import GraphRef
 
 _T = TypeVar("_T")
 _SHARDS = 251

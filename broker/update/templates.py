@@ -10,22 +10,19 @@ A template can also have placeholders for the constants of a shape. It is then r
 from __future__ import annotations
 
 import re
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
 
 import pyoxigraph
 from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import EngineError
+from triplewire.broker.model import GraphName, Term
 from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.long_texts import PIECE, Encoded, joined, mentions, occurrences, pieces
 from triplewire.broker.sparql.prologue import has_scheme
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
-
-    from triplewire.broker.model import GraphName, Term
 
 _NUMBERS = (
     (re.compile(r"[+-]?[0-9]+"), NamedNode("http://www.w3.org/2001/XMLSchema#integer")),

@@ -5,12 +5,12 @@ from __future__ import annotations
 import base64
 import quopri
 import re
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain, islice, pairwise
-from typing import TYPE_CHECKING
 
 import pyoxigraph
-from pyoxigraph import BlankNode, DefaultGraph, RdfFormat
+from pyoxigraph import BlankNode, DefaultGraph, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import MalformedRequest, RequestError, RequestTooLarge, TermTooLong
 from triplewire.broker.sparql.long_texts import joined
@@ -18,11 +18,6 @@ from triplewire.broker.sparql.long_texts import joined
 from .depth import check_depth
 from .marked_text import in_utf_8
 from .media import essence, parameter, rdf_format
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from pyoxigraph import Quad, Triple
 
 _MOST_PARTS = 100_000
 _BLANK_LINE = re.compile(rb"\r?\n\r?\n")

@@ -8,23 +8,17 @@ its variables are refused.  Where Oxigraph and rdflib differ, a body can pass he
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterator
+from typing import Any, Final
 
 import pyoxigraph
-from pyoxigraph import Literal, NamedNode, RdfFormat, Triple
+from pyoxigraph import BlankNode, Literal, NamedNode, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import BrokerError, QueryTooComplex
 
 from .depth import check_depth, json_of
-from .items import ItemError
+from .items import Item, ItemError
 from .media import essence
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from pyoxigraph import BlankNode, Quad
-
-    from .items import Item
 
 JSON: Final = "application/json"
 _JSON_LD: Final = "application/ld+json"

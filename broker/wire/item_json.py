@@ -16,8 +16,9 @@ item has the same Syntax whichever way it is followed.
 from __future__ import annotations
 
 import json
+from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import Any, Final, NoReturn
 
 from .item_bodies import JSON, json_document, json_value
 from .item_reader import PieceReader
@@ -35,9 +36,6 @@ from .items import (
     why_missing,
 )
 from .media import essence
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
 
 _COMPACT: Final = (",", ":")
 # Ids and names that are written as they are; Body-Length is known, and no member.

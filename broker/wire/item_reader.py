@@ -11,13 +11,11 @@ from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from .items import KNOWN, MANDATORY, PUBLISHED, SPACE, Item, ItemError, ItemLimits, split_ids, why_missing
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 _END: Final = re.compile(rb"\n\r?\n")
 _DIGITS: Final = re.compile(r"[0-9]{1,18}", re.ASCII)

@@ -24,13 +24,11 @@ item could be is refused where it is made: header names in another case, one hea
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from triplewire.broker.errors import ProtocolError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 COMMAND: Final = "ztreamy-command"
 TEST: Final = "ztreamy-test"

@@ -7,14 +7,12 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from pyoxigraph import QueryResultsFormat, RdfFormat
 
 from triplewire.broker.errors import NotAcceptable, UnsupportedMediaType
-
-if TYPE_CHECKING:
-    from triplewire.broker.model import QueryForm
+from triplewire.broker.model import QueryForm
 
 
 @dataclass(frozen=True, slots=True)

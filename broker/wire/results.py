@@ -7,22 +7,16 @@ from __future__ import annotations
 
 import json
 from collections import Counter
+from collections.abc import Iterable
 from functools import lru_cache
 from json.encoder import encode_basestring
 from reprlib import repr as shortened
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNode, Triple
+from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNode, Quad, Triple
 
 from triplewire.broker.errors import ProtocolError
-from triplewire.broker.model import Bindings, BindingsDelta
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from pyoxigraph import Quad
-
-    from triplewire.broker.model import QuadDelta, Row, Term
+from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, Row, Term
 
 XSD_STRING = "http://www.w3.org/2001/XMLSchema#string"
 _DEFAULT_GRAPH = NamedNode("urn:x-arq:DefaultGraphNode")

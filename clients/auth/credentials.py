@@ -13,17 +13,15 @@ import sys
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from triplewire.broker.errors import ClientError
-
-from .private_file import replace_file
+from triplewire.broker.runtime.files import write_atomically
 
 if sys.platform != "win32":
     import fcntl
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
 # Some thousands of identities; beyond that it is no file of ours.
 _LARGEST_BYTES = 4 * 1024 * 1024
@@ -130,7 +128,7 @@ class CredentialsFile:
         with _locked(folder):
             everything = self._all()
             yield everything
-            replace_file(self.path, json.dumps(everything, indent=1), synced=True)
+            write_atomically(self.path, json.dumps(everything, indent=1).encode(), private=True)
 
 
 @contextmanager

@@ -11,15 +11,12 @@ import base64
 import json
 import math
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote_plus, urlencode, urlsplit
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
-from triplewire.clients.protocol.flows import BUSY, Call, Reply, Wait, refused, wait_s
-
-if TYPE_CHECKING:
-    from triplewire.clients.protocol.flows import Flow
-    from triplewire.clients.settings import ClientSettings
+from triplewire.clients.protocol.flows import BUSY, Call, Flow, Reply, Wait, refused, wait_s
+from triplewire.clients.settings import ClientSettings
 
 _JSON = {"content-type": "application/json", "accept": "application/json"}
 _FORM = {"content-type": "application/x-www-form-urlencoded", "accept": "application/json"}

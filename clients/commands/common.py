@@ -6,22 +6,19 @@ import asyncio
 import functools
 import signal
 import sys
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, TypeVar
+from typing import IO, Any, TypeVar
 
 import click
 
 from triplewire.broker.wire.marked_text import decoded
 from triplewire.clients.client_credentials import ClientCredentials
 from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.settings import ClientSettings
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
-
-    from triplewire.clients.protocol.authorization import Authorization
 
 C = TypeVar("C", bound="Callable[..., object]")
 

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
 from importlib import import_module
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import click
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
 
 class Lazy(NamedTuple):
-    """A command that is not imported yet: the module of this package that has it, and its line in the list."""
+    """A command that is not imported yet: its module, absolute or relative to this package, and its line in the list."""
 
     module: str
     help: str
@@ -35,7 +33,7 @@ class LazyGroup(click.Group):
         lazy = self._lazy.get(cmd_name)
         if lazy is None:
             return None
-        command = getattr(import_module(f"triplewire.clients.commands.{lazy.module}"), cmd_name)
+        command = getattr(import_module(lazy.module, __package__), cmd_name)
         assert isinstance(command, click.Command)
         return command
 

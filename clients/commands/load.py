@@ -5,33 +5,26 @@ from __future__ import annotations
 import gzip
 import sys
 from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 import click
-from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Triple, parse
+from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, Triple, parse
 from rich.console import Console
 from rich.progress import Progress
 
 from triplewire.broker.errors import ClientError
+from triplewire.broker.model import Term
 from triplewire.clients.protocol.addresses import Addresses
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
-from .common import access_options, url_option
+from .common import Access, access_options, url_option
 from .help import example
 from .rdf_files import EXTENSIONS, FORMATS, format_of, rdf_bytes
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from pyoxigraph import Quad, RdfFormat
-
-    from triplewire.broker.model import Term
-
-    from .common import Access
 
 _URGENCY = 6  # a load lets everybody else's updates go first
 Graph: TypeAlias = str | None  # None is the default graph

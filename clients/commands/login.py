@@ -6,19 +6,14 @@ import math
 import sys
 import time
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 import click
 
 from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.authorization import Token
 
-from .common import login_options, url_option
+from .common import Access, login_options, url_option
 from .help import example
-
-if TYPE_CHECKING:
-    from triplewire.clients.protocol.authorization import Token
-
-    from .common import Access
 
 
 @click.command(

@@ -11,13 +11,12 @@ from click.core import ParameterSource
 from triplewire.clients.application import Application
 from triplewire.clients.protocol.addresses import Addresses
 
-from .common import access_options, checked_by, url_option
+from .common import Access, access_options, checked_by, url_option
 from .help import example
 
 if TYPE_CHECKING:
     from triplewire.clients.mcp.server import BrokerServer
 
-    from .common import Access
 
 _OURS = frozenset({"mcp", "mcp_types", "jsonschema"})  # what the extra brings
 

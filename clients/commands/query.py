@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 import sys
 from functools import partial
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 import click
 
@@ -13,15 +13,19 @@ from triplewire.broker.model import Bindings, Query, Update
 from triplewire.broker.wire import media
 from triplewire.clients.prefixes import Prefixes
 from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.flows import Answer
 from triplewire.clients.sparql import SparqlClient
 
-from .common import access_options, dataset_options, is_terminal, sparql_arguments, sparql_text, url_option
+from .common import (
+    Access,
+    access_options,
+    dataset_options,
+    is_terminal,
+    sparql_arguments,
+    sparql_text,
+    url_option,
+)
 from .help import example
-
-if TYPE_CHECKING:
-    from triplewire.clients.protocol.flows import Answer
-
-    from .common import Access
 
 FORMATS = {
     "json": media.JSON,

@@ -6,16 +6,14 @@ import codecs
 import gzip
 import io
 import re
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import IO, TYPE_CHECKING, Final, cast
+from pathlib import Path
+from typing import IO, Final, cast
 
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.wire.marked_text import encoding_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
 
 FORMATS: Final = {
     "ntriples": RdfFormat.N_TRIPLES,

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from typing import IO, TYPE_CHECKING
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from typing import IO
 from urllib.parse import urlsplit
 
 import click
 from click.core import ParameterSource
 
-from triplewire.broker.model import Query
+from triplewire.broker.model import Notification, Query, Row
 from triplewire.broker.wire.subscribe import encode_broker
 from triplewire.clients.application import Application
 from triplewire.clients.async_subscriber import AsyncSubscriber
-from triplewire.clients.callbacks import Callbacks, Changed, Ended, Failed, FirstResults
+from triplewire.clients.callbacks import Callbacks, Changed, Ended, Event, Failed, FirstResults, Told
 from triplewire.clients.prefixes import Prefixes
 from triplewire.clients.protocol.addresses import Addresses, socket_url
 
@@ -30,14 +32,6 @@ from .common import (
     until_signal,
 )
 from .help import example
-
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Iterable, Iterator
-
-    from triplewire.broker.model import Notification, Row
-    from triplewire.clients.callbacks import Event, Told
-
 
 _GREEN, _RED, _PLAIN = "\x1b[32m", "\x1b[31m", "\x1b[0m"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 import sys
 import time
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 import click
 
@@ -14,16 +14,9 @@ from triplewire.clients.prefixes import escaped
 from triplewire.clients.protocol.addresses import Addresses
 from triplewire.clients.settings import ClientSettings
 
-from .common import access_options, is_terminal, url_option
+from .common import Access, access_options, is_terminal, url_option
 from .help import example
-from .top_figures import Interval, MetricsClient
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from .common import Access
-    from .top_figures import Reading
-
+from .top_figures import Interval, MetricsClient, Reading
 
 _QUANTILES = (0.5, 0.9, 0.99)
 _KINDS = 8

@@ -4,21 +4,18 @@ from __future__ import annotations
 
 import math
 import time
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from prometheus_client.parser import text_string_to_metric_families
 
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.exchange import HttpDriver
 from triplewire.clients.protocol.flows import Call, Flows
 from triplewire.clients.settings import ClientSettings
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from triplewire.clients.protocol.authorization import Authorization
 
 Labels: TypeAlias = "frozenset[tuple[str, str]]"
 

@@ -5,37 +5,29 @@ from __future__ import annotations
 import asyncio
 import os
 import time
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, TypedDict
+from os import PathLike
+from typing import Self, TypedDict
 from urllib.parse import urlsplit
 
 from triplewire.broker.errors import ClientError, ConnectionLost, ProfileError
+from triplewire.broker.model import Query, Update
 from triplewire.clients.application import Addressed, Application, as_one
 from triplewire.clients.async_subscriber import AsyncSubscriber
-from triplewire.clients.changes import ChangeQueue
+from triplewire.clients.changes import Change, ChangeQueue
 from triplewire.clients.client_credentials import tokens_for
 from triplewire.clients.protocol.addresses import Addresses, Failover
-from triplewire.clients.protocol.backoff import Backoff
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.protocol.exchange import AsyncHttpDriver
-from triplewire.clients.protocol.flows import SparqlFlows
-from triplewire.clients.rows import rows_of
+from triplewire.clients.protocol.flows import Answer, SparqlFlows
+from triplewire.clients.rows import Row, rows_of
+from triplewire.clients.settings import ClientSettings, create_backoff
 from triplewire.jsap.profile import Profile
 
 from .outbox import Outbox
 from .sender import Sender
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping
-    from os import PathLike
-    from typing import Self
-
-    from triplewire.broker.model import Query, Update
-    from triplewire.clients.changes import Change
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.protocol.flows import Answer
-    from triplewire.clients.rows import Row
-    from triplewire.clients.settings import ClientSettings
 
 
 class Batch:
@@ -237,7 +229,7 @@ class AsyncConnection(AsyncClosing):
     async def _asked(self, to: Addressed[Query]) -> Answer:
         """A broker that is away is waited for, as long as for an answer."""
         until = time.monotonic() + self._settings.timeout_s
-        backoff = Backoff(self._settings)
+        backoff = create_backoff(self._settings)
         while True:
             try:
                 url = self._failover.there(to.url)

@@ -3,24 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, NoReturn
+from os import PathLike
+from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack
 
+from triplewire.clients.changes import Change
 from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.protocol.loop_thread import LOOP
+from triplewire.clients.rows import Row
+from triplewire.jsap.profile import Profile
 
-from .asynchronous import AsyncConnection
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator, Mapping
-    from os import PathLike
-    from typing import Self, Unpack
-
-    from triplewire.clients.changes import Change
-    from triplewire.clients.rows import Row
-    from triplewire.jsap.profile import Profile
-
-    from .asynchronous import Batch, ConnectionOptions
+from .asynchronous import AsyncConnection, Batch, ConnectionOptions
 
 # They may block, and use the connection: so not on the thread that does its work.
 _CALLBACKS = {"on_disconnect", "on_reconnect", "on_refused"}

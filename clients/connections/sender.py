@@ -17,7 +17,6 @@ from triplewire.broker.errors import BrokerMisbehaved, ClientError, ConnectionLo
 from triplewire.broker.model import Update
 from triplewire.clients.application import Addressed
 from triplewire.clients.protocol.addresses import Failover
-from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.delivery import (
     UNAVAILABLE_STATUSES,
     Verdict,
@@ -28,7 +27,7 @@ from triplewire.clients.protocol.delivery import (
 )
 from triplewire.clients.protocol.exchange import AsyncHttpDriver
 from triplewire.clients.protocol.flows import Reply, SparqlFlows, refused, update_call
-from triplewire.clients.settings import ClientSettings
+from triplewire.clients.settings import ClientSettings, create_backoff
 
 from .outbox import Outbox, QueuedUpdate
 
@@ -154,7 +153,7 @@ class Sender:
 
     async def _deliver(self, queued: QueuedUpdate) -> Exception | None:
         """Send an update until its outcome is final. Return the error, or None if the update was applied."""
-        backoff = Backoff(self._settings)
+        backoff = create_backoff(self._settings)
         timeouts, logged_verdict = 0, None
         while True:
             verdict, error = await self._attempt(queued.update)

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import difflib
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ClientError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
     from triplewire.clients.historic.parts.report import Report
 
 

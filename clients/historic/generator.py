@@ -6,13 +6,10 @@ The same rows, seed and share of broken ones give the same bytes.  A row at a ti
 from __future__ import annotations
 
 import math
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from random import Random
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 HEADER = "station,property,value,unit,time\n"
 _START = datetime(2015, 1, 1, tzinfo=UTC)

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping as Mappings
 from dataclasses import dataclass, field, replace
 from functools import reduce
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+
+from pyspark.sql import DataFrame, SparkSession
 
 from triplewire.clients.historic.execution.execution import apply_rules, joined, records
 from triplewire.clients.historic.execution.rdf import RDF_FORMATS, rdf_records, rdf_table
@@ -24,18 +27,11 @@ from triplewire.clients.historic.parts.report import Limit, Report
 from triplewire.clients.historic.parts.sorting import REJECTED, Sample, fraction_of
 from triplewire.clients.historic.sources.csv_layout import wanted_of
 from triplewire.clients.historic.sources.sources import table_of
+from triplewire.clients.historic.sources.table import Table
 from triplewire.clients.historic.sources.unpacked import unpacked
 
 from .errors import SourceError, TooManyRejected
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping as Mappings
-
-    from pyspark.sql import DataFrame, SparkSession
-
-    from triplewire.clients.historic.sources.table import Table
-
-    from .plan import Mapping
+from .plan import Mapping
 
 QUARANTINE: Final = "quarantine"
 _PREVIEW_ROWS: Final = 1000

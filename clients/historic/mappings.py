@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from triplewire.clients.historic.rml.mapping import read_rml
 from triplewire.clients.historic.short_mapping.mapping_file import read_observation_form
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from .plan import Mapping
+from .plan import Mapping
 
 
 def read_mapping(path: Path, base_iri: str = "http://localhost/") -> Mapping:

@@ -9,16 +9,14 @@ import gzip
 import hashlib
 import json
 import tempfile
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, TypeAlias, cast
+from typing import IO, Any, TypeAlias, cast
 from urllib.parse import unquote, urlsplit
 
 from .errors import HistoryError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 MANIFEST = "manifest.json"
 # A name and a few numbers for each part: what is larger is no manifest.

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from .errors import Problem
 from .plan import Constant, Reference, Template
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 _PIECE = re.compile(r"\\(?P<escaped>[{}\\])|\{(?P<reference>(?:[^{}\\]|\\[{}\\])*)\}|(?P<text>[^{}\\]+)")
 _ESCAPED = re.compile(r"\\([{}\\])")

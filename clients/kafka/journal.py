@@ -7,23 +7,19 @@ bytes (`broker/journal/feed.py`), and partition 1 a `Head` for each that is whol
 from __future__ import annotations
 
 import json
+from collections.abc import AsyncGenerator
 from dataclasses import asdict, dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from aiokafka import AIOKafkaConsumer, TopicPartition
 
+from triplewire.broker.config import JournalConfig
 from triplewire.broker.config.connector_checks import check_login
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.feed import FeedParser, record_of
-
-from .connection import connection_of, consumer_ended
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-
-    from triplewire.broker.config import JournalConfig
-    from triplewire.broker.journal.record import Record
+from triplewire.broker.journal.record import Record
+from triplewire.broker.runtime.kafka import connection_of, consumer_ended
 
 _WAIT_MS = 1000
 
@@ -33,7 +29,7 @@ class Head:
     """A snapshot: its messages, which have its name for a key, and where the journal goes on behind it.
 
     It has all records up to `sequence`, and may have later ones.  `known` has the numbered idempotency keys
-    in snapshots of earlier versions; newer snapshots store keys in messages of their own (`gates/journal/topic.py`).
+    in snapshots of earlier versions; newer snapshots store keys in messages of their own (`broker/replication/topic.py`).
     """
 
     name: str

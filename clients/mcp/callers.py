@@ -7,24 +7,21 @@ import hashlib
 import logging
 import secrets
 import time
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ClientError
+from triplewire.broker.model import Query
+from triplewire.clients.application import Addressed
+from triplewire.clients.protocol.authorization import Authorization
+from triplewire.clients.settings import ClientSettings
 
 from .errors import ToolRefused
 from .followed import SCHEME, Followed
+from .limits import Limits
 from .link import Link
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from triplewire.broker.model import Query
-    from triplewire.clients.application import Addressed
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.settings import ClientSettings
-
-    from .limits import Limits
-
     Publish = Callable[[str, bool], Awaitable[None]]
 
 logger = logging.getLogger("triplewire.clients.mcp")

@@ -5,26 +5,21 @@ from __future__ import annotations
 import asyncio
 import re
 from collections import deque
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pyoxigraph import Literal
 
+from triplewire.broker.errors import ConnectionLost
+from triplewire.broker.model import Notification, Row, Term
 from triplewire.clients.callbacks import Callbacks
+from triplewire.clients.live_query import LiveQuery
 
 from .errors import ToolRefused, told
+from .limits import Limits
 from .rows import fitting, size
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from triplewire.broker.errors import ConnectionLost
-    from triplewire.broker.model import Notification, Row, Term
-    from triplewire.clients.live_query import LiveQuery
-
-    from .limits import Limits
-
 
 _XSD = "http://www.w3.org/2001/XMLSchema#"
 # What needs no quotes (SPARQL 1.1 Query, 19.8: INTEGER, DECIMAL, DOUBLE with a sign, BooleanLiteral).

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote, urlsplit
 
 from triplewire.broker.errors import BrokerMisbehaved, ProtocolError
@@ -12,26 +13,19 @@ from triplewire.broker.model import Query, Update
 from triplewire.broker.wire.item_json import encode_object
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.media import N_TRIPLES, TSV, essence
-from triplewire.clients.application import Addressed
+from triplewire.clients.application import Addressed, Application
 from triplewire.clients.async_subscriber import AsyncSubscriber
+from triplewire.clients.callbacks import Callbacks
+from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.protocol.addresses import Addresses, socket_url
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.exchange import AsyncHttpDriver
-from triplewire.clients.protocol.flows import Call, Method, SparqlFlows
+from triplewire.clients.protocol.flows import Call, Method, Reply, SparqlFlows
+from triplewire.clients.settings import ClientSettings
 
 from .errors import ToolRefused
+from .limits import Limits
 from .rows import CutAnswer, fitting
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from triplewire.clients.application import Application
-    from triplewire.clients.callbacks import Callbacks
-    from triplewire.clients.live_query import LiveQuery
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.protocol.flows import Reply
-    from triplewire.clients.settings import ClientSettings
-
-    from .limits import Limits
 
 STREAM_PORTS = {"http": 8001, "https": 8444}
 _ANSWERS = f"{TSV.media_type}, {N_TRIPLES.media_type};q=0.9"

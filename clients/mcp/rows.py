@@ -7,12 +7,10 @@ and no line has an end of line in it: what is over the limit is counted without 
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable
+from typing import Any
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from .limits import Limits
+from .limits import Limits
 
 Row = list[str | None]
 

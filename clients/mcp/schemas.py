@@ -7,22 +7,19 @@ bindings as typed arguments.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
 from mcp.types import Tool, ToolAnnotations
 
 from triplewire.broker.sparql.lexer import tokens
+from triplewire.jsap.entries import Entry
 from triplewire.jsap.lexical import INTEGERS
+from triplewire.jsap.profile import Profile
+from triplewire.jsap.terms import ForcedBinding
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from triplewire.jsap.entries import Entry
-    from triplewire.jsap.profile import Profile
-    from triplewire.jsap.terms import ForcedBinding
-
-    from .limits import Limits
+from .limits import Limits
 
 _READS = ToolAnnotations(read_only_hint=True, open_world_hint=False)
 

@@ -3,56 +3,50 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from importlib.metadata import version
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl, urlsplit
 
 import anyio
+from mcp.server.context import ServerRequestContext
 from mcp.server.lowlevel import Server
+from mcp.server.session import ServerSession
 from mcp.server.subscriptions import InMemorySubscriptionBus, ListenHandler, ResourceUpdated
 from mcp.shared.exceptions import MCPError
 from mcp.types import (
     INVALID_PARAMS,
+    CallToolRequestParams,
     CallToolResult,
     EmptyResult,
     ListResourcesResult,
     ListResourceTemplatesResult,
     ListToolsResult,
+    PaginatedRequestParams,
+    ReadResourceRequestParams,
     ReadResourceResult,
     Resource,
     ResourceTemplate,
+    SubscribeRequestParams,
+    SubscriptionsListenRequestParams,
+    SubscriptionsListenResult,
     TextContent,
     TextResourceContents,
+    UnsubscribeRequestParams,
 )
 
-from .callers import Callers
+from triplewire.clients.protocol.authorization import Authorization
+from triplewire.clients.settings import ClientSettings
+
+from .callers import Caller, Callers
 from .errors import ToolRefused, told
 from .followed import SCHEME
+from .limits import Limits
+from .link import Addressing
 from .tools import Tools, as_text
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator
-
-    from mcp.server.context import ServerRequestContext
-    from mcp.server.session import ServerSession
-    from mcp.types import (
-        CallToolRequestParams,
-        PaginatedRequestParams,
-        ReadResourceRequestParams,
-        SubscribeRequestParams,
-        SubscriptionsListenRequestParams,
-        SubscriptionsListenResult,
-        UnsubscribeRequestParams,
-    )
-
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.settings import ClientSettings
-
-    from .callers import Caller
-    from .limits import Limits
-    from .link import Addressing
-
     Context = ServerRequestContext[Any]
 
 logger = logging.getLogger("triplewire.clients.mcp")

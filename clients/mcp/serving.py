@@ -7,6 +7,7 @@ import ipaddress
 import os
 import signal
 import socket
+from collections.abc import Callable, Generator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -16,8 +17,6 @@ from mcp.server.stdio import stdio_server
 from mcp.server.transport_security import TransportSecuritySettings
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-
     from .server import BrokerServer
 
 PATH = "/mcp"

@@ -4,30 +4,27 @@ from __future__ import annotations
 
 import asyncio
 import json
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import jsonschema  # type: ignore[import-untyped]
+from mcp.types import Tool
 
 from triplewire.broker.config import SparqlConfig
-from triplewire.broker.model import Query
+from triplewire.broker.model import Query, Update
 from triplewire.spu.analysis.analysis import analyse
 from triplewire.spu.explanation import explanation
 
 from .errors import ToolRefused
+from .limits import Limits
 from .schemas import ProfileTool, base_tools, profile_tools
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
-
-    from mcp.types import Tool
-
-    from triplewire.broker.model import Update
     from triplewire.clients.application import Addressed
 
     from .callers import Caller
-    from .limits import Limits
     from .link import Addressing
 
     Work = Callable[[Caller, dict[str, Any]], Awaitable[dict[str, Any]]]

@@ -12,7 +12,7 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
-from triplewire.clients.protocol.closing import finished
+from triplewire.broker.runtime.tasks import finish_before_cancel
 
 from .settings import MqttSettings
 
@@ -98,7 +98,7 @@ class MqttClient(aiomqtt.Client):
         self._is_connecting = True
         try:
             # If it is cancelled while it connects, aiomqtt leaves a socket behind.
-            await finished(self.__aenter__(), _CANCEL_GRACE_S)
+            await finish_before_cancel(self.__aenter__(), _CANCEL_GRACE_S)
         except BaseException as error:
             self._is_connecting = False
             is_silent = type(error) is aiomqtt.MqttError and self._client.socket() is not None

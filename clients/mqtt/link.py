@@ -22,9 +22,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
-from triplewire.clients.protocol.backoff import Backoff
-from triplewire.clients.protocol.closing import finished
-from triplewire.clients.settings import ClientSettings
+from triplewire.broker.runtime.tasks import finish_before_cancel
+from triplewire.clients.settings import ClientSettings, create_backoff
 
 from .client import Dialer, MqttClient
 from .settings import MqttSettings, without_share
@@ -85,7 +84,7 @@ class MqttLink:
         self._filters = [without_share(topic) for topic in settings.topics]
         self._stale_topics = list(stale_topics)
         self._has_logged_stale_topic = False
-        self._backoff = Backoff(patience)
+        self._backoff = create_backoff(patience)
         self._dialer = Dialer(settings, patience.timeout_s, self._receive)
         self._connection = 0
         self._client: MqttClient | None = None
@@ -111,7 +110,7 @@ class MqttLink:
                     "! no connection to MQTT at %s:%s: %s", self._settings.host, self._settings.port, reason
                 )
             # Only a lasting connection resets the delay, because another client may be using the same session.
-            if loop.time() - started_at >= self._backoff.longest_s:
+            if loop.time() - started_at >= self._backoff.max_s:
                 self._backoff.reset()
             await asyncio.sleep(self._backoff.next_s())
 
@@ -133,7 +132,7 @@ class MqttLink:
         try:
             client = await self._dialer.connect()
             self._adopt(client)
-            await finished(self._subscribe(client))
+            await finish_before_cancel(self._subscribe(client))
             logger.info("= connected to MQTT at %s:%s", self._settings.host, self._settings.port)
             self.connected.set()
             self.trouble = ""

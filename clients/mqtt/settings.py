@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import re
 import ssl
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from triplewire.broker.errors import ProfileError
 from triplewire.jsap.endpoints import port_number
 from triplewire.jsap.shape import at, flag, members, strings, text
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 PATH = "extended.mqtt"
 _PORT, _TLS_PORT = 1883, 8883

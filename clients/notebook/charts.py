@@ -10,20 +10,17 @@ import tempfile
 import threading
 import time
 import uuid
+from collections.abc import Sequence
 from contextvars import Context
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any, Self
+
+from matplotlib.figure import Figure
 
 from . import pictures
+from .live import Live
 from .pictures import Choice
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from typing import Self
-
-    from matplotlib.figure import Figure
-
-    from .live import Live
 logger = logging.getLogger("triplewire.clients")
 _LOOK_S = 0.5  # how often a chart that is not to be drawn sees that it was stopped
 

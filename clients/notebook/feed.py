@@ -4,23 +4,18 @@ from __future__ import annotations
 
 import threading
 from collections import deque
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 import pandas as pd
 
 from triplewire.broker.errors import ClientError
-from triplewire.clients.solutions import solutions
+from triplewire.broker.model import Notification
+from triplewire.clients.callbacks import CallbackOptions
+from triplewire.clients.solutions import Solution, solutions
 
 from .frames import of_solutions
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from triplewire.broker.model import Notification
-    from triplewire.clients.callbacks import CallbackOptions
-    from triplewire.clients.solutions import Solution
 
 INDEX = ("number", "at", "change")
 

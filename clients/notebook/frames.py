@@ -18,29 +18,24 @@ from __future__ import annotations
 
 import re
 import warnings
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 import numpy as np
 import pandas as pd
 from pyoxigraph import Literal, NamedNode, Triple
 
-from triplewire.broker.model import Bindings
+from triplewire.broker.model import Bindings, Query, Row, Term
 from triplewire.clients.client_credentials import tokens_for
 from triplewire.clients.live_query import LiveQuery
+from triplewire.clients.protocol.authorization import Authorization
+from triplewire.clients.settings import ClientSettings
+from triplewire.clients.solutions import Solution
 from triplewire.clients.sparql import SparqlClient
 from triplewire.jsap.lexical import INTEGERS
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from triplewire.broker.model import Query, Row, Term
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.settings import ClientSettings
-    from triplewire.clients.solutions import Solution
 
 _TRIPLE = ("subject", "predicate", "object")
 

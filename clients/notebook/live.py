@@ -6,23 +6,20 @@ import contextlib
 import threading
 import weakref
 from html import escape
-from typing import TYPE_CHECKING
+
+import pandas as pd
 
 from triplewire.broker.errors import ClientError
+from triplewire.broker.model import Query
 from triplewire.clients.client_credentials import tokens_for
 from triplewire.clients.protocol.addresses import subscribe_url
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import Closing
+from triplewire.clients.settings import ClientSettings
 from triplewire.clients.subscriber import Subscriber
 
 from .feed import Feed, changes_frame
 from .frames import frame
-
-if TYPE_CHECKING:
-    import pandas as pd
-
-    from triplewire.broker.model import Query
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.settings import ClientSettings
 
 _SHOWN = 20  # rows, where a notebook shows it
 

@@ -8,15 +8,11 @@ where it may block, `token_async()` under asyncio.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import Protocol, TypeAlias
 
 from triplewire.broker.wire.subscribe import RenewMessage, encode_client
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-
 
 # The alias of our renews; no live query has it as its label.
 RENEW = "renew#"

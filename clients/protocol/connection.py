@@ -19,23 +19,17 @@ from __future__ import annotations
 import logging
 import math
 import re
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterable
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
-from triplewire.clients.callbacks import Callbacks, Failed
+from triplewire.broker.runtime.backoff import Backoff
+from triplewire.clients.callbacks import Callbacks, Event, Failed
 
 from .authorization import Authorize, token_from
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from triplewire.clients.callbacks import Event
-
-    from .backoff import Backoff
-    from .session import Session
+from .session import Session
 
 logger = logging.getLogger("triplewire.clients")
 
@@ -121,7 +115,7 @@ def connection(
         if not session.reconnect:
             return
         # Only a connection that lasted makes the waits short again: a broker may accept us just to drop us.
-        if now() - began >= backoff.longest_s:
+        if now() - began >= backoff.max_s:
             backoff.reset()
         yield from _reconnected(backoff)
         logger.info("= connected again")

@@ -4,23 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import time
-from typing import TYPE_CHECKING, TypeVar
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
+from typing import TypeVar
 
 import httpx
 
 from triplewire.broker.errors import BrokerMisbehaved, ClientError, ConnectionLost
+from triplewire.broker.runtime.tls import client_context
+from triplewire.clients.settings import ClientSettings
 
-from .authorization import Authorize
-from .flows import Call, Dropped, Reply, Wait
-from .trust import tls_context
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
-
-    from triplewire.clients.settings import ClientSettings
-
-    from .authorization import Token
-    from .flows import Flow
+from .authorization import Authorize, Token
+from .flows import Call, Dropped, Flow, Reply, Wait
 
 T = TypeVar("T")
 
@@ -36,7 +30,9 @@ class HttpDriver:
         sleep: Callable[[float], object] = time.sleep,
     ) -> None:
         self._http = httpx.Client(
-            timeout=settings.timeout_s, transport=transport, verify=tls_context(settings)
+            timeout=settings.timeout_s,
+            transport=transport,
+            verify=client_context(settings.ca_file, verify=settings.verify),
         )
         self._sleep = sleep
 
@@ -102,7 +98,9 @@ class AsyncHttpDriver:
         sleep: Callable[[float], Awaitable[object]] = asyncio.sleep,
     ) -> None:
         self._http = httpx.AsyncClient(
-            timeout=settings.timeout_s, transport=transport, verify=tls_context(settings)
+            timeout=settings.timeout_s,
+            transport=transport,
+            verify=client_context(settings.ca_file, verify=settings.verify),
         )
         self._sleep = sleep
 

@@ -23,7 +23,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 from itertools import count
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost, ProtocolError
 from triplewire.broker.model import Failure, Notification, Query, Resume, Unsubscribed
@@ -38,10 +37,7 @@ from triplewire.broker.wire.subscribe import (
 from triplewire.clients.callbacks import Callbacks, Changed, Ended, Event, Failed, FirstResults
 from triplewire.clients.live_query import LiveQuery, State
 
-from .authorization import RENEW, Bearer, source_of
-
-if TYPE_CHECKING:
-    from .authorization import Authorization, Token, TokenSource
+from .authorization import RENEW, Authorization, Bearer, Token, TokenSource, source_of
 
 # SEPA sends too_many_requests with status 500 on WebSockets, so the code counts as well.
 WINDOW = 64

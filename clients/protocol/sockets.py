@@ -8,22 +8,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from websockets.asyncio.client import ClientConnection as AsyncConnection
 from websockets.asyncio.client import connect as connect_async
 from websockets.exceptions import ConnectionClosed, WebSocketException
-from websockets.sync.client import connect
+from websockets.sync.client import ClientConnection, connect
 
 from triplewire.broker.errors import ConnectionLost
+from triplewire.broker.runtime.tls import client_context
+from triplewire.clients.settings import ClientSettings
 
 from .loop_thread import LOOP
-from .trust import tls_context
-
-if TYPE_CHECKING:
-    from websockets.asyncio.client import ClientConnection as AsyncConnection
-    from websockets.sync.client import ClientConnection
-
-    from triplewire.clients.settings import ClientSettings
 
 # The library logs what travels, and tokens do; our own lines (`connection.py`) are without them.
 _without_frames = logging.getLogger("triplewire.clients.sockets")
@@ -133,7 +129,7 @@ class AsyncSocket:
 
 def _options(url: str, settings: ClientSettings) -> dict[str, Any]:
     return {
-        "ssl": tls_context(settings) if url.startswith("wss:") else None,
+        "ssl": client_context(settings.ca_file, verify=settings.verify) if url.startswith("wss:") else None,
         "open_timeout": settings.timeout_s,
         "close_timeout": min(settings.timeout_s, 10.0),
         "ping_interval": settings.ping_interval_s,

@@ -6,20 +6,17 @@ httpx looks for the answer only when the whole body has been sent, and this one 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 import httptools
 
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost
+from triplewire.broker.runtime.tls import client_context
 from triplewire.clients.protocol.flows import Dropped, Reply
-from triplewire.clients.protocol.trust import tls_context
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from .settings import StreamSettings
+from .settings import StreamSettings
 
 _MOST_OF_AN_ANSWER = 64 * 1024
 _MOST_HEADERS = 100
@@ -45,7 +42,7 @@ class ChunkedPost:
             ConnectionLost: nobody is there.
         """
         parts = urlsplit(url)
-        tls = tls_context(settings) if parts.scheme == "https" else None
+        tls = client_context(settings.ca_file, verify=settings.verify) if parts.scheme == "https" else None
         port = parts.port or (443 if tls is not None else 80)
         try:
             async with asyncio.timeout(settings.timeout_s):

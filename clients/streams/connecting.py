@@ -7,23 +7,16 @@ says it, or a tracker names the same one again.  Trackers, and servers that a us
 
 from __future__ import annotations
 
-from collections.abc import Generator
-from typing import TYPE_CHECKING, Any, TypeAlias
+from collections.abc import Callable, Generator
+from typing import Any, TypeAlias
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
-from triplewire.clients.protocol.authorization import Authorize, Token, source_of, token_from
+from triplewire.broker.runtime.backoff import Backoff
+from triplewire.clients.protocol.authorization import Authorization, Authorize, Token, source_of, token_from
 from triplewire.clients.protocol.flows import Call, Reply, Wait, refused, wait_s
 
-from .places import REDIRECTS
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.protocol.backoff import Backoff
-
-    from .places import Places, Trail
-    from .settings import StreamSettings
+from .places import REDIRECTS, Places, Trail
+from .settings import StreamSettings
 
 Parameters: TypeAlias = tuple[tuple[str, str], ...]
 ConnectFlow: TypeAlias = Generator[Call | Wait | Authorize, Any, Reply]

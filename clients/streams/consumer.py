@@ -2,28 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncGenerator, Callable, Generator, Iterable
+from os import PathLike
 from random import SystemRandom
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+import httpx
+
+from triplewire.broker.errors import ClientError
+from triplewire.broker.wire.items import Item
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
 
 from .addresses import followed_url
 from .driver import AsyncFollowDriver, FollowDriver
-from .following import Following, Told
+from .following import Following, Gap, Told
 from .last_seen import LastSeen, LastSeenFile
 from .settings import StreamSettings
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Generator, Iterable
-    from os import PathLike
-
-    import httpx
-
-    from triplewire.broker.errors import ClientError
-    from triplewire.broker.wire.items import Item
-    from triplewire.clients.protocol.authorization import Authorization
-
-    from .following import Gap
 
 
 class _Consuming:

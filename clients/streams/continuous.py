@@ -12,28 +12,20 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ConnectionLost
-from triplewire.broker.wire.items import encode_item
-from triplewire.clients.protocol.authorization import source_of
-from triplewire.clients.protocol.backoff import Backoff
+from triplewire.broker.wire.items import Item, encode_item
+from triplewire.clients.protocol.authorization import Authorization, source_of
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
-from triplewire.clients.protocol.flows import BUSY, refused, wait_s
+from triplewire.clients.protocol.flows import BUSY, Reply, refused, wait_s
 from triplewire.clients.protocol.loop_thread import LoopThread
+from triplewire.clients.settings import create_backoff
 
 from .addresses import published_url
 from .chunked_post import Answered, ChunkedPost
 from .settings import StreamSettings
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.wire.items import Item
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.protocol.flows import Reply
-
 
 # One for all publishers of the process.
 _LOOP = LoopThread()
@@ -120,7 +112,7 @@ class AsyncContinuousPublisher(AsyncClosing):
         self._settings = settings or StreamSettings()
         self._url = published_url(url, "publish-cont")
         self._source = source_of(authorization)
-        self._backoff = Backoff(self._settings)
+        self._backoff = create_backoff(self._settings)
         self._outgoing = SendBuffer(self._settings)
         self._work = asyncio.Event()  # for the sender: there is more to send, or somebody wants an answer
         # For the others: less waits, more has been taken, or it has ended

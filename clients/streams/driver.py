@@ -11,24 +11,20 @@ import socket
 import threading
 import time
 from collections import deque
+from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import httpx
 
 from triplewire.broker.errors import ClientError
-from triplewire.clients.protocol.authorization import Authorize
+from triplewire.broker.runtime.tls import client_context
+from triplewire.clients.protocol.authorization import Authorize, Token
 from triplewire.clients.protocol.exchange import reply_of, request_of, translated
 from triplewire.clients.protocol.flows import Call, Reply, Wait
-from triplewire.clients.protocol.trust import tls_context
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterator
-
-    from triplewire.clients.protocol.authorization import Token
-
-    from .following import FollowFlow, Items, Read
-    from .settings import StreamSettings
+from .following import FollowFlow, Items, Read
+from .settings import StreamSettings
 
 _MOST_OF_AN_ERROR = 64 * 1024
 # What httpcore says when there is a socket to wake, and of how many: more than a tracker and its relays need at a time.
@@ -48,7 +44,9 @@ class FollowDriver:
     def __init__(self, settings: StreamSettings, transport: httpx.BaseTransport | None = None) -> None:
         self._settings = settings
         self._http = httpx.Client(
-            timeout=_timeout(settings), transport=transport, verify=tls_context(settings)
+            timeout=_timeout(settings),
+            transport=transport,
+            verify=client_context(settings.ca_file, verify=settings.verify),
         )
         self._stopped = threading.Event()
         self._response: httpx.Response | None = None
@@ -137,7 +135,9 @@ class AsyncFollowDriver:
     def __init__(self, settings: StreamSettings, transport: httpx.AsyncBaseTransport | None = None) -> None:
         self._settings = settings
         self._http = httpx.AsyncClient(
-            timeout=_timeout(settings), transport=transport, verify=tls_context(settings)
+            timeout=_timeout(settings),
+            transport=transport,
+            verify=client_context(settings.ca_file, verify=settings.verify),
         )
         self._stopped = asyncio.Event()
         self._response: httpx.Response | None = None

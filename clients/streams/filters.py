@@ -19,8 +19,8 @@ from __future__ import annotations
 
 import re
 import threading
-from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeAlias
+from collections.abc import Callable, Iterable
+from typing import TypeAlias
 
 from pyoxigraph import Quad, QueryBoolean, Store
 
@@ -28,9 +28,6 @@ from triplewire.broker.errors import UnsupportedMediaType
 from triplewire.broker.wire.item_bodies import iris_of, quads_in
 from triplewire.broker.wire.items import Item
 from triplewire.broker.wire.media import rdf_format
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 Filter: TypeAlias = Callable[[Item], bool]
 

@@ -25,32 +25,25 @@ import logging
 import time
 import zlib
 from collections import deque
-from collections.abc import Generator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeAlias
+from random import Random
+from typing import Any, TypeAlias
 
 from triplewire.broker.errors import BrokerMisbehaved, ClientError, ConnectionLost
 from triplewire.broker.wire.gap_items import GAP, Missing, missing_of
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import FOLLOWED, STREAM_FINISHED, TEST_CONNECTION, Item, ItemError
-from triplewire.clients.protocol.authorization import Authorize
-from triplewire.clients.protocol.backoff import Backoff
+from triplewire.clients.protocol.authorization import Authorization, Authorize
 from triplewire.clients.protocol.flows import Call, Reply, Wait
+from triplewire.clients.settings import create_backoff
 
 from .connecting import Connector
-from .last_seen import LastSeen
+from .last_seen import LastSeen, LastSeenFile
 from .places import Places
 from .progress import Progress
 from .remembered import elapsed_s
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-    from random import Random
-
-    from triplewire.clients.protocol.authorization import Authorization
-
-    from .last_seen import LastSeenFile
-    from .settings import StreamSettings
+from .settings import StreamSettings
 
 logger = logging.getLogger("triplewire.clients")
 
@@ -128,7 +121,7 @@ class Following:
         """
         self._settings = settings
         self._told = told
-        self._backoff = Backoff(settings, rng)
+        self._backoff = create_backoff(settings, rng)
         if isinstance(last_seen, str):
             last_seen = LastSeen(last_seen)
         seen = (state.read() if state is not None else None) or last_seen

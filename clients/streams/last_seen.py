@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from triplewire.broker.errors import ClientError
-from triplewire.clients.auth.private_file import replace_file
+from triplewire.broker.runtime.files import write_atomically
 
 # Two ids, which may be as long as an item's headers and are escaped, a URL and their names: what is larger is no file of ours.
 _LARGEST_BYTES = 1024 * 1024
@@ -73,4 +73,4 @@ class LastSeenFile:
         if seen.at is not None:
             document["at"] = seen.at
         text = json.dumps(document)
-        replace_file(self.path, f"{text}\n", synced=False)
+        write_atomically(self.path, f"{text}\n".encode(), private=True, sync=False)

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import datetime as dt
 import uuid
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from triplewire.broker.wire.items import Item
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 
 def new_item(  # noqa: PLR0913 - the item's own fields, all but three by keyword

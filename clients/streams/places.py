@@ -11,21 +11,17 @@ nobody can make us leave TLS (RFC 9110, 15.4; RFC 6750, 5.3).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple, NoReturn
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple, NoReturn
 from urllib.parse import parse_qsl, urlencode, urljoin, urlsplit, urlunsplit
 
 import httpx
 
 from triplewire.broker.errors import BrokerRefused
+from triplewire.clients.protocol.flows import Reply
 
 from .addresses import is_at_tracker
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from triplewire.clients.protocol.flows import Reply
-
-    from .settings import StreamSettings
+from .settings import StreamSettings
 
 REDIRECTS = frozenset({301, 302, 303, 307, 308})
 MOST_HOPS = 5

@@ -8,27 +8,20 @@ from __future__ import annotations
 import math
 import re
 import time
+from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime
-from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 from triplewire.broker.wire.gap_items import missing_of
+from triplewire.broker.wire.items import Item
+from triplewire.clients.protocol.flows import Reply
 
-from .last_seen import LastSeen
-from .remembered import SeenItems, elapsed_s
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.wire.items import Item
-    from triplewire.clients.protocol.flows import Reply
-
-    from .connecting import Parameters
-    from .last_seen import LastSeenFile
-    from .places import Places
-    from .remembered import Beginning
-    from .settings import StreamSettings
+from .connecting import Parameters
+from .last_seen import LastSeen, LastSeenFile
+from .places import Places
+from .remembered import Beginning, SeenItems, elapsed_s
+from .settings import StreamSettings
 
 # A server that has the item that we go on behind says how many seconds before it it begins.
 _COVERED = "triplewire-overlap"

@@ -8,24 +8,19 @@ each answer there is `continuous.py`.
 from __future__ import annotations
 
 import gzip
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Sequence
+
+import httpx
 
 from triplewire.broker.wire.item_json import encode_array
-from triplewire.broker.wire.items import encode_item
+from triplewire.broker.wire.items import Item, encode_item
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.exchange import AsyncHttpDriver, HttpDriver
 from triplewire.clients.protocol.flows import Call, Flow, Flows
 
 from .addresses import published_url
 from .settings import StreamSettings
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    import httpx
-
-    from triplewire.broker.wire.items import Item
-    from triplewire.clients.protocol.authorization import Authorization
 
 EVENTS = "application/ztreamy-event"
 _ANSWERS = "application/json, */*;q=0.1"

@@ -25,10 +25,8 @@ import math
 import sys
 import time
 from collections import OrderedDict, deque
-from typing import TYPE_CHECKING, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
 
 # What was had so long before the last item, other relays have by now.
 SETTLED_S = 2.0

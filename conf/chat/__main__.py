@@ -7,11 +7,13 @@ import contextlib
 import sys
 import threading
 import time
+from collections.abc import AsyncIterator
 from itertools import chain
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 import click
+from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import ClientError
 from triplewire.conf.brokers import broker_options, overrides, run, until_stopped
@@ -19,14 +21,7 @@ from triplewire.jsap import Profile
 
 from .all_to_all import all_to_all
 from .client import Client
-from .messages import Listener
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from pyoxigraph import NamedNode
-
-    from .messages import Message
+from .messages import Listener, Message
 
 SHIPPED = Path(__file__).with_name("chat.jsap")
 HELP = "write `name: text` to send, /users to see who is there, /leave to unregister; Ctrl-D ends and stays registered"

@@ -4,22 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import uuid
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, fields, replace
 from typing import TYPE_CHECKING, Any
 
+from pyoxigraph import NamedNode
+
+from triplewire.clients import ClientSettings
+
 from .client import Client
-from .messages import Listener
+from .messages import Listener, Message
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Sequence
-
-    from pyoxigraph import NamedNode
-
-    from triplewire.clients import ClientSettings
     from triplewire.jsap import Profile
 
-    from .messages import Message
 
 # A message makes four notifications: SENT and RECEIVED each gain a row and lose it again.
 EVENTS = 4

@@ -4,11 +4,20 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
+
+from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import BrokerMisbehaved
-from triplewire.broker.model import Bindings
-from triplewire.clients import AsyncAggregator, AsyncGenericClient, AsyncProducer, solutions_of
+from triplewire.broker.model import Bindings, Notification
+from triplewire.clients import (
+    AsyncAggregator,
+    AsyncGenericClient,
+    AsyncProducer,
+    ClientSettings,
+    Solution,
+    solutions_of,
+)
 from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.solutions import solutions
 from triplewire.conf.persistence import persistently
@@ -16,12 +25,6 @@ from triplewire.conf.persistence import persistently
 from .messages import Answer, Listener, Message, iri, text
 
 if TYPE_CHECKING:
-    from typing import Self
-
-    from pyoxigraph import NamedNode
-
-    from triplewire.broker.model import Notification
-    from triplewire.clients import ClientSettings, Solution
     from triplewire.jsap import Profile
 
 

@@ -3,17 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import BrokerMisbehaved
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from triplewire.clients import Solution
+from triplewire.clients import Solution
 
 
 @dataclass(frozen=True, slots=True)

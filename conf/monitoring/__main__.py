@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
 
 import click
@@ -17,9 +18,6 @@ from .services import together
 from .storing import StoringService
 from .topics_manager import Mapping, TopicsManager
 from .values import OVERRIDES, Silence, Values
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 SHIPPED = Path(__file__).with_name("monitoring.jsap")
 

@@ -10,27 +10,20 @@ from __future__ import annotations
 import logging
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
+
+from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import BrokerRefused
-from triplewire.clients import AsyncProducer
-from triplewire.clients.mqtt.link import MqttLink
+from triplewire.broker.runtime.tasks import finish_before_cancel
+from triplewire.clients import AsyncProducer, ClientSettings
+from triplewire.clients.mqtt.link import MqttLink, MqttMessage
 from triplewire.clients.mqtt.settings import MqttSettings
-from triplewire.clients.protocol.closing import finished
 from triplewire.conf.persistence import persistently
+from triplewire.jsap import Profile
 
-from .formats import Formats
+from .formats import Formats, Reading
 from .services import together
 from .topics_manager import Topics
-
-if TYPE_CHECKING:
-    from pyoxigraph import NamedNode
-
-    from triplewire.clients import ClientSettings
-    from triplewire.clients.mqtt.link import MqttMessage
-    from triplewire.jsap import Profile
-
-    from .formats import Reading
 
 logger = logging.getLogger("triplewire.conf.monitoring")
 
@@ -82,7 +75,7 @@ class MqttAdapter:
         while True:
             message = await self.link.inbox.get()
             # Half done it would be done again by the next run.
-            await finished(self._carry_out(message), _GRACE_S)
+            await finish_before_cancel(self._carry_out(message), _GRACE_S)
 
     async def _carry_out(self, message: MqttMessage) -> None:
         self.counts.messages += 1

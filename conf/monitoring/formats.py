@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -25,8 +26,6 @@ from triplewire.broker.errors import ProfileError
 from triplewire.jsap.shape import at, members, text
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
     Groups: TypeAlias = Mapping[str, str]
 
 PATH = "extended.formats"

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable
 from typing import TYPE_CHECKING
 
-from triplewire.clients import AsyncConsumer
+from triplewire.clients import AsyncConsumer, ClientSettings, Solution
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable
-
-    from triplewire.clients import ClientSettings, Solution
     from triplewire.jsap import Profile
 
 

@@ -16,13 +16,12 @@ from typing import TYPE_CHECKING
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused
-from triplewire.clients import AsyncProducer
+from triplewire.clients import AsyncProducer, ClientSettings, Solution
 from triplewire.conf.persistence import persistently
 
 from .services import Follower, together, unless
 
 if TYPE_CHECKING:
-    from triplewire.clients import ClientSettings, Solution
     from triplewire.jsap import Profile
 
 logger = logging.getLogger("triplewire.conf.monitoring")

@@ -3,23 +3,19 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Mapping as AbstractMapping
 from dataclasses import asdict, dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import ProfileError
-from triplewire.clients import AsyncGenericClient
+from triplewire.clients import AsyncGenericClient, ClientSettings, Solution
 from triplewire.clients.protocol.closing import AsyncClosing
+from triplewire.jsap import Profile
 from triplewire.jsap.shape import at, members, text
 
 from .services import Follower
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping as AbstractMapping
-
-    from triplewire.clients import ClientSettings, Solution
-    from triplewire.jsap import Profile
 
 PATH = "extended.semantic-mappings"
 

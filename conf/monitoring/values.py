@@ -9,11 +9,12 @@ from rich.console import Console
 from rich.live import Live
 from rich.table import Table
 
+from triplewire.broker.model import Term
+from triplewire.clients import ClientSettings, Solution
+
 from .services import Follower
 
 if TYPE_CHECKING:
-    from triplewire.broker.model import Term
-    from triplewire.clients import ClientSettings, Solution
     from triplewire.jsap import Profile
 
 COLUMNS = ("location", "label", "value", "unit", "time")

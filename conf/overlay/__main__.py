@@ -8,7 +8,7 @@ import itertools
 import sys
 import time
 from collections import defaultdict
-from typing import TYPE_CHECKING
+from collections.abc import AsyncIterator
 
 import click
 
@@ -17,10 +17,6 @@ from triplewire.broker.server import relay as relaying
 from triplewire.broker.server import tracker
 from triplewire.clients.streams import AsyncStreamConsumer, AsyncStreamPublisher, Item, new_item
 from triplewire.conf.brokers import run, until_stopped
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
 
 STREAM = "news"
 REGIONS = ("Dublin", "Virginia", "Tokyo", "Sydney")

@@ -5,26 +5,25 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from triplewire.broker.config import Config
+from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import ConfigError, ProfileError
+from triplewire.gates.sparql.update import Writes
 from triplewire.gates.subscribers.held_query import query_of
 
+from .message import Source
+from .output import Output
+from .sink import Sink
+from .taken_messages import TakenMessages
+
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator
-
-    from triplewire.broker.config import Config
-    from triplewire.broker.config.connectors import InputConfig, OutputConfig
-    from triplewire.broker.engine.scheduler import Scheduler
-    from triplewire.gates.sparql.update import Writes
-
     from .input import Input
-    from .message import Source
-    from .output import Output
-    from .sink import Sink
-    from .taken_messages import TakenMessages
 
 log = logging.getLogger("triplewire.gates.connectors")
 

@@ -27,8 +27,7 @@ from triplewire.broker.errors import (
     Unauthorized,
 )
 from triplewire.broker.model import Update, Updated
-from triplewire.clients.protocol.backoff import Backoff
-from triplewire.clients.settings import ClientSettings
+from triplewire.broker.runtime.backoff import Backoff
 from triplewire.gates.sparql.update import Writes
 
 from .combine import combine
@@ -79,7 +78,7 @@ class Input:
         self._template = template
         self._writes = writes
         self._batch_size = batch_size
-        self._backoff = Backoff(ClientSettings())
+        self._backoff = Backoff()
         self._thread = ThreadPoolExecutor(1, f"input {name}")
 
     def health(self) -> dict[str, Any]:

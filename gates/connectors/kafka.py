@@ -15,7 +15,7 @@ from aiokafka.structs import OffsetAndMetadata
 
 from triplewire.broker.config.connectors import ConnectorConfig, InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.clients.kafka.connection import connection_of, consumer_ended, producer_ended
+from triplewire.broker.runtime.kafka import connection_of, consumer_ended, producer_ended
 
 from .events import MEDIA_TYPE, Event
 from .message import Away, Message

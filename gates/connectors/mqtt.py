@@ -16,11 +16,11 @@ from paho.mqtt.reasoncodes import ReasonCode
 
 from triplewire.broker.config.connectors import ConnectorConfig, InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.clients.auth.server_login import password_of
+from triplewire.broker.runtime.server_login import password_of
+from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.clients.mqtt.client import Dialer, MqttClient
 from triplewire.clients.mqtt.link import MqttLink, MqttMessage
 from triplewire.clients.mqtt.settings import MqttSettings, Tls
-from triplewire.clients.protocol.closing import finished
 from triplewire.clients.settings import ClientSettings
 
 from .events import MEDIA_TYPE, Event
@@ -200,7 +200,9 @@ class MqttSource:
         if self._link_task is None:
             self._link_task = asyncio.create_task(self._link.run())
         if self._link.is_subscribed and not self._is_confirmed:
-            await finished(asyncio.to_thread(self._state.confirm_subscription, self._address.topic))
+            await finish_before_cancel(
+                asyncio.to_thread(self._state.confirm_subscription, self._address.topic)
+            )
             self._is_confirmed = True
         inbox = self._link.inbox
         received = []

@@ -19,9 +19,8 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import Overloaded, StoreError
 from triplewire.broker.model import Notification, Query
-from triplewire.clients.protocol.backoff import Backoff
-from triplewire.clients.protocol.closing import finished
-from triplewire.clients.settings import ClientSettings
+from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.gates.subscribers.held_query import HeldQuery
 
 from .event_queue import EventQueue
@@ -57,7 +56,7 @@ class Output(HeldQuery):
         self._queue, self._sink = between
         self._come, self._room = asyncio.Event(), asyncio.Event()
         self._room.set()
-        self._backoff = Backoff(ClientSettings())
+        self._backoff = Backoff()
         self._thread = ThreadPoolExecutor(1, f"output {name}")
 
     def health(self) -> dict[str, Any]:
@@ -104,7 +103,7 @@ class Output(HeldQuery):
             try:
                 while events := await self._beside(lambda: self._queue.first(self._sink.at_once)):
                     # A shutdown between sending and dropping the events would send them twice.
-                    await finished(self._send_events(events), _GRACE_S)
+                    await finish_before_cancel(self._send_events(events), _GRACE_S)
             except ReceiverGone as error:
                 self._fails(f"{error}; nothing more is sent until the broker restarts", 0.0)
                 self._is_gone = True

@@ -6,7 +6,7 @@ import ssl
 
 from triplewire.broker.config.connectors import ConnectorConfig
 from triplewire.broker.errors import ConfigError
-from triplewire.clients.auth.server_login import tls_of
+from triplewire.broker.runtime.server_login import tls_of
 
 
 def create_tls_context(path: str, config: ConnectorConfig) -> ssl.SSLContext:

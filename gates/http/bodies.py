@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
-from starlette.requests import ClientDisconnect
+from starlette.requests import ClientDisconnect, Request
 
 from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge, UnsupportedMediaType
 
 from .request import ClientGone
-
-if TYPE_CHECKING:
-    from starlette.requests import Request
 
 
 async def whole_body(request: Request, most_bytes: int, timeout_s: float, setting: str = "") -> bytes:

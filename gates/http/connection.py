@@ -2,35 +2,28 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import re
 import socket
 import struct
+from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
 import httptools
-from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
+from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol, RequestResponseCycle
 
+from triplewire.broker.config import HttpConfig
 from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure
+from triplewire.gates.quotas import Quotas
 
 from .held_bodies import Bodies
-from .prepared import COUNTED, Declined, Later, Waiting
+from .prepared import COUNTED, Answering, Declined, Later, Quick, Waiting
 from .request import ClientGone
-
-if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Iterable
-
-    from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
-
-    from triplewire.broker.config import HttpConfig
-    from triplewire.gates.quotas import Quotas
-
-    from .prepared import Answering, Quick
-    from .response import Written
+from .response import Written
 
 log = logging.getLogger("triplewire.gates.http")
 

@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import RequestTooLarge
 
-from .response import JSON_TYPE
-
-if TYPE_CHECKING:
-    from .request import HttpRequest
-    from .response import HttpResponse
+from .request import HttpRequest
+from .response import JSON_TYPE, HttpResponse
 
 PATH = "/echo"
 METHODS = ("GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS")

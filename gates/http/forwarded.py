@@ -10,13 +10,11 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable
+from typing import Any
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from .prepared import Answering
-    from .router import Router
+from .prepared import Answering
+from .router import Router
 
 _QUOTED = r'"(?:[^"\\]|\\.)*"'
 _HOPS = re.compile(rf'(?:[^,"]|{_QUOTED})+')

@@ -6,12 +6,9 @@ A kilobyte can become a megabyte, so nothing is ever inflated that has not been 
 from __future__ import annotations
 
 import zlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from triplewire.broker.errors import MalformedRequest, UnsupportedMediaType
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 PIECE = 256 * 1024
 _GZIP = 16 + zlib.MAX_WBITS

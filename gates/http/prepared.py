@@ -7,26 +7,22 @@ it, and to do what its body says.  Whatever is wrong with a head is told by the 
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Callable
 from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 
-from triplewire.broker.rights import Scope
+from triplewire.broker.rights import Access, Scope
+from triplewire.broker.security.authority import Authority
+from triplewire.gates.quotas import Quotas
 
 from .refusals import reply_to
-from .response import written
+from .request import HttpRequest
+from .response import Reply, Written, written
 
 if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Callable
-
-    from triplewire.broker.rights import Access
-    from triplewire.broker.security.authority import Authority
-    from triplewire.gates.quotas import Quotas
-
-    from .request import HttpRequest
     from .request import Scope as Asked
-    from .response import Reply, Written
 
 _T = TypeVar("_T")
 

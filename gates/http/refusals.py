@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import BrokerError, EngineError, StoreError
 from triplewire.broker.telemetry import metrics
 
-from .response import error_reply
-
-if TYPE_CHECKING:
-    from .request import HttpRequest
-    from .response import Reply
+from .request import HttpRequest
+from .response import Reply, error_reply
 
 log = logging.getLogger("triplewire.gates.http")
 

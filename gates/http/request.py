@@ -5,31 +5,27 @@ from __future__ import annotations
 import asyncio
 import codecs
 import re
-from contextlib import nullcontext, suppress
+from collections.abc import Awaitable, Callable, MutableMapping
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from pyoxigraph import NamedNode
 
+from triplewire.broker.config import HttpConfig, LimitsConfig
 from triplewire.broker.errors import DeadlineExceeded, MalformedRequest, RequestTooLarge, UnsupportedMediaType
-from triplewire.broker.rights import OPEN
+from triplewire.broker.rights import OPEN, Access
 from triplewire.broker.sparql.long_texts import joined
 from triplewire.broker.wire.marked_text import decoded, encoding_of
 from triplewire.broker.wire.media import essence, parameter
 from triplewire.gates.bearer import bearer_of
+from triplewire.gates.quotas import Opened, Quotas
 
 from .inflating import Inflating
 from .parameters import PIECE, REST_S, Parameters
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, MutableMapping
-    from contextlib import AbstractAsyncContextManager, AbstractContextManager
-
-    from triplewire.broker.config import HttpConfig, LimitsConfig
-    from triplewire.broker.rights import Access
-    from triplewire.gates.quotas import Opened, Quotas
-
     Scope: TypeAlias = MutableMapping[str, Any]
     Receive: TypeAlias = Callable[[], Awaitable[MutableMapping[str, Any]]]
     Send: TypeAlias = Callable[[MutableMapping[str, Any]], Awaitable[None]]

@@ -5,17 +5,15 @@ from __future__ import annotations
 import asyncio
 import gzip
 import re
+from collections.abc import Iterable
 from functools import lru_cache
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from triplewire.broker.errors import BrokerError, Forbidden, MethodNotAllowed, Overloaded, Unauthorized
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure, utf8
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from .request import HttpRequest
+from .request import HttpRequest
 
 # A browser must not take an answer for a script or a page that somebody put into the data.
 NO_SNIFFING = ("X-Content-Type-Options", "nosniff")

@@ -9,27 +9,24 @@ what is not named as open needs the scope admin, also what is not there: without
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable, Mapping, MutableMapping
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
 
+from triplewire.broker.config import HttpConfig, LimitsConfig
 from triplewire.broker.errors import BrokerError, Unauthorized
 from triplewire.broker.rights import Access, Scope
-from triplewire.broker.security.authority import access_of
+from triplewire.broker.security.authority import Authority, access_of
 from triplewire.broker.telemetry.tracing import COURSE
 from triplewire.gates.quotas import Quotas
 
-from .prepared import COUNTED, PreparedHead
+from .prepared import COUNTED, Answering, Operation, PreparedHead
 from .refusals import reply_to
 from .request import ClientGone, HttpRequest
 from .response import NO_SNIFFING, HttpResponse, cors, preflight
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping, MutableMapping
-
-    from triplewire.broker.config import HttpConfig, LimitsConfig
-    from triplewire.broker.security.authority import Authority
     from triplewire.broker.telemetry.trace_export import Tracer
 
-    from .prepared import Answering, Operation
     from .request import Receive, Send
     from .request import Scope as Asked
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 
 from fastapi import Request, Response
@@ -15,8 +16,6 @@ from triplewire.broker.wire.subscribe import encode_failure
 from triplewire.gates.http.response import JSON_TYPE, error_headers
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
     from triplewire.broker.security.tokens import Grant
 
 log = logging.getLogger("triplewire.gates.oauth")

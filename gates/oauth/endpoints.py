@@ -6,8 +6,10 @@ import base64
 import binascii
 import ipaddress
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import unquote_plus
+
+from fastapi import Request, Response
 
 from triplewire.broker.errors import MalformedRequest, RequestError, Unauthorized
 from triplewire.broker.rights import Scope
@@ -17,11 +19,7 @@ from triplewire.gates.http.parameters import Parameters
 from triplewire.gates.http.request import FORM
 
 from .answers import answer, token_answer
-
-if TYPE_CHECKING:
-    from fastapi import Request, Response
-
-    from .server import AuthorizationServer, Login
+from .server import AuthorizationServer, Login
 
 GRANT_TYPE = "client_credentials"
 _OF_PROXIES = ("forwarded", "via", "x-forwarded-for", "x-real-ip")

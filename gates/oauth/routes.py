@@ -4,28 +4,22 @@ from __future__ import annotations
 
 import logging
 import time
+from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
 
-from fastapi import APIRouter, Response
+from fastapi import APIRouter, Request, Response
 
+from triplewire.broker.config import PathsConfig
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.rights import Scope
+from triplewire.broker.security.clients import Client
 from triplewire.gates.http.router import authorized
 
 from .answers import answer, answering
 from .endpoints import GRANT_TYPE, Endpoints
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from fastapi import Request
-
-    from triplewire.broker.config import PathsConfig
-    from triplewire.broker.security.clients import Client
-
-    from .server import AuthorizationServer
+from .server import AuthorizationServer
 
 log = logging.getLogger("triplewire.gates.oauth")
 

@@ -14,26 +14,21 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol
+from pathlib import Path
+from typing import Any, Protocol
 
+from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import BrokerError, EngineError, Overloaded, ShuttingDown
 from triplewire.broker.wire.gap_items import Missing, gap_item
 from triplewire.broker.wire.item_bodies import check_body
-from triplewire.broker.wire.items import TEST_CONNECTION, ItemError
+from triplewire.broker.wire.items import TEST_CONNECTION, Item, ItemError
 from triplewire.gates.relay.chains.checkpoints import Checkpoints
-from triplewire.gates.stream.feed import FeedWrapper
+from triplewire.gates.stream.entry import Batch, Entry
+from triplewire.gates.stream.feed import Feed, FeedWrapper, Receipt
 from triplewire.gates.stream.sources.joined import publish_with_retry
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
-
-    from triplewire.broker.config.overlay import RelayConfig
-    from triplewire.broker.wire.items import Item
-    from triplewire.gates.stream.entry import Batch, Entry
-    from triplewire.gates.stream.feed import Feed, Receipt
-    from triplewire.gates.stream.stream import Stream
+from triplewire.gates.stream.stream import Stream
 
 log = logging.getLogger("triplewire.gates.relay")
 

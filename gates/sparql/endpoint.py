@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.rights import Scope
-from triplewire.gates.http.request import FORM
+from triplewire.gates.http.prepared import Operation
+from triplewire.gates.http.request import FORM, HttpRequest
+from triplewire.gates.http.response import HttpResponse
 
 from .query import QueryGate, asks_for_description, describe, query_of
 from .update import SPARQL_UPDATE, UpdateGate
-
-if TYPE_CHECKING:
-    from triplewire.gates.http.prepared import Operation
-    from triplewire.gates.http.request import HttpRequest
-    from triplewire.gates.http.response import HttpResponse
 
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
 

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from triplewire.broker.model import Query
+from triplewire.gates.http.request import HttpRequest
+from triplewire.gates.http.response import HttpResponse
 
 from .query import read_query
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from triplewire.broker.model import Query
-    from triplewire.gates.http.request import HttpRequest
-    from triplewire.gates.http.response import HttpResponse
 
 PATH = "/explain"
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")

@@ -9,35 +9,27 @@ import asyncio
 import logging
 import re
 import time
+from collections.abc import AsyncIterator, Callable
 from functools import partial
-from typing import TYPE_CHECKING
 from urllib.parse import urljoin
 from uuid import uuid4
 
 import pyoxigraph
 from pyoxigraph import NamedNode, RdfFormat
 
+from triplewire.broker.engine.answer import Answer
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import Forbidden, GraphNotFound, MalformedRequest, MethodNotAllowed
 from triplewire.broker.model import GraphEdit, GraphWrite, Query
 from triplewire.broker.rights import DEFAULT, Scope
-from triplewire.broker.wire.documents import documents_of, to_nquads, to_ntriples
-from triplewire.broker.wire.media import N_QUADS, TRIG, negotiate
+from triplewire.broker.wire.documents import Document, documents_of, to_nquads, to_ntriples
+from triplewire.broker.wire.media import N_QUADS, TRIG, AnswerFormat, negotiate
+from triplewire.gates.http.request import HttpRequest
+from triplewire.gates.http.response import HttpResponse
 
 from .idempotency import compute_fingerprint, read_key, replay_headers
-from .update import told_sequence
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-
-    from triplewire.broker.engine.answer import Answer
-    from triplewire.broker.engine.scheduler import Scheduler
-    from triplewire.broker.wire.documents import Document
-    from triplewire.broker.wire.media import AnswerFormat
-    from triplewire.gates.http.request import HttpRequest
-    from triplewire.gates.http.response import HttpResponse
-
-    from .query import QueryGate
-    from .update import Writes
+from .query import QueryGate
+from .update import Writes, told_sequence
 
 log = logging.getLogger("triplewire.gates.sparql")
 

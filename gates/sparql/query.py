@@ -7,12 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Callable, Coroutine
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
 
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.engine.answer import Answer
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import (
     DeadlineExceeded,
     MalformedRequest,
@@ -21,27 +25,18 @@ from triplewire.broker.errors import (
     UnsupportedMediaType,
 )
 from triplewire.broker.model import Query, QueryForm
-from triplewire.broker.rights import Scope
+from triplewire.broker.rights import Access, Scope
 from triplewire.broker.wire.marked_text import MARK
-from triplewire.broker.wire.media import GRAPHS, JSON, RESULTS, TSV, formats_of, negotiate
+from triplewire.broker.wire.media import GRAPHS, JSON, RESULTS, TSV, AnswerFormat, formats_of, negotiate
 from triplewire.broker.wire.results import encode_rows
+from triplewire.gates.http.parameters import Parameters
 from triplewire.gates.http.prepared import Operation, Waiting
-from triplewire.gates.http.request import FORM, ClientGone
+from triplewire.gates.http.request import FORM, ClientGone, HttpRequest
 from triplewire.gates.http.response import HttpResponse, Reply, accepts_gzip
 
 from .request_log import tell
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
-
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.engine.answer import Answer
-    from triplewire.broker.engine.scheduler import Scheduler
-    from triplewire.broker.rights import Access
-    from triplewire.broker.wire.media import AnswerFormat
-    from triplewire.gates.http.parameters import Parameters
-    from triplewire.gates.http.request import HttpRequest
-
     from .graph_store import Quads
 
 SPARQL_QUERY = "application/sparql-query"

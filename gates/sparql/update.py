@@ -4,29 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import time
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Callable
+from typing import Protocol
 
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MalformedRequest, MethodNotAllowed, UnsupportedMediaType
-from triplewire.broker.model import Update, Updated
-from triplewire.broker.rights import Scope
+from triplewire.broker.model import QuadDelta, Request, Update, Updated
+from triplewire.broker.rights import Access, Graphs, Scope
 from triplewire.broker.wire.marked_text import MARK
 from triplewire.broker.wire.results import count_quads, encode_quad_delta
+from triplewire.gates.http.parameters import Parameters
 from triplewire.gates.http.prepared import Later, Operation, Waiting
-from triplewire.gates.http.request import FORM
-from triplewire.gates.http.response import JSON_TYPE, Reply
+from triplewire.gates.http.request import FORM, HttpRequest
+from triplewire.gates.http.response import JSON_TYPE, HttpResponse, Reply
 
 from .idempotency import fingerprint_update, read_key, replay_headers
 from .request_log import tell
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.model import QuadDelta, Request
-    from triplewire.broker.rights import Access, Graphs
-    from triplewire.gates.http.parameters import Parameters
-    from triplewire.gates.http.request import HttpRequest
-    from triplewire.gates.http.response import HttpResponse
 
 SPARQL_UPDATE = "application/sparql-update"
 _MAX_INLINE_FINGERPRINT_CHARS = 256 * 1024

@@ -15,28 +15,21 @@ import asyncio
 import contextlib
 import logging
 import math
-from typing import TYPE_CHECKING
 
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import MethodNotAllowed, NotAcceptable
-from triplewire.broker.model import Failure, Notification, Resume, Subscribe
+from triplewire.broker.model import Failure, Message, Notification, Query, Resume, Subscribe
 from triplewire.broker.rights import Scope
+from triplewire.broker.security.authority import Authority
 from triplewire.broker.wire.media import essence
-from triplewire.broker.wire.subscribe import utf8
+from triplewire.broker.wire.subscribe import Renewed, utf8
+from triplewire.gates.http.request import HttpRequest
+from triplewire.gates.http.response import HttpResponse
 from triplewire.gates.sparql.query import read_query
 from triplewire.gates.subscribers.connections import Connection, Connections
-from triplewire.gates.subscribers.leases import outbox_for
-from triplewire.gates.subscribers.outbox import SlowSubscriber, TakenOver
-
-if TYPE_CHECKING:
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.engine.scheduler import Scheduler
-    from triplewire.broker.model import Message, Query
-    from triplewire.broker.security.authority import Authority
-    from triplewire.broker.wire.subscribe import Renewed
-    from triplewire.gates.http.request import HttpRequest
-    from triplewire.gates.http.response import HttpResponse
-    from triplewire.gates.subscribers.leases import Leases
-    from triplewire.gates.subscribers.outbox import Batch, Outbox
+from triplewire.gates.subscribers.leases import Leases, outbox_for
+from triplewire.gates.subscribers.outbox import Batch, Outbox, SlowSubscriber, TakenOver
 
 log = logging.getLogger("triplewire.gates.sse")
 

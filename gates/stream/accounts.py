@@ -11,21 +11,15 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections import Counter
+from collections.abc import Awaitable, Callable
 from dataclasses import fields
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
+from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import ShuttingDown
-from triplewire.gates.quotas import Opened
+from triplewire.gates.quotas import Opened, Quotas
 
-from .channel import Gave, Received, Requested, Take
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.gates.quotas import Quotas
-
-    from .channel import Asking, Channel
+from .channel import Asking, Channel, Gave, Received, Requested, Take
 
 # What is open, of which client, at which address: "" and None stand for nobody.
 Key: TypeAlias = tuple[Opened, str, str | None]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
@@ -15,12 +16,9 @@ from triplewire.broker.wire.depth import json_of
 from triplewire.gates.http.router import authorized
 from triplewire.gates.oauth.answers import answer, answering
 
-from .directory import LD_JSON, PATH
+from .directory import LD_JSON, PATH, Directory
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from .directory import Directory
     from .hub import Hub
 
 log = logging.getLogger("triplewire.gates.stream")

@@ -23,19 +23,16 @@ from __future__ import annotations
 import asyncio
 import pickle
 import struct
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, cast
+from typing import Any, NamedTuple, TypeAlias, cast
 
+from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfig
 from triplewire.broker.errors import BrokerError, EngineError
+from triplewire.broker.wire.items import Item
+from triplewire.gates.quotas import Opened as Countable
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfig
-    from triplewire.broker.wire.items import Item
-    from triplewire.gates.quotas import Opened as Countable
-
-    from .entry import Entry
+from .entry import Entry
 
 _LENGTH = struct.Struct("!I")
 

@@ -10,16 +10,14 @@ import base64
 import hashlib
 import json
 import time
+from collections.abc import Callable, Mapping, Sequence
 from html import escape
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+from triplewire.broker.rights import Access
 
-    from triplewire.broker.rights import Access
-
-    from .feed import Feed
+from .feed import Feed
 
 PATH = "/streams"
 LD_JSON = "application/ld+json"

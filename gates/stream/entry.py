@@ -8,13 +8,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 from triplewire.broker.wire.item_json import encode_lines
-from triplewire.broker.wire.items import encode_item
-
-if TYPE_CHECKING:
-    from triplewire.broker.wire.items import Item
+from triplewire.broker.wire.items import Item, encode_item
 
 
 @dataclass(frozen=True, slots=True)

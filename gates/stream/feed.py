@@ -12,19 +12,15 @@ Whoever implements a Feed adds an entry to its `history` when it is taken, not w
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Generic, NamedTuple, Protocol, TypeVar
+from collections.abc import Callable, Sequence
+from typing import Generic, NamedTuple, Protocol, TypeVar
 
+from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import Forbidden
+from triplewire.broker.wire.items import Item
+from triplewire.gates.stream.history.history import History
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from triplewire.broker.config import StreamConfig
-    from triplewire.broker.wire.items import Item
-    from triplewire.gates.stream.history.history import History
-
-    from .entry import Batch
-
+from .entry import Batch
 
 _log = logging.getLogger("triplewire.gates.stream")
 T = TypeVar("T")

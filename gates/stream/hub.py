@@ -8,31 +8,26 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any
 
+from triplewire.broker.config import Config, StreamConfig
 from triplewire.broker.config.stream_checks import check_among, check_stream
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import ConfigError, MalformedRequest, NotFound, RequestError, ShuttingDown
-from triplewire.gates.relay.replication import OverlayFeed, replicated
+from triplewire.gates.relay.replication import OverlayFeed, Replicator, replicated
 from triplewire.gates.stream.sources.joined import JoinedSource, passing_of
 from triplewire.gates.stream.sources.sparql import SparqlSource
-from triplewire.gates.stream.sources.store_sink import StoredMark, StoreSink
+from triplewire.gates.stream.sources.store_sink import StoredMark, StoreSink, Writes
 from triplewire.gates.subscribers.held_query import query_of
 
-from .feed import DerivedFeed, Listeners
-from .stream import folder_of, open_stream, silence_of, totals
+from .feed import DerivedFeed, Feed, Listeners
+from .stream import Stream, folder_of, open_stream, silence_of, totals
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.config import Config, StreamConfig
-    from triplewire.broker.engine.scheduler import Scheduler
-    from triplewire.gates.relay.replication import Replicator
     from triplewire.gates.stream.sources.relay import Relay
-    from triplewire.gates.stream.sources.store_sink import Writes
 
-    from .feed import Feed
-    from .stream import Stream
 
 log = logging.getLogger("triplewire.gates.stream")
 

@@ -5,23 +5,21 @@ Nothing here waits, and all but `hang_up` only makes bytes.  What `Connection` a
 
 from __future__ import annotations
 
+import asyncio
 import gzip
 import time
+from collections.abc import Iterable
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
-from triplewire.broker.errors import Overloaded, TooManyRequests
+from triplewire.broker.errors import BrokerError, Overloaded, TooManyRequests
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure, utf8
 from triplewire.gates.http.response import JSON_TYPE, error_headers
 
 if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Iterable
-
-    from triplewire.broker.errors import BrokerError
     from triplewire.gates.stream.fanout.forms import Form
 
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"

@@ -8,31 +8,26 @@ All who read get the same items in the same order, whoever published them: that 
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import math
 import time
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, fields, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
 from uuid import uuid4
 
+from triplewire.broker.config import Config, StreamConfig
 from triplewire.broker.errors import Forbidden, ShuttingDown
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.wire.items import STREAM_FINISHED, TEST_CONNECTION, command_item, encode_item
+from triplewire.broker.wire.items import STREAM_FINISHED, TEST_CONNECTION, Item, command_item, encode_item
 from triplewire.gates.stream.history.history import History
 from triplewire.gates.stream.history.kept import KeptHistory
 
 from .entry import Batch, Entry
 from .feed import FeedListeners, Receipt
 from .window import FULL_BYTES, FULL_ITEMS, Window
-
-if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Callable, Collection, Sequence
-
-    from triplewire.broker.config import Config, StreamConfig
-    from triplewire.broker.wire.items import Item
 
 log = logging.getLogger("triplewire.gates.stream")
 

@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING
 
 from triplewire.broker.composition import Composition
-from triplewire.broker.model import Notification
-
-if TYPE_CHECKING:
-    from triplewire.broker.model import BindingsDelta
+from triplewire.broker.model import BindingsDelta, Notification
 
 # A rough size of a row in memory, or of what stands around the rows of a message.
 ROW_BYTES = 200

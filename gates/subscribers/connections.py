@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from triplewire.broker.model import SubscriberId
 
-    from triplewire.broker.model import SubscriberId
-
-    from .outbox import Outbox
-
+from .outbox import Outbox
 
 _STALLED_S = 1.0  # a write that takes longer waits for the reader
 

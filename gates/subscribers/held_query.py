@@ -4,19 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING
 
+from triplewire.broker.config import LimitsConfig, StreamConfig
+from triplewire.broker.config.connectors import OutputConfig
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError, ConfigError, ProfileError
 from triplewire.broker.model import Notification, Query, Subscribe
 
-from .outbox import Outbox, SlowSubscriber
-
-if TYPE_CHECKING:
-    from triplewire.broker.config import LimitsConfig, StreamConfig
-    from triplewire.broker.config.connectors import OutputConfig
-    from triplewire.broker.engine.scheduler import Scheduler
-
-    from .outbox import Batch
+from .outbox import Batch, Outbox, SlowSubscriber
 
 log = logging.getLogger("triplewire.gates.subscribers")
 

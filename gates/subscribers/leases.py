@@ -13,24 +13,18 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from collections.abc import Callable, Iterable
+from typing import NamedTuple, TypeAlias
 
+from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import Forbidden, UnitFailed, UnknownSubscription
-from triplewire.broker.model import Failure, Notification
-from triplewire.broker.rights import Scope
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.model import BindingsDelta, Failure, Message, Notification, Query
+from triplewire.broker.rights import Access, Graphs, Scope
+from triplewire.broker.security.authority import Authority, OpenAuthority
 from triplewire.broker.telemetry import metrics
 
 from .outbox import Outbox
 from .withholding import WithholdingOutbox
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.model import BindingsDelta, Message, Query
-    from triplewire.broker.rights import Access, Graphs
-    from triplewire.broker.security.authority import Authority
 
 _MOMENT_S = 1.0
 _LONGEST_S = 3600.0  # a clock may be set: it is looked at again at least so often

@@ -17,21 +17,16 @@ import asyncio
 import math
 import time
 from collections import deque
-from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeAlias
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple, Protocol, TypeAlias
 
-from triplewire.broker.model import Notification
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.model import BindingsDelta, Failure, Message, Notification
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.wire.results import encode_delta
-from triplewire.broker.wire.subscribe import broker_bytes
+from triplewire.broker.wire.subscribe import Renewed, broker_bytes
 
 from .buffer import ROW_BYTES, Line, Pending, rows_of
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.model import BindingsDelta, Failure, Message
-    from triplewire.broker.wire.subscribe import Renewed
 
 # What is sent at once: enough to make a write worth its cost, little enough to be given up soon.
 BATCH_BYTES = 64 * 1024

@@ -8,19 +8,14 @@ withholds it says so.  What is withheld counts against the same bounds as what w
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Iterable, Mapping
 
-from triplewire.broker.model import Notification
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.model import Failure, Message, Notification
+from triplewire.broker.wire.subscribe import Renewed
 
 from .buffer import Line, Pending
 from .outbox import Outbox
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping
-
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.model import Failure, Message
-    from triplewire.broker.wire.subscribe import Renewed
 
 
 class Withheld:

@@ -5,20 +5,18 @@ from __future__ import annotations
 import re
 import time
 from collections import defaultdict, deque
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from importlib.resources import files
 from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from .promql import STALE_S, parsed
+from .promql import STALE_S, Evaluation, Labels, Points, parsed
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
     from prometheus_client.core import Metric
 
-    from .promql import Evaluation, Labels, Points
 
 _SPAN = {"s": 1, "m": 60, "h": 3600}
 _INSERTED = re.compile(r"\{\{\s*\$(?:labels\.(\w+)|(value))(?:\s*\|\s*(\w+))?\s*\}\}")

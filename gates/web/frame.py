@@ -2,20 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
-from fastapi import Request, Response
+from fastapi import APIRouter, Request, Response
 from fastapi.responses import HTMLResponse
 
-from .assets import etag, matches
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from fastapi import APIRouter
-
-    from .assets import Asset, Assets
+from .assets import Asset, Assets, etag, matches
 
 _FOR_EVER = "public, max-age=31536000, immutable"
 

@@ -6,19 +6,15 @@ beforehand.  What no state tells is counted where it happens (`broker.telemetry.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Container, Iterable, Iterator
+from typing import Any
 
-from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.core import GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
 
 from triplewire.broker.telemetry.health import PARTS
 
 from .exposition import Exposition, build_info, figure
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Container, Iterable, Iterator
-
-    from prometheus_client.core import Metric
-    from prometheus_client.registry import Collector
 
 # Of a node of an overlay; the counts are those of `gates/relay/chains/counts.py`.
 RELAY_FIGURES: tuple[tuple[str, str, str], ...] = (

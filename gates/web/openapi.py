@@ -6,13 +6,16 @@ HTTP Protocol; event streams and the journal have no end, so of their bodies onl
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import cache
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
 
+from fastapi import FastAPI
 from fastapi.openapi.utils import get_openapi
 from fastapi.routing import APIRoute
 
+from triplewire.broker.config import PathsConfig
 from triplewire.broker.wire.media import GRAPHS, RESULTS
 from triplewire.gates.http.echo import PATH as ECHO
 from triplewire.gates.http.request import FORM
@@ -20,13 +23,6 @@ from triplewire.gates.sparql.explain import PATH as EXPLAIN
 from triplewire.gates.sparql.query import SPARQL_QUERY
 from triplewire.gates.sparql.update import SPARQL_UPDATE
 from triplewire.gates.sse.gate import EVENT_STREAM
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from fastapi import FastAPI
-
-    from triplewire.broker.config import PathsConfig
 
 Document: TypeAlias = dict[str, Any]
 

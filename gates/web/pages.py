@@ -6,6 +6,7 @@ The page is in page/, plain modules that are served as they are; index.html is i
 from __future__ import annotations
 
 import re
+from collections.abc import Callable, Iterable
 from html import escape
 from importlib.metadata import version
 from importlib.resources import files
@@ -15,22 +16,18 @@ from fastapi import APIRouter, FastAPI, Request
 from fastapi.responses import JSONResponse, Response
 from starlette.exceptions import HTTPException
 
-from triplewire.broker.rights import Scope
+from triplewire.broker.config import PathsConfig
+from triplewire.broker.model import SubscriberId
+from triplewire.broker.rights import Access, Scope
 from triplewire.gates.http.router import ACCESS
 
 from .assets import CLIENT, assets, client
 from .frame import policy_of, serve_file, serve_page
 from .openapi import serve_description
+from .watch import Watch
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from triplewire.broker.config import PathsConfig
-    from triplewire.broker.model import SubscriberId
-    from triplewire.broker.rights import Access
-
     from .metrics import Metrics
-    from .watch import Watch
 
 # What may stand in the policy: the name is a Host header's at times; IPv6 addresses can't (CSP Level 3, 2.3.1).
 _ORIGIN = re.compile(r"(https?://[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?(?::[0-9]{1,5})?)(?:/.*)?")

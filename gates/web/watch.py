@@ -10,14 +10,13 @@ import contextlib
 import logging
 import time
 from collections import deque
+from collections.abc import AsyncIterator, Callable
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from triplewire.gates.subscribers.connections import Connections
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-
     from .alerts import Alerts
     from .metrics import Metrics
 

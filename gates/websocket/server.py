@@ -10,34 +10,28 @@ import asyncio
 import logging
 import re
 import struct
+from collections.abc import Awaitable, Callable
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from websockets.asyncio.server import Server, ServerConnection, serve
 from websockets.exceptions import ConnectionClosed
 from websockets.extensions.permessage_deflate import ServerPerMessageDeflateFactory
+from websockets.http11 import Request, Response
 from websockets.protocol import State
 from websockets.server import ServerProtocol
 
+from triplewire.broker.config import LimitsConfig, PathsConfig, WebSocketConfig
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.model import SubscriberId
+from triplewire.broker.security.authority import Authority, OpenAuthority
+from triplewire.gates.quotas import Quotas
 from triplewire.gates.subscribers.connections import Connection, Connections
-from triplewire.gates.subscribers.outbox import SlowSubscriber, TakenOver
+from triplewire.gates.subscribers.outbox import Batch, SlowSubscriber, TakenOver
+from triplewire.gates.tls import Certificate
 
 from .session import Session
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from websockets.http11 import Request, Response
-
-    from triplewire.broker.config import LimitsConfig, PathsConfig, WebSocketConfig
-    from triplewire.broker.engine.scheduler import Scheduler
-    from triplewire.broker.model import SubscriberId
-    from triplewire.broker.security.authority import Authority
-    from triplewire.gates.quotas import Quotas
-    from triplewire.gates.subscribers.outbox import Batch
-    from triplewire.gates.tls import Certificate
 
 log = logging.getLogger("triplewire.gates.websocket")
 

@@ -13,15 +13,18 @@ import logging
 import math
 import time
 from collections import deque
+from collections.abc import Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError, Overloaded, ShuttingDown
-from triplewire.broker.model import Failure, Subscribe, Unsubscribe
-from triplewire.broker.rights import Scope
-from triplewire.broker.security.authority import access_of
+from triplewire.broker.model import Failure, Subscribe, SubscriberId, Unsubscribe
+from triplewire.broker.rights import Access, Scope
+from triplewire.broker.security.authority import Authority, access_of
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.wire.subscribe import (
+    ClientMessage,
     MessageError,
     Renewed,
     RenewMessage,
@@ -29,19 +32,8 @@ from triplewire.broker.wire.subscribe import (
     UnsubscribeMessage,
     decode_client,
 )
-from triplewire.gates.quotas import Holdings
+from triplewire.gates.quotas import Holdings, Quotas
 from triplewire.gates.subscribers.leases import outbox_for
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.engine.scheduler import Scheduler
-    from triplewire.broker.model import SubscriberId
-    from triplewire.broker.rights import Access
-    from triplewire.broker.security.authority import Authority
-    from triplewire.broker.wire.subscribe import ClientMessage
-    from triplewire.gates.quotas import Quotas
 
 log = logging.getLogger("triplewire.gates.websocket")
 

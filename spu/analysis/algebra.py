@@ -16,9 +16,10 @@ then see it bound: `unsafe`.
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import count, pairwise
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from triplewire.broker.sparql.tree import (
     VOLATILE_FUNCTIONS,
@@ -26,13 +27,19 @@ from triplewire.broker.sparql.tree import (
     Bind,
     Closure,
     Constant,
+    Element,
+    Expression,
     Filter,
+    Group,
     InGraph,
     Inverse,
     Link,
     Minus,
     Negated,
+    Node,
     Optional,
+    Path,
+    Select,
     Sequence,
     Service,
     SubSelect,
@@ -44,14 +51,7 @@ from triplewire.broker.sparql.tree import (
     needs_quad,
 )
 
-from .outwards import Level, tie
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from triplewire.broker.sparql.tree import Element, Expression, Group, Node, Path, Select
-
-    from .outwards import Tie
+from .outwards import Level, Tie, tie
 
 End: TypeAlias = "Node | None"
 Place: TypeAlias = "str | Constant | None"

@@ -12,16 +12,17 @@ understood, `anything` is true, and whatever happens may change the answer.
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from itertools import chain
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-from pyoxigraph import NamedNode, Variable
+from pyoxigraph import NamedNode, Quad, Variable
 
 from triplewire.broker.errors import RequestError
-from triplewire.broker.model import Query, QueryForm
+from triplewire.broker.model import QuadDelta, Query, QueryForm, Term
 from triplewire.broker.rights import DEFAULT, visible
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.long_texts import mentions
@@ -29,28 +30,15 @@ from triplewire.broker.sparql.ordering import restrictable
 from triplewire.broker.sparql.parser import Parsed, parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import MAX_SHAPED_CHARS, Shape, shape
-from triplewire.broker.sparql.tree import Constant, Feature, Filter, Select, TreeNode, walk
+from triplewire.broker.sparql.tree import Constant, Feature, Filter, Node, Select, TreeNode, walk
 
-from .algebra import UNGROUPED
-from .clock import Clock, clock_of, compared
-from .occurrence import Graphs, Hop, NotUnderstood, Occurrence, Walk, stored_term
+from .algebra import UNGROUPED, Context, Pattern
+from .clock import Clock, Compared, clock_of, compared
+from .occurrence import Graphs, Hop, NotUnderstood, Occurrence, Place, Walk, stored_term
+from .outwards import Way
+from .rewriting import Aggregate
 from .template import Template, lifting, template
-from .timing import timing
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from pyoxigraph import Quad
-
-    from triplewire.broker.model import QuadDelta, Term
-    from triplewire.broker.sparql.tree import Node
-
-    from .algebra import Context, Pattern
-    from .clock import Compared
-    from .occurrence import Place
-    from .outwards import Way
-    from .rewriting import Aggregate
-    from .timing import Timing
+from .timing import Timing, timing
 
 _LONGEST = 100_000  # reading takes about a second for a million
 _NONE = frozenset[NamedNode]()

@@ -6,20 +6,13 @@ named graphs is the engine's affair, unless graphs are said to be apart.
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
-from triplewire.broker.model import QueryForm
+from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.sparql.tree import Call, TreeNode, walk
 
-from .analysis import analyse
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from triplewire.broker.model import Query
-
-    from .analysis import Analysis
+from .analysis import Analysis, analyse
 
 
 def analyse_foreign(

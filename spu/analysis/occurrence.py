@@ -5,12 +5,11 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, QuerySolutions, Store, Variable
 
-if TYPE_CHECKING:
-    from triplewire.broker.model import GraphName, Term
+from triplewire.broker.model import GraphName, Term
 
 # None: anything, and nobody asks what; blank nodes of a pattern and the inner nodes of a path are so.
 Place: TypeAlias = "Term | Variable | None"

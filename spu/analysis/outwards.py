@@ -16,17 +16,14 @@ one around it; from one group to the next only those variables go on by which a 
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from heapq import heappop, heappush
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
-from triplewire.broker.sparql.tree import Alternative, Closure, Inverse, Link, Negated
+from triplewire.broker.sparql.tree import Alternative, Closure, Constant, Inverse, Link, Negated, Path
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
-
-    from triplewire.broker.sparql.tree import Constant, Path
-
     from .algebra import Context
 
     # Predicates, None being any, with whether they lead from object to subject.

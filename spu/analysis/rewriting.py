@@ -6,6 +6,7 @@ only has to be put together.
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -16,9 +17,13 @@ from triplewire.broker.sparql.tree import (
     Constant,
     Expression,
     Filter,
+    Group,
     InGraph,
+    Item,
     Link,
     Operation,
+    Path,
+    Select,
     Term,
     TermKind,
     Triple,
@@ -30,10 +35,6 @@ from triplewire.broker.sparql.tree import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-
-    from triplewire.broker.sparql.tree import Group, Item, Path, Select
-
     Change = tuple[int, int, str]
 
 _NOTHING = " (1 AS ?something)"

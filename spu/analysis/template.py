@@ -3,37 +3,35 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import islice
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import QueryTooComplex, SparqlSyntaxError
 from triplewire.broker.sparql.parser import parse_query, unused_names
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import Shape
 from triplewire.broker.sparql.tree import (
+    Constant,
+    Element,
     Feature,
     Filter,
+    Group,
     InGraph,
+    Node,
+    Path,
+    Select,
     Term,
     Triples,
     is_plain_triple,
 )
 
 from . import rewriting
-from .algebra import Reader
+from .algebra import Context, Found, Pattern, Reader
 from .occurrence import NotUnderstood
-from .outwards import way
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from triplewire.broker.sparql.tree import Constant, Element, Group, Node, Path, Select
-
-    from .algebra import Context, Found, Pattern
-    from .outwards import Way
-    from .rewriting import Aggregate, Comparison, Text
+from .outwards import Way, way
+from .rewriting import Aggregate, Comparison, Text
 
 # What one triple pattern alone names may be a value that many have.
 _LEAF = 10

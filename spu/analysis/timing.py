@@ -2,22 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from pyoxigraph import Variable
 
+from triplewire.broker.model import Term
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.tree import (
     Alternative,
     Bind,
     Call,
     Closure,
+    Expression,
     Filter,
+    Group,
     InGraph,
     Inverse,
     Minus,
     Optional,
+    Path,
+    Select,
     Sequence,
     Service,
     SubSelect,
@@ -27,15 +33,9 @@ from triplewire.broker.sparql.tree import (
     Values,
 )
 
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
-
-    from triplewire.broker.model import Term
-    from triplewire.broker.sparql.tree import Expression, Group, Path, Select
-
-    from .clock import Clock, Period, Turning
-    from .occurrence import Occurrence
-    from .template import Template
+from .clock import Clock, Period, Turning
+from .occurrence import Occurrence
+from .template import Template
 
 
 class Provenance:

@@ -10,19 +10,16 @@ from __future__ import annotations
 import math
 import re
 from bisect import bisect_left
+from collections.abc import Collection
 from datetime import datetime
 from itertools import groupby
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from pyoxigraph import Literal, NamedNode
 
+from triplewire.broker.model import Term
 from triplewire.spu.numbers import XSD, number
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from triplewire.broker.model import Term
 
 V = TypeVar("V")
 

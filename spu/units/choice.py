@@ -14,12 +14,14 @@ first two ways (`shaped`); CONSTRUCT fills its template with the changed solutio
 
 from __future__ import annotations
 
+from collections.abc import Callable, Hashable
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from pyoxigraph import Variable
 
-from triplewire.broker.model import QueryForm
+from triplewire.broker.model import Query, QueryForm
+from triplewire.spu.analysis.analysis import Analysis, Lifted
 
 from .construct import taken_apart
 from .constructed import ConstructedSpu
@@ -30,15 +32,9 @@ from .reached import TouchedKeys
 from .shaped import ShapedSpu
 from .sliced import SlicedSpu, without_slice
 from .timed import TimedRows
+from .unit import Changes, Spu
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable
-
-    from triplewire.broker.model import Query
-    from triplewire.spu.analysis.analysis import Analysis, Lifted
-
-    from .unit import Changes, Spu
-
     Analyse = Callable[[Query], Analysis]
 
 # To evaluate the general query of very many cases is worth it for very many keys only.

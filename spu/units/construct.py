@@ -12,23 +12,18 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from pyoxigraph import BlankNode, NamedNode, Triple
 
 from triplewire.broker.errors import RequestError
-from triplewire.broker.model import Bindings, Query, QueryForm
+from triplewire.broker.model import Bindings, Dataset, Query, QueryForm, Row, Term
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.lexer import splice
 from triplewire.broker.sparql.parser import Rewriter, parse_query, unused_names
 from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.sparql.tree import variables_in_scope
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from triplewire.broker.model import Dataset, Row, Term
 
 TRIPLE_VARS = ("subject", "predicate", "object")
 

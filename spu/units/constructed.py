@@ -7,22 +7,16 @@ solution, how often there is each.
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Mapping
+from typing import NamedTuple
 
 from triplewire.broker.errors import RequestError
-from triplewire.broker.model import Bindings, BindingsDelta, QueryForm
+from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, QueryForm, Row
+from triplewire.spu.cases import Case
 
-from .construct import TRIPLE_VARS
+from .construct import TRIPLE_VARS, Template
 from .shaped import ShapedSpu
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from triplewire.broker.model import Dataset, QuadDelta, Query, Row
-    from triplewire.spu.cases import Case
-
-    from .construct import Template
-    from .unit import Changes
+from .unit import Changes
 
 
 class Made(NamedTuple):

@@ -10,31 +10,27 @@ from __future__ import annotations
 
 import time
 from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
 from operator import itemgetter
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from pyoxigraph import Variable
 
 from triplewire.broker.errors import RequestError
-from triplewire.broker.model import Bindings, BindingsDelta, QueryForm
+from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, QueryForm, Row, Term
 from triplewire.broker.sparql.long_texts import mentions
 from triplewire.broker.sparql.parser import parse_query
+from triplewire.spu.analysis.analysis import Analysis
+from triplewire.spu.cases import Case
 
 from .best import Unknown
 from .keyed import Costs
 from .reached import TouchedKeys
 from .shaped import ShapedSpu, picker
 from .totals import Group, Measures
+from .unit import Changes
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    from triplewire.broker.model import Dataset, QuadDelta, Query, Row, Term
-    from triplewire.spu.analysis.analysis import Analysis
-    from triplewire.spu.cases import Case
-
-    from .unit import Changes
-
     Key: TypeAlias = tuple[Term | None, ...]
     # How many solutions more, or less, there are with these values of what is aggregated.
     Solutions: TypeAlias = Counter[Row]

@@ -14,27 +14,22 @@ The order in which the other patterns are looked up is fixed beforehand: the one
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Set as AbstractSet
 from itertools import islice
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
-from pyoxigraph import Literal, NamedNode, Triple
+from pyoxigraph import Literal, NamedNode, Quad, Triple
 
 from triplewire.broker.errors import OverBudget, RequestTooLarge
-from triplewire.broker.model import new_bag
+from triplewire.broker.model import Dataset, GraphName, Match, QuadDelta, Row, Term, new_bag
 from triplewire.broker.sparql.join_order import Position, pattern_score
+from triplewire.spu.analysis.analysis import BasicPattern
+from triplewire.spu.analysis.occurrence import Graphs
 
 if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Callable, Iterable, Sequence
-    from collections.abc import Set as AbstractSet
-
-    from pyoxigraph import Quad
-
-    from triplewire.broker.model import Dataset, GraphName, Match, QuadDelta, Row, Term
-    from triplewire.spu.analysis.analysis import BasicPattern
-    from triplewire.spu.analysis.occurrence import Graphs
-
     About: TypeAlias = dict[Term | None, list[tuple[Term, bool]]]
     Slots: TypeAlias = list[Term | None]
     Subject: TypeAlias = tuple[Term, GraphName]

@@ -9,19 +9,18 @@ from __future__ import annotations
 
 import time
 from collections import Counter
+from collections.abc import Collection, Mapping
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING
 
 from pyoxigraph import Variable
 
+from triplewire.broker.model import Dataset, QuadDelta, Row, Term
+from triplewire.spu.analysis.analysis import Analysis
+
 from .reached import TooFar, keys_of
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
-    from triplewire.broker.model import Dataset, QuadDelta, Row, Term
-    from triplewire.spu.analysis.analysis import Analysis
-
     Keys = dict[Variable, Term]
 
 # More are not even looked for; so many evaluations would take seconds.

@@ -7,14 +7,10 @@ nodes compare by identity.
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
 
-from triplewire.broker.model import BindingsDelta
+from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, Row
 
 from .construct import StableConstruct
-
-if TYPE_CHECKING:
-    from triplewire.broker.model import Bindings, Dataset, QuadDelta, Query, Row
 
 
 class NaiveSpu:

@@ -3,20 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator
 
-from pyoxigraph import Literal, Triple
+from pyoxigraph import Literal, NamedNode, Quad, Triple, Variable
 
 from triplewire.broker.errors import OverBudget
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from pyoxigraph import NamedNode, Quad, Variable
-
-    from triplewire.broker.model import Dataset, GraphName, Match, QuadDelta, Row, Term
-    from triplewire.spu.analysis.analysis import Analysis
-    from triplewire.spu.analysis.occurrence import Hop, Walk
+from triplewire.broker.model import Dataset, GraphName, Match, QuadDelta, Row, Term
+from triplewire.spu.analysis.analysis import Analysis
+from triplewire.spu.analysis.occurrence import Hop, Walk
 
 _NO_SUBJECT = (Literal, Triple)
 _MOST = 200_000  # terms on the way: about a tenth of a second

@@ -8,23 +8,30 @@ case of itself.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping
 from itertools import chain
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from pyoxigraph import Literal, Variable
 
-from triplewire.broker.model import Bindings, BindingsDelta, QueryForm, new_bag
+from triplewire.broker.model import (
+    Bindings,
+    BindingsDelta,
+    Dataset,
+    QuadDelta,
+    Query,
+    QueryForm,
+    Row,
+    Term,
+    new_bag,
+)
+from triplewire.spu.analysis.analysis import Analysis
 from triplewire.spu.cases import Case, Cases
 
+from .unit import Changes
+
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from triplewire.broker.model import Dataset, QuadDelta, Query, Row, Term
-    from triplewire.spu.analysis.analysis import Analysis
-
-    from .unit import Changes
-
     # The columns of a case, and their names.
     Shown: TypeAlias = tuple[tuple[Variable | Term, ...], tuple[str, ...]]
 

@@ -9,23 +9,19 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 from operator import itemgetter
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from pyoxigraph import Literal
 
-from triplewire.broker.model import Bindings, BindingsDelta, QueryForm
+from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, QueryForm, Row
 from triplewire.broker.sparql.parser import Parsed
 from triplewire.broker.sparql.tree import Select, SortKey, Variable
+from triplewire.spu.analysis.analysis import Analysis
+from triplewire.spu.cases import Case
 
 from .best import KEPT, Best, Unknown, kind_of
 from .shaped import ShapedSpu, picker
-
-if TYPE_CHECKING:
-    from triplewire.broker.model import Dataset, QuadDelta, Query, Row
-    from triplewire.spu.analysis.analysis import Analysis
-    from triplewire.spu.cases import Case
-
-    from .unit import Changes
+from .unit import Changes
 
 
 class Slice(NamedTuple):

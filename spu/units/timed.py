@@ -9,23 +9,19 @@ Which comparisons are understood is decided in `spu/analysis/clock.py` (`Compare
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Mapping
 
 from pyoxigraph import Literal, QuerySolutions, Store
 
+from triplewire.broker.model import Dataset, QuadDelta, Row, Term
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query
+from triplewire.spu.analysis.clock import Compared
 from triplewire.spu.moments import exactly
 from triplewire.spu.numbers import OPERATORS
 
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
-    from triplewire.broker.model import Dataset, QuadDelta, Row, Term
-    from triplewire.spu.analysis.clock import Compared
-
-    from .joined import JoinedRows
-    from .keyed import KeyedRows
+from .joined import JoinedRows
+from .keyed import KeyedRows
 
 _EMPTY = Store()
 

@@ -7,19 +7,18 @@ sums of doubles, whose last digit depends on the order, and values of several ki
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeAlias
 
 from pyoxigraph import Literal
 
+from triplewire.broker.model import Row, Term
+from triplewire.spu.analysis.rewriting import Aggregate
+
 from .best import DECIMAL, ONE, SAFE, Best, Unknown, exact, kind_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from triplewire.broker.model import Row, Term
-    from triplewire.spu.analysis.rewriting import Aggregate
-
     Extreme: TypeAlias = Best[Term]
 
 SUMS, EXTREMES = frozenset({"SUM", "AVG"}), frozenset({"MIN", "MAX"})

@@ -8,13 +8,11 @@ those of `NaiveSpu` on the same inputs.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from collections import Counter
+from collections.abc import Mapping
+from typing import Protocol
 
-if TYPE_CHECKING:
-    from collections import Counter
-    from collections.abc import Mapping
-
-    from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Row
+from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Row
 
 
 class Spu(Protocol):

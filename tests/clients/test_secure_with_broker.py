@@ -14,6 +14,7 @@ from support.identity_provider import CLIENT, SECRET, RunningProvider
 from support.running import RunningBroker
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
+from triplewire.broker.server.commands.keys import keys
 from triplewire.clients import (
     AsyncConsumer,
     AsyncProducer,
@@ -25,7 +26,6 @@ from triplewire.clients import (
     Subscriber,
     cli,
 )
-from triplewire.clients.commands.keys import keys
 from triplewire.clients.protocol.addresses import Addresses
 
 PERMISSIONS = """

@@ -8,8 +8,8 @@ import io
 import pytest
 from support.applications import running, until
 
+from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.clients import BrokerRefused, ConnectionLost
-from triplewire.clients.protocol.closing import finished
 from triplewire.conf.monitoring.adapter import MqttAdapter
 from triplewire.conf.monitoring.services import together, unless
 from triplewire.conf.monitoring.storing import StoringService
@@ -58,7 +58,7 @@ async def test_what_was_begun_is_finished():
         steps.append(seconds)
 
     for seconds in (0.05, 30):
-        task = asyncio.create_task(finished(work(seconds), 0.2))
+        task = asyncio.create_task(finish_before_cancel(work(seconds), 0.2))
         await asyncio.sleep(0.01)
         task.cancel()
         with pytest.raises(asyncio.CancelledError):

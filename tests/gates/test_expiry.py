@@ -11,8 +11,8 @@ from support.loop_control import advance_loop_clock, run_ready_tasks
 
 from triplewire.broker.rights import OPEN, Scope
 from triplewire.broker.security.authority import OpenAuthority
-from triplewire.gates.journal import gate
-from triplewire.gates.journal.gate import lapsed
+from triplewire.gates import journal_feed as gate
+from triplewire.gates.journal_feed import lapsed
 
 
 @pytest.mark.parametrize("change", [{"1": None}, {"1": access(2e9, scopes=frozenset({Scope.QUERY}))}])

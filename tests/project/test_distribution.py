@@ -26,8 +26,8 @@ from packaging.metadata import Metadata
 from support.licences import APART, is_compatible, licence, needed, table
 
 from triplewire.broker.server import app
+from triplewire.broker.server.commands.serve import serve
 from triplewire.clients import cli
-from triplewire.clients.commands.serve import serve
 
 pytestmark = pytest.mark.slow
 

@@ -40,7 +40,8 @@ PICTURE: dict[str, tuple[str, ...]] = {
     "broker.engine": ("broker.readers", "broker.store", "spu"),
     # Ways in and out
     "gates": ("broker.engine", "broker.security", "clients", "jsap"),
-    "gates.journal": (
+    "gates.journal_feed": ("broker.dataset", "broker.journal", "broker.security", "gates"),
+    "broker.replication": (
         "broker.dataset",
         "broker.engine",
         "broker.journal",
@@ -55,6 +56,7 @@ PICTURE: dict[str, tuple[str, ...]] = {
     "clients.historic": ("broker.dataset", "broker.journal", "clients"),
     # Programs: nobody imports `broker.server` but who starts it
     "broker.server": ("broker", "gates", "spu"),
+    "broker.server.commands": ("broker", "clients.commands"),
     "clients.testing": ("broker.server", "clients", "jsap"),
     "clients.commands": ("broker.dataset", "broker.journal", "broker.server", "clients", "jsap", "spu"),
     "conf": ("broker.server", "clients", "jsap"),
@@ -64,6 +66,9 @@ ASYNCIO = (
     "broker.engine.answer",
     "broker.engine.resumable",
     "broker.engine.scheduler",
+    "broker.replication",
+    "broker.runtime.kafka",
+    "broker.runtime.tasks",
     "broker.security",
     "broker.server",
     "clients",

@@ -5,28 +5,22 @@ from __future__ import annotations
 import signal
 import sys
 import threading
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from triplewire.broker.config.connectors import MECHANISMS
-from triplewire.clients.commands.common import access_options, url_option
+from triplewire.clients.commands.common import Access, access_options, url_option
 from triplewire.clients.commands.help import example
 from triplewire.clients.historic.part_files import is_local
 
 from .archive_rows import FORMATS, write_rows
-from .options import Destination, Duration, Time, pace_options, spark_options
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from datetime import timedelta
-
-    from triplewire.clients.commands.common import Access
-
-    from .options import Pace, SparkChoice
+from .options import Destination, Duration, Pace, SparkChoice, Time, pace_options, spark_options
 
 _archive_option = click.option(
     "--archive",

@@ -5,18 +5,16 @@ from __future__ import annotations
 import csv
 import json
 import math
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from itertools import chain, islice
-from typing import IO, TYPE_CHECKING, Any
+from typing import IO, Any
 
 import pyoxigraph
 from pyoxigraph import Literal, NamedNode, RdfFormat
 
 from triplewire.clients.historic.lexical import XSD
 from triplewire.clients.prefixes import escaped
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
 
 FORMATS = ("table", "csv", "json")
 _MEASURED = 500  # so many rows say how wide a table is

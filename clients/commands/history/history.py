@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 from contextlib import nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -16,11 +15,8 @@ from triplewire.clients.historic.short_mapping.drafting import draft as drafted
 
 from .archive import archive, query, rollup
 from .load import load, show
-from .options import Destination, Pace, Share, destination_options, pace_options, spark_options
+from .options import Destination, Pace, Share, SparkChoice, destination_options, pace_options, spark_options
 from .progress import progress_bar
-
-if TYPE_CHECKING:
-    from .options import SparkChoice
 
 _AT_ONCE = 1000
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 import shutil
 import sys
+from collections.abc import Mapping as Named
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 from click.core import ParameterSource
@@ -18,20 +18,12 @@ from triplewire.clients.historic.loading.loading import open_parts
 from triplewire.clients.historic.loading.resume import Inputs, bytes_of, fingerprint, short_hash, state_folder
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import PartsError, is_local
-from triplewire.clients.historic.parts.report import Limit
+from triplewire.clients.historic.parts.report import Limit, Report
+from triplewire.clients.historic.plan import Mapping
 from triplewire.clients.prefixes import escaped
 
-from .options import destination_options, pace_options, spark_options
+from .options import Destination, Pace, SparkChoice, destination_options, pace_options, spark_options
 from .progress import waiting
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping as Named
-
-    from triplewire.clients.historic.parts.report import Report
-    from triplewire.clients.historic.plan import Mapping
-
-    from .options import Destination, Pace, SparkChoice
-
 
 # Of this much, Spark's start takes longer than the rest.
 _LITTLE = 4 << 20

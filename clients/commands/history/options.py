@@ -7,6 +7,7 @@ import inspect
 import os
 import re
 import sys
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -15,9 +16,10 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 import click
 from pyoxigraph import NamedNode
 
-from triplewire.clients.commands.common import access_options, url_option
+from triplewire.clients.commands.common import Access, access_options, url_option
 from triplewire.clients.historic.loading.loading import load_into_broker, load_offline, open_parts
 from triplewire.clients.historic.loading.online import ChunkSettings, OnlineSettings
+from triplewire.clients.historic.part_files import PartFiles
 from triplewire.clients.protocol.addresses import Addresses
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
@@ -25,10 +27,6 @@ from triplewire.clients.sparql import SparqlClient
 from .progress import progress_bar
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.clients.commands.common import Access
-    from triplewire.clients.historic.part_files import PartFiles
     from triplewire.clients.historic.spark.session import Session
 
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h|d)", re.ASCII)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import functools
 import sys
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import click
 
@@ -14,14 +15,10 @@ from triplewire.broker.wire.gap_items import ANY_CHAIN
 from triplewire.clients.commands.common import Access, access_options, broker_url_option, checked_by
 from triplewire.clients.prefixes import escaped
 from triplewire.clients.protocol.addresses import Addresses
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.streams.addresses import published_url
+from triplewire.clients.streams.following import Gap
 from triplewire.clients.streams.settings import StreamSettings
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.clients.protocol.authorization import Authorization
-    from triplewire.clients.streams.following import Gap
 
 C = TypeVar("C", bound="Callable[..., object]")
 _LAST_MOMENT: Final = 253_402_300_799  # the end of the year 9999

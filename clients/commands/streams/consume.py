@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import sys
 from dataclasses import replace
-from typing import TYPE_CHECKING
 from urllib.parse import urlencode, urlsplit, urlunsplit
 
 import click
 
 from triplewire.broker.wire.item_json import encode_lines
-from triplewire.broker.wire.items import encode_item
+from triplewire.broker.wire.items import Item, encode_item
 from triplewire.clients.commands.common import is_terminal, say_lost, until_signal
 from triplewire.clients.commands.help import example
 from triplewire.clients.prefixes import escaped
@@ -18,12 +17,7 @@ from triplewire.clients.streams.addresses import followed_url
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
 from triplewire.clients.streams.filters import filters_of
 
-from .common import checked_stream, say_gap, state_option, stream_options
-
-if TYPE_CHECKING:
-    from triplewire.broker.wire.items import Item
-
-    from .common import StreamAccess
+from .common import StreamAccess, checked_stream, say_gap, state_option, stream_options
 
 
 def _filters(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> list[tuple[str, str]]:

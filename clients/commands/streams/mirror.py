@@ -3,27 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 import click
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.clients.commands.common import say_lost, until_signal
 from triplewire.clients.commands.help import example
-from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.flows import BUSY
+from triplewire.clients.settings import create_backoff
 from triplewire.clients.streams.addresses import followed_url
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
 from triplewire.clients.streams.publisher import AsyncStreamPublisher
+from triplewire.clients.streams.settings import StreamSettings
 
-from .common import checked_stream, say_gap, state_option, stream_options
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.clients.streams.settings import StreamSettings
-
-    from .common import StreamAccess
+from .common import StreamAccess, checked_stream, say_gap, state_option, stream_options
 
 
 @click.command(
@@ -79,7 +73,7 @@ async def copy_items(
         BrokerRefused: one of the servers answered with an error of ours (4xx).
         ClientError: what the consumer raises.
     """
-    backoff = Backoff(settings)
+    backoff = create_backoff(settings)
     async for batch in consumer.batches():
         while True:
             try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 import sys
 from functools import partial
-from typing import IO, TYPE_CHECKING, Any
+from typing import IO, Any
 
 import click
 
@@ -15,10 +15,7 @@ from triplewire.clients.commands.help import example
 from triplewire.clients.streams.new_items import new_item
 from triplewire.clients.streams.publisher import StreamPublisher
 
-from .common import checked_stream, stream_options
-
-if TYPE_CHECKING:
-    from .common import StreamAccess
+from .common import StreamAccess, checked_stream, stream_options
 
 _PIECE = 256 * 1024
 

@@ -23,26 +23,22 @@ from __future__ import annotations
 import json
 import re
 import uuid
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import unquote, urlsplit
 
 from py4j.protocol import Py4JJavaError
 from pyspark.errors import PySparkException
+from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812 - as everybody calls it
 
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.change_rows import SCHEMA
 from triplewire.clients.historic.journal.place import JournalGap, OriginAway, OriginError, Place
 from triplewire.clients.historic.spark.hadoop import Folder
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from pyspark.sql import DataFrame, SparkSession
-
 
 FORMAT: Final = 1
 LIVE_SCHEMA: Final = f"{SCHEMA}, day date"

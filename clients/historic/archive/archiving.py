@@ -2,33 +2,28 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import json
 import logging
 import math
+import threading
 import time
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from pyspark.errors import PySparkException
+from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql.streaming.query import StreamingQuery
 
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.change_rows import QUAD
-from triplewire.clients.historic.journal.place import JournalGap, OriginAway, Place
+from triplewire.clients.historic.journal.options import JournalOptions
+from triplewire.clients.historic.journal.place import Beginning, JournalGap, OriginAway, Place
 from triplewire.clients.historic.journal.source import BATCH_BYTES, JOURNAL, SNAPSHOT, register
 
 from .archive import DAYS, Archive, Manifest, live_folder, reason, spark_errors
-
-if TYPE_CHECKING:
-    import datetime as dt
-    import threading
-
-    from pyspark.sql import DataFrame, SparkSession
-    from pyspark.sql.streaming.query import StreamingQuery
-
-    from triplewire.clients.historic.journal.options import JournalOptions
-    from triplewire.clients.historic.journal.place import Beginning
 
 log = logging.getLogger("triplewire.clients.historic")
 

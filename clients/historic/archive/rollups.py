@@ -11,28 +11,25 @@ All IRIs are made of what the observation is of, none of when it was made: the s
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from itertools import islice
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
+from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.execution.records import TYPE
 from triplewire.clients.historic.lexical import SOSA, XSD
 from triplewire.clients.historic.parts.parts import Manifest, PartSettings, write_parts
 
-from .slices import EPOCH, downsampled, iri_term, values
+from .archive import Archive
+from .slices import EPOCH, Slice, downsampled, iri_term, values
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from pyspark.sql import Column, DataFrame
-
     from triplewire.clients.sparql import SparqlClient
 
-    from .archive import Archive
-    from .slices import Slice
 
 Statistic: TypeAlias = Literal["min", "max", "mean", "count", "last"]
 STATISTICS: Final[tuple[Statistic, ...]] = ("min", "max", "mean", "count", "last")

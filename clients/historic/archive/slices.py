@@ -15,26 +15,21 @@ says so by `within`, and other days are not touched.  What was there before the 
 
 from __future__ import annotations
 
+import datetime as dt
 import re
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeAlias
+from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
+from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.change_rows import QUAD
 from triplewire.clients.historic.lexical import SOSA, XSD
 
-from .archive import spark_errors
-
-if TYPE_CHECKING:
-    import datetime as dt
-    from collections.abc import Iterator, Sequence
-
-    from pyspark.sql import Column, DataFrame
-
-    from .archive import Archive
+from .archive import Archive, spark_errors
 
 _SENSOR, _PROPERTY, _TIME, _VALUE = (
     f"<{SOSA}{name}>" for name in ("madeBySensor", "observedProperty", "resultTime", "hasSimpleResult")

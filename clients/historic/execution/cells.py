@@ -2,25 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import reduce
 from operator import or_
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from pyspark.sql import Column
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 from pyspark.sql import types as T  # noqa: N812 - likewise
 
 from triplewire.clients.historic.lexical import XSD
-from triplewire.clients.historic.plan import Moment, Number, Reason
+from triplewire.clients.historic.plan import Moment, Number, Reading, Reason
 
 from .moments import moment, moment_of, spelled
 from .numbers_read import DECIMAL, DOUBLES, decimal, double, inline_double, integer, kind, multiplied, plain
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from triplewire.clients.historic.plan import Reading
 
 Flag = tuple[Reason, Column]
 Keep: TypeAlias = "Callable[[int, str, Column], Column]"

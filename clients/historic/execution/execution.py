@@ -6,32 +6,23 @@ once, whether or not it is broken.
 
 from __future__ import annotations
 
+from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from functools import reduce
 from operator import and_, or_
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
-from triplewire.clients.historic.plan import Encoding, Reason
-from triplewire.clients.historic.sources.table import BLOCK, FAULT, FILE, PLACE, RAW
+from triplewire.clients.historic.plan import Encoding, Join, Mapping, Reason, Reference, Rule, TermMap
+from triplewire.clients.historic.sources.table import BLOCK, FAULT, FILE, PLACE, RAW, Table
 
-from .cells import any_of
-from .records import LINE, record_of, records_of, rejected_record
+from .cells import Flag, any_of
+from .records import LINE, Record, record_of, records_of, rejected_record
 from .statements import Said, as_line, statements
 from .term_maps import Made, TermMaps
 from .texts import SOUND, Texts
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable, Sequence
-
-    from pyspark.sql import Column, DataFrame
-
-    from triplewire.clients.historic.plan import Join, Mapping, Reference, Rule, TermMap
-    from triplewire.clients.historic.sources.table import Table
-
-    from .cells import Flag
-    from .records import Record
 
 _OK: Final = "_ok"
 _OPEN_QUOTE: Final = (

@@ -10,16 +10,15 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import TYPE_CHECKING, Final
 
+from pyspark.sql import Column
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+
+from triplewire.clients.historic.plan import Moment
 
 from .numbers_read import SPACE
 from .time_patterns import EPOCHS, ISO, ISO_END_OF_DAY, ISO_SPELLINGS, OFFSET, end_of_day, relaxed
 
 if TYPE_CHECKING:
-    from pyspark.sql import Column
-
-    from triplewire.clients.historic.plan import Moment
-
     from .cells import Keep
 
 _ZONED: Final = rf":[0-9.]+{OFFSET}\z"

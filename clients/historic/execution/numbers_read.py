@@ -6,19 +6,15 @@ All of it works on digits, not on binary numbers, so that a number may be of any
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from decimal import Decimal
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from pyspark.sql import Column
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.lexical import XSD
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from pyspark.sql import Column
-
-    from triplewire.clients.historic.plan import Number
+from triplewire.clients.historic.plan import Number
 
 DOUBLES: Final = frozenset((f"{XSD}double", f"{XSD}float"))
 DECIMAL: Final = f"{XSD}decimal"

@@ -6,28 +6,23 @@ file in a directory below that of the source has the way to it in its name.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator
+from typing import Final
 from urllib.parse import quote
 
 import pyarrow as pa
 from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat, parse, serialize
+from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.lexical import genid
-from triplewire.clients.historic.plan import Reason
+from triplewire.clients.historic.plan import Reason, Source
 from triplewire.clients.historic.sources.files import base_of, below, files_at, size_of, text_lines
 from triplewire.clients.historic.sources.table import BLOCK, FAULT, FILE, PLACE, RAW, ROW, Table
 from triplewire.clients.historic.spark.session import in_arrow
 
 from .execution import rejected
 from .records import LINE, records_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from pyspark.sql import DataFrame, SparkSession
-
-    from triplewire.clients.historic.plan import Source
 
 RDF_FORMATS: Final = frozenset(("ntriples", "nquads"))
 

@@ -6,14 +6,12 @@ There are far fewer of them than of quads, so that there is less to be sorted.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.lexical import RDF, SOSA
-
-if TYPE_CHECKING:
-    from pyspark.sql import Column, DataFrame
 
 LINE: Final = "line"
 SUBJECT: Final = "subject"

@@ -9,33 +9,27 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import date, datetime
 from functools import cache
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from zoneinfo import ZoneInfo
 
+from pyspark.sql import Column
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 from pyspark.sql import types as T  # noqa: N812 - likewise
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import Moment, Reference, Template, references_in
+from triplewire.clients.historic.plan import Mapping, Moment, Reference, Template, references_in
 from triplewire.clients.historic.sources.files import shown
-from triplewire.clients.historic.sources.table import BLOCK, FILE, PLACE
+from triplewire.clients.historic.sources.table import BLOCK, FILE, PLACE, Table
 
 from .cells import text_of
 from .moments import clocks, repeated, spelled
 from .texts import Texts
 from .time_patterns import EPOCHS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from pyspark.sql import Column
-
-    from triplewire.clients.historic.plan import Mapping
-    from triplewire.clients.historic.sources.table import Table
 
 _HOUR_US: Final = 3_600_000_000
 _MOST: Final = 1_000_000

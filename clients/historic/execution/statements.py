@@ -5,22 +5,17 @@ Mostly the mapping tells that order beforehand, as each rule has a predicate of 
 
 from __future__ import annotations
 
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from pyspark.sql import Column
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from .records import MADE_BY, OBSERVATION, RESULT_TIME, TYPE, Record, micros, record_of
 from .term_maps import Made
-from .texts import LINES
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable, Sequence
-
-    from pyspark.sql import Column
-
-    from .texts import Steps
+from .texts import LINES, Steps
 
 _END: Final = "\n"
 

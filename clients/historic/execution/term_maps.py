@@ -6,11 +6,12 @@ A reference with `[*]` has many values; its terms are arrays, made within lambda
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 from urllib.parse import quote
 
+from pyspark.sql import Column
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 from pyspark.sql import types as T  # noqa: N812 - likewise
 
@@ -27,18 +28,9 @@ from triplewire.clients.historic.plan import (
     references_in,
 )
 
-from .cells import any_of
+from .cells import Flag, any_of
 from .terms import encoded, escaped, escaped_text, is_bad_iri, is_bad_language, is_safe_start, resolved
-from .texts import TERM
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from pyspark.sql import Column
-
-    from .cells import Flag
-    from .texts import Texts
-
+from .texts import TERM, Texts
 
 _IRI = re.compile(IRI)
 _TAG = re.compile(LANGUAGE_TAG)

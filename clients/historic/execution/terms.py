@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from pyspark.sql import Column
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.lexical import (
@@ -17,9 +18,6 @@ from triplewire.clients.historic.lexical import (
     UNRESERVED,
 )
 from triplewire.clients.historic.plan import Encoding
-
-if TYPE_CHECKING:
-    from pyspark.sql import Column
 
 # IRIs as Java's regular expressions read them: without groups in loops, which overflow its stack on long texts.
 _NAME: Final = rf"{IUNRESERVED}!$&'()*+,;=%"

@@ -5,10 +5,11 @@ A reference with `[*]` has many values: within a lambda it is `bound` to one of 
 
 from __future__ import annotations
 
+from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, TypeVar
 
-from pyspark.sql import Column
+from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 from pyspark.sql import types as T  # noqa: N812 - likewise
 
@@ -19,24 +20,17 @@ from triplewire.clients.historic.plan import (
     Lookup,
     Moment,
     Number,
+    Reading,
     Reason,
     Reference,
     Template,
     TermMap,
     references_in,
 )
-from triplewire.clients.historic.sources.table import all_of, at_each
+from triplewire.clients.historic.sources.table import Table, all_of, at_each
 
 from .cells import Flag, Reader, Text, text_of
 from .terms import encoded
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable, Mapping
-
-    from pyspark.sql import DataFrame
-
-    from triplewire.clients.historic.plan import Reading
-    from triplewire.clients.historic.sources.table import Table
 
 # Each value takes six steps: the cell, what it is, its spelling, its digits or what a clock showed, the moment of that, its text.
 TEXT: Final = 5

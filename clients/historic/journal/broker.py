@@ -1,28 +1,24 @@
-"""The journal of a running broker elsewhere, asked for as its followers do (gates/journal)."""
+"""The journal of a running broker elsewhere, asked for as its followers do (`gates/journal_feed.py`)."""
 
 from __future__ import annotations
 
 import contextlib
 import json
 import zlib
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator
+from typing import Final
 
 import httpx
 
 from triplewire.broker.errors import ClientError
-from triplewire.broker.journal.feed import Beat, FeedParser, SnapshotHead, record_of
+from triplewire.broker.journal.feed import Beat, FeedParser, Item, SnapshotHead, record_of
 from triplewire.broker.journal.quad_lines import WRITER, rewritten
-from triplewire.clients.protocol.trust import tls_context
+from triplewire.broker.journal.record import Record
+from triplewire.broker.runtime.tls import client_context
+from triplewire.clients.protocol.authorization import TokenSource
+from triplewire.clients.settings import ClientSettings
 
 from .place import Beginning, JournalGap, Origin, OriginAway, OriginError, Place
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from triplewire.broker.journal.feed import Item
-    from triplewire.broker.journal.record import Record
-    from triplewire.clients.protocol.authorization import TokenSource
-    from triplewire.clients.settings import ClientSettings
 
 RECORD_BYTES: Final = 1024 * 1024 * 1024  # a change larger than this is none
 SILENCE_S: Final = 15.0  # beats come each second
@@ -148,7 +144,11 @@ class JournalBroker(Origin):
     def _client(self) -> httpx.Client:
         timeout = httpx.Timeout(self._settings.timeout_s, read=max(SILENCE_S, self._settings.timeout_s))
         auth = _Bearer(self._tokens, self._base)
-        return httpx.Client(timeout=timeout, verify=tls_context(self._settings), auth=auth)
+        return httpx.Client(
+            timeout=timeout,
+            verify=client_context(self._settings.ca_file, verify=self._settings.verify),
+            auth=auth,
+        )
 
     def _unreachable(self, error: Exception) -> OriginAway:
         return OriginAway(f"{self._base}: the connection broke: {error!r:.200}")

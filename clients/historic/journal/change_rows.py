@@ -7,17 +7,14 @@ does not know (RDF 1.2 has triples as terms) goes through Oxigraph's parser, whi
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
 
 import pyarrow as pa
 from pyoxigraph import BlankNode, NamedNode, Quad, Triple
 
 from triplewire.broker.journal.quad_lines import read_lines
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from triplewire.broker.journal.record import Record
+from triplewire.broker.journal.record import Record
 
 # As Spark has it; `graph` is null for the default graph.
 SCHEMA: Final = (

@@ -8,25 +8,21 @@ from __future__ import annotations
 
 import json
 import time
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from triplewire.broker.dataset.epochs import Epochs
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.reader import JournalReader
-from triplewire.broker.journal.record import HEADER
+from triplewire.broker.journal.record import HEADER, Record
 from triplewire.broker.journal.segment import SegmentReader, first_sequences, read_header, segment_path
 from triplewire.broker.journal.snapshot import Snapshot, snapshot_sequences
 
 from .place import Beginning, JournalGap, Origin, OriginError, Place
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from triplewire.broker.journal.record import Record
 
 SETTLE_S: Final = 1.0
 

@@ -9,23 +9,20 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from collections.abc import AsyncGenerator, Awaitable, Generator, Iterator
+from typing import Any, Final, NamedTuple, TypeVar
 
 from aiokafka.errors import KafkaError, OffsetOutOfRangeError
 
+from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import ConfigError, StoreError
-from triplewire.clients.kafka.connection import consumer_ended, reason_of
+from triplewire.broker.journal.record import Record
+from triplewire.broker.runtime.kafka import consumer_ended, reason_of
 from triplewire.clients.kafka.journal import JournalTopics, batches, bounds, record_in
 from triplewire.clients.protocol.loop_thread import LOOP
 
 from .broker import snapshot_in
 from .place import Beginning, JournalGap, Origin, OriginAway, OriginError, Place
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Awaitable, Generator, Iterator
-
-    from triplewire.broker.config import JournalConfig
-    from triplewire.broker.journal.record import Record
 
 _T = TypeVar("_T")
 _ANSWER_S: Final = 30.0

@@ -7,27 +7,20 @@ brokers that share a dataset, as `kafka://host:9092/triplewire`, with `secret`, 
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, fields
 from pathlib import Path
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from triplewire.broker.config import JournalConfig
 from triplewire.clients.client_credentials import ClientCredentials
 from triplewire.clients.protocol.addresses import Addresses
-from triplewire.clients.protocol.authorization import source_of
+from triplewire.clients.protocol.authorization import Authorization, source_of
 from triplewire.clients.settings import ClientSettings
 
 from .broker import JournalBroker
 from .directory import JournalDirectory
-from .place import OriginError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from triplewire.clients.protocol.authorization import Authorization
-
-    from .place import Origin
+from .place import Origin, OriginError
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
+from triplewire.broker.journal.record import Record
 from triplewire.clients.historic.errors import HistoryError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from triplewire.broker.journal.record import Record
 
 
 class JournalGap(HistoryError):

@@ -7,23 +7,18 @@ snapshot (`snapshot`).  The options of `options.py` say where the journal is.  T
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+import pyarrow as pa
+from pyspark.sql import SparkSession
 from pyspark.sql.datasource import DataSource, DataSourceReader, DataSourceStreamReader, InputPartition
 from pyspark.sql.streaming.datasource import ReadLimit, ReadMaxBytes, SupportsTriggerAvailableNow
 
 from .change_rows import SCHEMA, ChangeRow, arrow_batches, quads_of, rows_of
 from .options import JournalOptions
-from .place import OriginError, Place
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    import pyarrow as pa
-    from pyspark.sql import SparkSession
-
-    from .place import Origin
+from .place import Origin, OriginError, Place
 
 JOURNAL: Final = "triplewire-journal"
 SNAPSHOT: Final = "triplewire-snapshot"

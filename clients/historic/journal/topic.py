@@ -11,23 +11,22 @@ The source is a package of Spark's: `spark.jars.packages org.apache.spark:spark-
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
+import pyarrow as pa
+
 from triplewire.broker.journal.feed import FeedParser, record_of
-from triplewire.broker.journal.record import Frame
+from triplewire.broker.journal.record import Frame, Record
 
 from .broker import RECORD_BYTES
 from .change_rows import SCHEMA, arrow_batches, rows_of
 from .place import OriginError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    import pyarrow as pa
     from pyspark.sql import DataFrame
 
-    from triplewire.broker.journal.record import Record
 
 READ: Final[Mapping[str, str]] = MappingProxyType(
     {"kafka.isolation.level": "read_committed", "startingOffsets": "earliest", "includeHeaders": "true"}

@@ -8,10 +8,7 @@ which mean the same in IRIs and literals (SPARQL 1.1 Query 19.2), the only place
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Sequence
 
 # N-Quads 4.1, without blank nodes; whether an IRI is one, the broker says
 _IRI = rb"<[^<>\"\s]*>"

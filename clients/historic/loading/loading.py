@@ -4,22 +4,20 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Callable
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pyoxigraph import RdfFormat
 
-from triplewire.clients.historic.part_files import PartFiles, PartsError, is_local
+from triplewire.clients.historic.part_files import Fetch, PartFiles, PartsError, is_local
 
 from .online import Loaded, OnlineLoad, OnlineSettings
 from .resume import START, progress_file
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
     from pyspark.sql import SparkSession
 
-    from triplewire.clients.historic.part_files import Fetch
     from triplewire.clients.sparql import SparqlClient
 
 

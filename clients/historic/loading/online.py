@@ -12,26 +12,22 @@ from __future__ import annotations
 
 import time
 from collections import deque
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
-from triplewire.clients.historic.part_files import PartsError
-from triplewire.clients.protocol.backoff import Backoff
-from triplewire.clients.settings import ClientSettings
+from triplewire.broker.runtime.backoff import Backoff
+from triplewire.clients.historic.part_files import Part, PartFiles, PartsError
 
 from .insert_data import UnloadableLine, insert_data
-from .resume import START, Position
+from .resume import START, Position, ProgressFile
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from triplewire.clients.historic.part_files import Part, PartFiles
     from triplewire.clients.sparql import SparqlClient
 
-    from .resume import ProgressFile
 
 # One answer says little: a snapshot or a renewal may have been under way.
 _WEIGHT = 0.25
@@ -278,7 +274,7 @@ class OnlineLoad:
             self._size.took(len(chunk.lines), time.perf_counter() - began)
 
     def _patiently(self, update: str) -> None:
-        backoff, since = Backoff(ClientSettings()), time.monotonic()
+        backoff, since = Backoff(), time.monotonic()
         while True:
             try:
                 if self._doubtful or time.monotonic() > self._heard_at + _SILENCE_S:

@@ -11,16 +11,13 @@ import hashlib
 import json
 import math
 import os
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-from triplewire.clients.auth.private_file import replace_file
+from triplewire.broker.runtime.files import write_atomically
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.part_files import is_local, local_path
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
 
 _LARGEST_BYTES = 64 * 1024
 
@@ -76,7 +73,7 @@ class ProgressFile:
             OSError: it can't be written.
         """
         document = {"manifest": self._manifest, "destination": self._destination, **asdict(position)}
-        replace_file(self.path, f"{json.dumps(document)}\n", synced=True)
+        write_atomically(self.path, f"{json.dumps(document)}\n".encode(), private=True)
         _sync_folder(self.path.parent)
 
 

@@ -11,12 +11,13 @@ from __future__ import annotations
 import hashlib
 import json
 import re
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from uuid import uuid4
 
-from pyspark.sql import Observation
+from pyspark.sql import Column, DataFrame, Observation, SparkSession
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.errors import HistoryError
@@ -26,11 +27,6 @@ from triplewire.clients.historic.spark.hadoop import Folder
 
 from .report import Coverage, Report
 from .sorting import CONFLICT, MOST_PARTS, NUMBERS, PART_BYTES, TOLD, Sample, put_together, shares_of, told_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from pyspark.sql import Column, DataFrame, SparkSession
 
 COMPRESSIONS: Final = ("gzip", "none")
 _RECORDS: Final = "records-"

@@ -7,26 +7,19 @@ They come out of the mapping as JSON objects beside the quads (`clients/historic
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from functools import reduce
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-from pyspark.sql import Window
+from pyspark.sql import DataFrame, SparkSession, Window
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.sources.files import shown, start_of
-from triplewire.clients.historic.sources.table import BLOCK, FILE, HEIGHT, PLACE, RAW
+from triplewire.clients.historic.sources.table import BLOCK, FILE, HEIGHT, PLACE, RAW, Table
 from triplewire.clients.historic.spark.hadoop import Folder
 
+from .parts import Written
 from .sorting import REJECTED
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from pyspark.sql import DataFrame, SparkSession
-
-    from triplewire.clients.historic.sources.table import Table
-
-    from .parts import Written
 
 _SCHEMA: Final = f"source string, {FILE} string, {BLOCK} bigint, {PLACE} bigint, reasons array<string>, why array<string>, {RAW} string"
 # A row's text is for people to look at; what is longer is cut there.

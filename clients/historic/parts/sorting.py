@@ -7,10 +7,12 @@ partition, sorted, and come one behind the other.
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Sequence
 from dataclasses import dataclass
 from math import ceil
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.execution.records import (
@@ -25,11 +27,6 @@ from triplewire.clients.historic.execution.records import (
     record_of,
 )
 from triplewire.clients.historic.lexical import SOSA
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from pyspark.sql import Column, DataFrame
 
 PART_BYTES: Final = 64 << 20
 MOST_PARTS: Final = 4096

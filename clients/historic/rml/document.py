@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias
+from pathlib import Path
+from typing import TypeAlias
 
 from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, parse
 
@@ -12,10 +13,6 @@ from triplewire.clients.historic.lexical import RDF
 
 from .vocabulary import IGNORED, OF_TRIPLES_MAPS, PROPERTIES, UNSUPPORTED, word
 from .yarrrml import SUFFIXES, triples_of
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
 
 Term: TypeAlias = NamedNode | BlankNode | Literal
 

@@ -7,28 +7,20 @@ What is read is RML-Core and the sources of RML-IO that are files (https://w3id.
 from __future__ import annotations
 
 import itertools
+from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from pyoxigraph import BlankNode, NamedNode
 
 from triplewire.clients.historic.errors import Problem, Problems
 from triplewire.clients.historic.lexical import RDF
-from triplewire.clients.historic.plan import Constant, Join, Mapping, Rule, TermMap, constant_iri
+from triplewire.clients.historic.plan import Constant, Join, Mapping, Rule, Source, TermMap, constant_iri
 
-from .document import Document
+from .document import Document, Node, Term
 from .sources import Sources
-from .terms import terms_of
+from .terms import Terms, terms_of
 from .vocabulary import word
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from triplewire.clients.historic.plan import Source
-
-    from .document import Node, Term
-    from .terms import Terms
 
 _TYPE = constant_iri(RDF + "type")
 

@@ -18,6 +18,7 @@ from triplewire.clients.historic.plan import (
     Number,
     Reading,
     Reference,
+    Source,
     Template,
     TermMap,
     TermType,
@@ -28,8 +29,6 @@ from .sources import unquoted
 from .vocabulary import word
 
 if TYPE_CHECKING:
-    from triplewire.clients.historic.plan import Source
-
     from .document import Node, Term
 
 

@@ -6,6 +6,7 @@ A mapping with several sources or subjects is a triples map for each of them.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import product
 from typing import TYPE_CHECKING, Any, Final
@@ -23,8 +24,6 @@ from triplewire.clients.historic.short_mapping.table import Table, listed
 from .vocabulary import CSVW, RML, UNSUPPORTED
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from .document import Term
 
     Triple = tuple[Term, NamedNode, Term]

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from zoneinfo import available_timezones
 
 from triplewire.clients.historic.execution.time_patterns import ISO, ISO_SPELLINGS, OFFSET
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from .sheet import Sheet
+from .sheet import Sheet
 
 _SHARE: Final = 0.9
 _DATE: Final = r"(?P<a>[0-9]{1,4})(?P<mark>[-./])(?P<b>[0-9]{1,2}|[A-Za-z]{3})(?P=mark)(?P<c>[0-9]{2,4})"

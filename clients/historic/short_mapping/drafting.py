@@ -3,24 +3,18 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import Mapping, Source
 from triplewire.clients.historic.sources.unpacked import unpacked
 
-from .drafted_times import times_of
-from .roles import clash_in, doubtful_in, gaps_in, is_missing, roles_of
-from .sheet import NUMBER, sheet_of
+from .drafted_times import Times, times_of
+from .roles import Roles, clash_in, doubtful_in, gaps_in, is_missing, roles_of
+from .sheet import NUMBER, Sheet, sheet_of
 from .units import SYMBOLS
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from .drafted_times import Times
-    from .roles import Roles
-    from .sheet import Sheet
 
 _IN_NAME: Final = re.compile(
     r"^(.*?)[\s,_]*[(\[]\s*([^()\[\]]+?)\s*[)\]]\s*$|^(.*?)\s*[,;]\s*([^\s,;]+)(?:\s*\(.*\))?$"

@@ -27,13 +27,15 @@ import re
 from dataclasses import replace
 from decimal import Decimal
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 from triplewire.broker.wire.marked_text import toml_of
 from triplewire.clients.historic.errors import MappingError, Problems
 from triplewire.clients.historic.lexical import IRI, LANGUAGE_TAG, RDF, XSD
 from triplewire.clients.historic.plan import (
     Constant,
+    Expression,
     Mapping,
     Number,
     Reference,
@@ -49,11 +51,6 @@ from triplewire.clients.historic.sources.csv_layout import WHITESPACE
 from .names import GEO, NOTHING, PREFIXES, RDFS, Names
 from .observations import read_observations
 from .table import Table
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from triplewire.clients.historic.plan import Expression
 
 _PREFIX = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
 FORMATS = ("csv", "json", "jsonl", "parquet", "orc", "items", "journal")

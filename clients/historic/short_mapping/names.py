@@ -13,9 +13,10 @@ Each has a key, which stands for it in the IRIs of observations: the end of a co
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 from urllib.parse import quote
 
 from triplewire.clients.historic.errors import Problem, near
@@ -25,20 +26,15 @@ from triplewire.clients.historic.plan import (
     Expression,
     Lookup,
     Reference,
+    Source,
     Template,
     TermMap,
     TermType,
 )
 from triplewire.clients.historic.references import json_path, template
 
+from .table import Table
 from .units import UNIT
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from triplewire.clients.historic.plan import Source
-
-    from .table import Table
 
 QUDT = "http://qudt.org/schema/qudt/"
 RDFS = "http://www.w3.org/2000/01/rdf-schema#"

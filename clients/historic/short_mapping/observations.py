@@ -5,9 +5,10 @@ from __future__ import annotations
 import math
 import re
 import zoneinfo
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote
 
 from triplewire.clients.historic.errors import Problem
@@ -28,14 +29,9 @@ from triplewire.clients.historic.plan import (
 from triplewire.clients.historic.references import template
 from triplewire.clients.historic.sources.missing import NO_NUMBERS
 
-from .names import NOTHING, QUDT, TIME, Name
+from .names import NOTHING, QUDT, TIME, Key, Name, Names
+from .table import Table
 from .units import SYMBOLS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from .names import Key, Names
-    from .table import Table
 
 _GAPS = ("skip", "reject")
 DATATYPES = ("double", "decimal", "integer", "boolean", "string")

@@ -6,18 +6,16 @@ import csv
 import gzip
 import re
 from collections import Counter
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import islice, pairwise
-from typing import TYPE_CHECKING, Final
+from pathlib import Path
+from typing import Final
 
 from triplewire.broker.wire.marked_text import encoding_of
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.csv_layout import DELIMITERS, WHITESPACE, names_of, reader_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from pathlib import Path
 
 NUMBER: Final = re.compile(
     r"(?![+-][0-9]{4},[0-9]$)[+-]?(?:[0-9]+(?:[.,][0-9]*)?|[.,][0-9]+)(?:[eE][+-]?[0-9]+)?"

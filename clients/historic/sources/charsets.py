@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import codecs
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from pyspark.errors import IllegalArgumentException
+from pyspark.sql import SparkSession
 
 from triplewire.clients.historic.errors import SourceError
-
-if TYPE_CHECKING:
-    from pyspark.sql import SparkSession
-
-    from triplewire.clients.historic.plan import Source
+from triplewire.clients.historic.plan import Source
 
 UTF_8: Final = "UTF-8"
 LOST: Final = "\ufffd"

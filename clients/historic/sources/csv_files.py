@@ -10,27 +10,22 @@ from __future__ import annotations
 import codecs
 import re
 from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import reduce
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.broker.wire.marked_text import encoding_of
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import Reason
+from triplewire.clients.historic.plan import Reason, Source
 
 from .charsets import LOST, UTF_8, charset_of
 from .csv_layout import WHITESPACE, Layout, Wanted, layout_of
 from .files import files_at, paths_of, sampled_lines, shown, size_of, start_of, text_lines
 from .table import BLOCK, FAULT, FILE, HEIGHT, PLACE, RAW, ROW, Table
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
-
-    from pyspark.sql import Column, DataFrame, SparkSession
-
-    from triplewire.clients.historic.plan import Source
 
 # No header can have it: a control that no file of text has.
 _BAD: Final = "bad\u0001"

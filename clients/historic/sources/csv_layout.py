@@ -9,17 +9,25 @@ from __future__ import annotations
 import csv
 import re
 from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
-from triplewire.clients.historic.plan import Expression, Moment, Reference, TermMap, references_in
+from triplewire.clients.historic.plan import (
+    Expression,
+    Mapping,
+    Moment,
+    Reading,
+    Reference,
+    Source,
+    TermMap,
+    references_in,
+)
 
 if TYPE_CHECKING:
     from _csv import Reader
-    from collections.abc import Collection, Iterable, Iterator, Sequence
 
-    from triplewire.clients.historic.plan import Mapping, Reading, Source
 
 DELIMITERS: Final = (",", ";", "\t", "|")
 WHITESPACE: Final = "whitespace"

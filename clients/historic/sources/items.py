@@ -8,26 +8,20 @@ A file is read by one Python process, a piece at a time.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterator
+from typing import Any, Final
 
 import pyarrow as pa
+from pyspark.sql import SparkSession
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import ItemError
-from triplewire.clients.historic.plan import Reason
+from triplewire.broker.wire.items import Item, ItemError
+from triplewire.clients.historic.plan import Reason, Source
 from triplewire.clients.historic.spark.session import in_arrow
 
 from .files import files_at, paths_of, size_of
 from .table import BLOCK, FAULT, FILE, PLACE, RAW, ROW, Table, unwrapped, wrapped
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from pyspark.sql import SparkSession
-
-    from triplewire.broker.wire.items import Item
-    from triplewire.clients.historic.plan import Source
 
 COLUMNS: Final = (
     "event_id",

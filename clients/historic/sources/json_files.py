@@ -7,12 +7,13 @@ is read whole by one task; only what is at the iterator must fit into Spark's li
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 from pyspark.sql import types as T  # noqa: N812 - likewise
 
-from triplewire.clients.historic.plan import Reason
+from triplewire.clients.historic.plan import Reason, Source
 from triplewire.clients.historic.references import json_path
 
 from .charsets import UTF_8, charset_of
@@ -33,12 +34,6 @@ from .table import (
     unwrapped,
     wrapped,
 )
-
-if TYPE_CHECKING:
-    from pyspark.sql import Column, DataFrame, SparkSession
-
-    from triplewire.clients.historic.plan import Source
-
 
 _BOM: Final = "\ufeff"
 _ALL: Final = 2**31 - 1

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable
+from typing import Final
 
 from py4j.protocol import Py4JJavaError
 from pyspark.errors import PySparkException
+from pyspark.sql import SparkSession
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.journal.source import JOURNAL, register
+from triplewire.clients.historic.plan import Source
 
 from .csv_files import csv_table
 from .csv_layout import Wanted
@@ -17,13 +20,6 @@ from .files import size_of
 from .items import items_table
 from .json_files import json_lines_table, json_table
 from .table import BLOCK, FAULT, FILE, PLACE, RAW, ROW, Table
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from pyspark.sql import SparkSession
-
-    from triplewire.clients.historic.plan import Source
 
 
 def columnar_table(spark: SparkSession, source: Source) -> Table:

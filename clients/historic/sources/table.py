@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 from pyspark.sql import types as T  # noqa: N812 - likewise
 
 from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.plan import Reference, Source
 
 from .missing import number_of, pattern_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from pyspark.sql import Column, DataFrame
-
-    from triplewire.clients.historic.plan import Reference, Source
 
 ROW: Final = "row"
 FILE: Final = "file"

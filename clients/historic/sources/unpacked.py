@@ -10,21 +10,18 @@ import gzip
 import re
 import shutil
 import tempfile
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Final
+from typing import IO, Final
 from xml.etree.ElementTree import Element, ParseError, iterparse
 from zipfile import BadZipFile, ZipFile
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.part_files import is_local, local_path
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from triplewire.clients.historic.plan import Mapping, Source
+from triplewire.clients.historic.plan import Mapping, Source
 
 _PACKED: Final = (".zip", ".xlsx", ".xlsm", ".gz")
 _BOOK: Final = "xl/workbook.xml"

@@ -6,13 +6,11 @@ import os
 import re
 import shutil
 import subprocess
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from triplewire.clients.historic.errors import NoJava
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 OLDEST: Final = 17  # Spark 4 runs on 17 and newer
 _VERSION: Final = re.compile(r'version "(\d+)')

@@ -17,14 +17,13 @@ from __future__ import annotations
 from collections import OrderedDict
 from dataclasses import dataclass
 from itertools import pairwise
+from random import Random
 from typing import TYPE_CHECKING, Final
 
 from .counts import NodeCounts
 from .gaps import Chain, Delivery, Gap, GapMarker, Piece, Schedule, Want
 
 if TYPE_CHECKING:
-    from random import Random
-
     from triplewire.gates.relay.protocol.parcels import Parcel
 
 __all__ = ["Delivery", "GapMarker", "Piece", "Sequencer", "SequencerLimits", "Want"]

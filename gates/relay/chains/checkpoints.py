@@ -16,18 +16,16 @@ import logging
 import struct
 import time
 import zlib
+from collections.abc import Callable, Container, Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from random import shuffle
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from triplewire.broker.errors import StoreError
 from triplewire.gates.relay.protocol.parcels import CHAIN_BYTES
 
 from .gaps import GapMarker
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Container, Iterator
-    from pathlib import Path
 
 _log = logging.getLogger("triplewire.gates.relay")
 

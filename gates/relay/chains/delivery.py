@@ -10,21 +10,16 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Iterable
+from typing import Final
 
 from triplewire.broker.errors import BrokerError, ProtocolError
 from triplewire.broker.wire.gap_items import ANY_CHAIN
 from triplewire.gates.relay.protocol.parcels import unpack
+from triplewire.gates.relay.replication import Sink
 
-from .gaps import GapMarker, Piece
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from triplewire.gates.relay.replication import Sink
-
-    from .counts import NodeCounts
-    from .gaps import Delivery
+from .counts import NodeCounts
+from .gaps import Delivery, GapMarker, Piece
 
 log = logging.getLogger("triplewire.gates.relay")
 

@@ -15,16 +15,20 @@ import asyncio
 import logging
 import random
 import time
+from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import ProtocolError
-from triplewire.gates.relay.protocol.messages import MOST_NEEDED, Head, Heads, Wanted, encode
-from triplewire.gates.relay.protocol.parcels import verify
-from triplewire.gates.relay.protocol.tickets import LEEWAY_S
+from triplewire.gates.relay.protocol.messages import MOST_NEEDED, Absent, Head, Heads, Wanted, encode
+from triplewire.gates.relay.protocol.parcels import Parcel, verify
+from triplewire.gates.relay.protocol.tickets import LEEWAY_S, Certificate
+from triplewire.gates.relay.replication import Sink
 
 from .chains import Sequencer, SequencerLimits
-from .checkpoints import Returning
+from .checkpoints import Checkpoints, Returning
+from .counts import NodeCounts
 from .delivery import DeliveryQueue
 from .duplicates import Duplicates
 from .gaps import Want
@@ -32,17 +36,8 @@ from .kept import Kept, Unreplicated
 from .neighbours import Announcements, Answers, CertifiedChain
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Container, Iterable, Mapping
-
-    from triplewire.broker.config.overlay import RelayConfig
     from triplewire.gates.relay.node.link import Link
-    from triplewire.gates.relay.protocol.messages import Absent
-    from triplewire.gates.relay.protocol.parcels import Parcel
-    from triplewire.gates.relay.protocol.tickets import Certificate
-    from triplewire.gates.relay.replication import Sink
 
-    from .checkpoints import Checkpoints
-    from .counts import NodeCounts
 
 log = logging.getLogger("triplewire.gates.relay")
 

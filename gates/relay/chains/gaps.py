@@ -10,12 +10,12 @@ from bisect import bisect_left, insort
 from dataclasses import dataclass, field, replace
 from itertools import count
 from operator import attrgetter
+from random import Random
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-if TYPE_CHECKING:
-    from random import Random
+from triplewire.broker.wire.items import Item
 
-    from triplewire.broker.wire.items import Item
+if TYPE_CHECKING:
     from triplewire.gates.relay.protocol.parcels import Parcel
 
 _first = attrgetter("first")

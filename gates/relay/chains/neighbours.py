@@ -4,24 +4,29 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from triplewire.gates.relay.protocol.messages import Absent, Certified, Heads, Resent, encode, heads_of
+from triplewire.broker.config.overlay import RelayConfig
+from triplewire.gates.relay.protocol.messages import (
+    Absent,
+    Certified,
+    Heads,
+    Resent,
+    Wanted,
+    encode,
+    heads_of,
+)
 
-from .chains import SEQUENCER_LIMITS
+from .chains import SEQUENCER_LIMITS, Sequencer
+from .counts import NodeCounts
+from .kept import Kept
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Iterator, Mapping
-
-    from triplewire.broker.config.overlay import RelayConfig
     from triplewire.gates.relay.node.link import Link
-    from triplewire.gates.relay.protocol.messages import Wanted
     from triplewire.gates.relay.protocol.tickets import Certificate
 
-    from .chains import Sequencer
-    from .counts import NodeCounts
-    from .kept import Kept
 
 _QUIET_S: Final = 0.5
 _NODES: Final = 1_000  # of which Allowances knows how much they were given

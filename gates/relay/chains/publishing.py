@@ -8,23 +8,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import EngineError
-from triplewire.broker.wire.items import encode_item
-from triplewire.gates.relay.protocol.parcels import LIMITS, chain_name, prove, seal
+from triplewire.broker.wire.items import Item, encode_item
+from triplewire.gates.relay.protocol.parcels import LIMITS, Parcel, chain_name, prove, seal
 from triplewire.gates.relay.protocol.tickets import encoded
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from triplewire.broker.config.overlay import RelayConfig
-    from triplewire.broker.wire.items import Item
-    from triplewire.gates.relay.protocol.parcels import Parcel
-
-    from .counts import NodeCounts
+from .counts import NodeCounts
 
 log = logging.getLogger("triplewire.gates.relay")
 

@@ -7,22 +7,30 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Mapping, MutableMapping
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from triplewire.broker.errors import Unauthorized
-from triplewire.gates.relay.protocol.messages import MOST_NEEDED, Head, Heads, Need, Wanted, encode
+from triplewire.gates.relay.chains.counts import NodeCounts
+from triplewire.gates.relay.protocol.messages import (
+    MOST_NEEDED,
+    Absent,
+    Certified,
+    Head,
+    Heads,
+    Need,
+    Wanted,
+    encode,
+)
+
+from .membership import Membership
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, MutableMapping
-
-    from triplewire.gates.relay.chains.counts import NodeCounts
-    from triplewire.gates.relay.protocol.messages import Absent, Certified
     from triplewire.gates.relay.protocol.tickets import TrackerKeys
 
     from .link import Link
-    from .membership import Membership
 
 
 _ANSWER_S: Final = 1.0

@@ -13,8 +13,9 @@ import asyncio
 import logging
 import time
 from collections import deque
+from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import Any, Final, Protocol
 
 from websockets.asyncio.client import ClientConnection
 from websockets.asyncio.connection import Connection
@@ -23,15 +24,10 @@ from websockets.exceptions import ConnectionClosed
 from websockets.frames import DATA_OPCODES, Frame, Opcode
 from websockets.protocol import State
 
+from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import ProtocolError
+from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.protocol.messages import LINK_LIMITS, frames
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from triplewire.broker.config.overlay import RelayConfig
-    from triplewire.gates.relay.chains.counts import NodeCounts
-
 
 log = logging.getLogger("triplewire.gates.relay")
 

@@ -9,6 +9,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
+import ssl
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
@@ -16,26 +18,20 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from websockets.asyncio.client import connect
 from websockets.asyncio.server import Server, ServerConnection, serve
 from websockets.exceptions import InvalidHandshake, InvalidURI
+from websockets.http11 import Request, Response
 from websockets.typing import Subprotocol
 
+from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import BrokerError, NotFound, Overloaded, TooManyRequests, Unauthorized
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure
+from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.protocol.messages import LINK_LIMITS
+from triplewire.gates.relay.protocol.statuses import Neighbour
 
-from .link import GOODBYE_S, Dialled, LetIn, Link
+from .link import GOODBYE_S, Dialled, FaultInjection, LetIn, Link
 
 if TYPE_CHECKING:
-    import ssl
-    from collections.abc import Awaitable, Callable, Iterator, Mapping
-
-    from websockets.http11 import Request, Response
-
-    from triplewire.broker.config.overlay import RelayConfig
-    from triplewire.gates.relay.chains.counts import NodeCounts
-    from triplewire.gates.relay.protocol.statuses import Neighbour
-
-    from .link import FaultInjection
     from .node import Node
 
 log = logging.getLogger("triplewire.gates.relay")

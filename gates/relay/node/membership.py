@@ -8,18 +8,16 @@ the others are there, or have not come for a moment, so that the stream does not
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from triplewire.gates.relay.protocol.messages import Join, Leave, encode
-from triplewire.gates.relay.protocol.statuses import StreamStatus
+from triplewire.gates.relay.protocol.statuses import Neighbour, StreamInstructions, StreamStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from triplewire.gates.relay.chains.forwarding import Forwarding
     from triplewire.gates.relay.chains.publishing import PublishingChain
-    from triplewire.gates.relay.protocol.statuses import Neighbour, StreamInstructions
 
     from .link import Link
 

@@ -9,11 +9,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import secrets
+import ssl
 import time
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import (
     Forbidden,
     NotFound,
@@ -22,6 +25,9 @@ from triplewire.broker.errors import (
     ShuttingDown,
     Unauthorized,
 )
+from triplewire.broker.wire.items import Item
+from triplewire.clients.protocol.authorization import TokenSource
+from triplewire.gates.relay.chains.checkpoints import Checkpoints
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.chains.forwarding import Forwarding
 from triplewire.gates.relay.chains.publishing import PublishingChain, all_left
@@ -31,6 +37,7 @@ from triplewire.gates.relay.protocol.messages import (
     Heads,
     Join,
     Leave,
+    Message,
     Need,
     Resent,
     Wanted,
@@ -38,30 +45,17 @@ from triplewire.gates.relay.protocol.messages import (
     encode,
 )
 from triplewire.gates.relay.protocol.parcels import Parcel
-from triplewire.gates.relay.protocol.statuses import Status
+from triplewire.gates.relay.protocol.statuses import Neighbour, Status, StreamInstructions, StreamStatus
 from triplewire.gates.relay.protocol.tickets import Forged
+from triplewire.gates.relay.replication import Sink
 
 from .announced_chains import AnnouncedChains
-from .links import Links
+from .link import FaultInjection, Link
+from .links import Links, Pages
 from .membership import Membership
 from .origins import Origins
 from .trackers import Trackers
 from .unverified import Unverified
-
-if TYPE_CHECKING:
-    import ssl
-    from collections.abc import Iterable, Sequence
-
-    from triplewire.broker.config.overlay import RelayConfig
-    from triplewire.broker.wire.items import Item
-    from triplewire.clients.protocol.authorization import TokenSource
-    from triplewire.gates.relay.chains.checkpoints import Checkpoints
-    from triplewire.gates.relay.protocol.messages import Message
-    from triplewire.gates.relay.protocol.statuses import Neighbour, StreamInstructions, StreamStatus
-    from triplewire.gates.relay.replication import Sink
-
-    from .link import FaultInjection, Link
-    from .links import Pages
 
 log = logging.getLogger("triplewire.gates.relay")
 

@@ -9,12 +9,12 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, Final
 
+from triplewire.gates.relay.chains.counts import NodeCounts
+from triplewire.gates.relay.chains.gaps import Want
 from triplewire.gates.relay.protocol.messages import Join, Wanted, encode
+from triplewire.gates.relay.protocol.statuses import Neighbour
 
 if TYPE_CHECKING:
-    from triplewire.gates.relay.chains.counts import NodeCounts
-    from triplewire.gates.relay.chains.gaps import Want
-    from triplewire.gates.relay.protocol.statuses import Neighbour
     from triplewire.gates.relay.protocol.tickets import Certificate
 
     from .links import Links

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
@@ -11,13 +12,15 @@ import httpx
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ProtocolError
 from triplewire.gates.relay.protocol.members import Members
-from triplewire.gates.relay.protocol.statuses import STREAM_SCHEMES, Instructions, Neighbour, StatusLimits
+from triplewire.gates.relay.protocol.statuses import (
+    STREAM_SCHEMES,
+    Instructions,
+    Neighbour,
+    Status,
+    StatusLimits,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Mapping
-
-    from triplewire.gates.relay.protocol.statuses import Status
-
     from .trackers import Trackers
 
 log = logging.getLogger("triplewire.gates.relay")

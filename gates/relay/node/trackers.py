@@ -12,34 +12,25 @@ from __future__ import annotations
 import asyncio
 import functools
 import logging
+import ssl
 import time
+from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
 import httpx
 
+from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import BrokerError, ClientError, ProtocolError
-from triplewire.clients.protocol.trust import tls_context
-from triplewire.clients.settings import ClientSettings
-from triplewire.gates.journal.leader import LeaderAuth
-from triplewire.gates.relay.protocol.statuses import StatusLimits
-from triplewire.gates.relay.protocol.tickets import TrackerKeys
+from triplewire.broker.runtime.tls import client_context
+from triplewire.clients.protocol.authorization import TokenSource
+from triplewire.gates.bearer_auth import BearerAuth
+from triplewire.gates.relay.chains.counts import NodeCounts
+from triplewire.gates.relay.protocol.statuses import Instructions, Neighbour, Status, StatusLimits
+from triplewire.gates.relay.protocol.tickets import Ticket, TrackerKeys
 
 from .tracker_client import TrackerClient
 
 if TYPE_CHECKING:
-    import ssl
-    from collections.abc import Coroutine
-
-    from triplewire.broker.config.overlay import RelayConfig
-    from triplewire.clients.protocol.authorization import TokenSource
-    from triplewire.gates.relay.chains.counts import NodeCounts
-    from triplewire.gates.relay.protocol.statuses import (
-        Instructions,
-        Neighbour,
-        Status,
-    )
-    from triplewire.gates.relay.protocol.tickets import Ticket
-
     from .node import Node
 
 log = logging.getLogger("triplewire.gates.relay")
@@ -57,7 +48,7 @@ _EPOCHS: Final = 8  # of one tracker, that are over
 @functools.lru_cache(8)
 def _trust(ca: str) -> ssl.SSLContext:
     """Which certificates are believed; to read the system's takes a tenth of a second, and one will do for all nodes."""
-    return tls_context(ClientSettings(ca_file=ca or None))
+    return client_context(ca)
 
 
 class _Epochs:
@@ -92,7 +83,7 @@ class Trackers:
         self._node = node
         self._user = user
         self._counted = counted
-        auth = LeaderAuth(tokens) if tokens is not None else None
+        auth = BearerAuth(tokens) if tokens is not None else None
         self._http = httpx.AsyncClient(verify=self.trust, auth=auth)
         self._order = [url.rstrip("/") for url in config.trackers]
         self._talks: dict[str, TrackerClient] = {}

@@ -12,16 +12,16 @@ or what helps the others alone would never be found.
 from __future__ import annotations
 
 import math
+from collections.abc import Callable, Mapping, Sequence
 from heapq import heappop, heappush
+from random import Random
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from triplewire.broker.config.overlay import TrackerConfig
+
+from .graph import Graph
+
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-    from random import Random
-
-    from triplewire.broker.config.overlay import TrackerConfig
-
-    from .graph import Graph
     from .overlay import Overlay
     from .paths import Weight
 

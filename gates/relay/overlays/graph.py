@@ -5,10 +5,7 @@ Everything is kept in the order in which it came, so that the same calls give th
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+from collections.abc import Sequence
 
 
 class Graph:

@@ -6,15 +6,13 @@ A chain is named by its stream, its node and its key (`chain_name`): there are n
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
 from triplewire.gates.relay.protocol.parcels import chain_name, is_proven
-from triplewire.gates.relay.protocol.tickets import LEEWAY_S, decoded
+from triplewire.gates.relay.protocol.tickets import LEEWAY_S, TrackerKey, decoded
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.gates.relay.protocol.tickets import TrackerKey
     from triplewire.gates.relay.tracker.metrics import Counts
 
 _MOST_CHAINS = 64  # of one node, whose certificates have not expired: one that restarts all the time has many

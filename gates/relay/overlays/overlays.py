@@ -6,9 +6,14 @@ Methods return the nodes that have to be told something; one may be named more t
 from __future__ import annotations
 
 import itertools
+import random
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Any
 
+from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import NotFound
+from triplewire.gates.relay.protocol.statuses import StreamStatus
+from triplewire.gates.relay.protocol.tickets import TrackerKey
 
 from .delays import Delays
 from .exchanges import Improving
@@ -16,12 +21,6 @@ from .issuing import Issuing
 from .overlay import GracePeriod, Overlay, Pairs, comes_over
 
 if TYPE_CHECKING:
-    import random
-    from collections.abc import Callable, Collection
-
-    from triplewire.broker.config.overlay import TrackerConfig
-    from triplewire.gates.relay.protocol.statuses import StreamStatus
-    from triplewire.gates.relay.protocol.tickets import TrackerKey
     from triplewire.gates.relay.tracker.metrics import Counts
 
 _SEED_BITS = 64

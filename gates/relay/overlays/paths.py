@@ -8,13 +8,12 @@ times what a node needs to pass an item on.  Pure Python takes about 8 ms for a 
 from __future__ import annotations
 
 import random
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from heapq import heappop, heappush
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
     Neighbours = Callable[[str], Iterable[str]]
     Weight = Callable[[str, str], float]
 

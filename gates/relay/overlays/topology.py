@@ -26,16 +26,11 @@ No I/O and no clock.  The same seed and the same calls make the same overlay: no
 from __future__ import annotations
 
 import random
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
-from .exchanges import ONE, exchange, judges_of
+from .exchanges import ONE, Improved, Most, exchange, judges_of
 from .graph import Graph
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-
-    from .exchanges import Improved, Most
 
 CHOICES = ("detour", "uniform")
 # Added to a detour: what is shorter than this is as good.

@@ -11,13 +11,10 @@ link it counts for both, as neither is known to be at fault, and beyond that the
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from triplewire.gates.relay.protocol.rate_limits import RateLimits
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
 
 _LEAST = 2  # statuses that lack a link before it is given up
 _RENEWED_S = 30.0  # a node may have one pair more given up

@@ -7,15 +7,13 @@ from __future__ import annotations
 
 import math
 import re
-from typing import TYPE_CHECKING, Any
+from collections.abc import Collection, Iterator
+from typing import Any
 from urllib.parse import urlsplit
 
 from triplewire.broker.config.stream_checks import is_stream_name
 from triplewire.broker.errors import ProtocolError, QueryTooComplex
 from triplewire.broker.wire.depth import json_of
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
 
 MOST_URL_CHARS = 300
 _MOST_SHOWN = 60

@@ -22,18 +22,16 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from triplewire.broker.config.stream_checks import is_stream_name
 from triplewire.broker.errors import ProtocolError
 
 from .members import Members
 from .parcels import CHAIN_BYTES, LIMITS, MARK, MOST, Parcel, ParcelLimits, read_at, read_varint, varint
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping
 
 _PARCEL: Final = MARK[0]
 _CERTIFICATE: Final = 2

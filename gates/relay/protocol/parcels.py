@@ -22,22 +22,16 @@ somebody unpacks them.
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
 from triplewire.broker.errors import ProtocolError
 from triplewire.broker.wire.item_reader import ItemReader
-from triplewire.broker.wire.items import FOLLOWED, PUBLISHED, encode_item
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-
-    from triplewire.broker.wire.items import Item
+from triplewire.broker.wire.items import FOLLOWED, PUBLISHED, Item, encode_item
 
 CHAIN_BYTES: Final = 8
 SIGNATURE_BYTES: Final = 64

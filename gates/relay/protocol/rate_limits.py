@@ -7,10 +7,7 @@ A.1).  Of who has used up nothing nothing is kept.
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable
+from collections.abc import Hashable
 
 
 class RateLimits:

@@ -18,16 +18,14 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from triplewire.broker.config.stream_checks import is_stream_name
 from triplewire.broker.errors import MalformedRequest, ProtocolError
 
 from .members import Members, is_node, is_number
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 LINK_SCHEMES = ("ws", "wss")
 STREAM_SCHEMES = ("http", "https")

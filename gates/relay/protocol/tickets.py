@@ -22,8 +22,10 @@ import logging
 import os
 import time
 from collections import OrderedDict
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from pathlib import Path
+from typing import Any, Generic, TypeVar
 
 import jwt
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
@@ -36,16 +38,12 @@ from cryptography.hazmat.primitives.serialization import (
 
 from triplewire.broker.config.stream_checks import is_stream_name
 from triplewire.broker.errors import ConfigError, ProtocolError, Unauthorized
+from triplewire.broker.runtime.files import write_atomically
 from triplewire.broker.security.claims import check_times, text
 from triplewire.broker.security.jws import Jws, refused
-from triplewire.clients.auth.private_file import replace_file
 
 from .members import Members, is_node
 from .parcels import chain_name
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from pathlib import Path
 
 log = logging.getLogger("triplewire.gates.relay")
 
@@ -87,7 +85,7 @@ class TrackerKey:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             private = Ed25519PrivateKey.generate()
             pem = private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-            replace_file(path, pem.decode("ascii"), synced=True)
+            write_atomically(path, pem, private=True)
             folder = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
             try:
                 os.fsync(folder)

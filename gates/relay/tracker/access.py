@@ -15,24 +15,21 @@ permissions and registry say holds at once.  A node's id is its client's while t
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
+from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, Forbidden
 from triplewire.broker.rights import Access, Scope
-from triplewire.broker.security.authority import OpenAuthority, access_of
+from triplewire.broker.security.authority import Authority, OpenAuthority, access_of
 from triplewire.broker.security.guarded import Guarded
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.provider import Provider
 from triplewire.gates.bearer import bearer_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from triplewire.broker.config import SecurityConfig
-    from triplewire.broker.security.authority import Authority
-
     from .registry import Registry
 
 

@@ -21,16 +21,19 @@ import contextlib
 import logging
 import time
 from collections import Counter
+from collections.abc import AsyncIterator, Callable, Iterable
 from importlib.metadata import version
 from typing import TYPE_CHECKING, Any, Final
 
-from fastapi import FastAPI, Request, Response
+from fastapi import APIRouter, FastAPI, Request, Response
 from starlette.exceptions import HTTPException
 from starlette.middleware.cors import CORSMiddleware
 from starlette.requests import ClientDisconnect
 
+from triplewire.broker.config import Config
 from triplewire.broker.errors import BrokerError, EngineError, Unauthorized
 from triplewire.gates.oauth.answers import refusal, refused
+from triplewire.gates.quotas import Quotas
 
 from .callers import Callers, answer
 from .estimates import Estimates
@@ -39,12 +42,6 @@ from .metrics import TrackerMetrics
 from .routes import NODE, OverlayRoutes, node_routes
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterable
-
-    from fastapi import APIRouter
-
-    from triplewire.broker.config import Config
-    from triplewire.gates.quotas import Quotas
     from triplewire.gates.relay.protocol.tickets import TrackerKey
 
     from .access import TrackerAccess

@@ -3,27 +3,24 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from fastapi import Request
 from fastapi.responses import Response
 
+from triplewire.broker.config import Config
 from triplewire.broker.config.stream_checks import is_stream_name
 from triplewire.broker.errors import MalformedRequest
+from triplewire.broker.rights import Access
 from triplewire.broker.security.sites import site_of
 from triplewire.gates.http.bodies import whole_body
 from triplewire.gates.http.response import JSON_TYPE, NO_SNIFFING
+from triplewire.gates.quotas import Quotas
 from triplewire.gates.relay.protocol.members import is_node
 from triplewire.gates.relay.protocol.statuses import Status, StatusLimits
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from fastapi import Request
-
-    from triplewire.broker.config import Config
-    from triplewire.broker.rights import Access
-    from triplewire.gates.quotas import Quotas
-
     from .access import TrackerAccess
     from .tracking import Tracking
 

@@ -9,18 +9,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import OrderedDict
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import NotFound, Overloaded
-from triplewire.gates.relay.overlays.paths import Figures, fastest, figures
+from triplewire.gates.relay.overlays.paths import Figures, Route, fastest, figures
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-
-    from triplewire.broker.config.overlay import TrackerConfig
     from triplewire.gates.relay.overlays.overlays import Overlays
-    from triplewire.gates.relay.overlays.paths import Route
 
 _MOST_ROUTES: Final = 16  # sources whose ways are kept, of all streams
 _MOST_COPIES: Final = 4  # streams whose links are kept for the next source

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily
 
 from triplewire.gates.web.exposition import Exposition, build_info, figure
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from prometheus_client import Metric
-
 
 # Where it is in the state, its name, and what it is.
 _FIGURES = (

@@ -6,24 +6,20 @@ Moments are in seconds of one clock that never goes back.
 from __future__ import annotations
 
 from collections import Counter, OrderedDict
+from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import Conflict, NotFound, TooManyRequests
+from triplewire.broker.rights import Access
+from triplewire.gates.relay.overlays.delays import Delays
 from triplewire.gates.relay.protocol.rate_limits import RateLimits
+from triplewire.gates.relay.protocol.statuses import Status
 
-from .access import Everybody
+from .access import Everybody, Judge
 
 if TYPE_CHECKING:
-    from collections.abc import Hashable, Iterable, Iterator
-
-    from triplewire.broker.config.overlay import TrackerConfig
-    from triplewire.broker.rights import Access
-    from triplewire.gates.relay.overlays.delays import Delays
-    from triplewire.gates.relay.protocol.statuses import Status
-
-    from .access import Judge
-
     Owner = tuple[str, str]
 
 _BURST_S = 1.0  # what may come in so much time may come at once

@@ -10,12 +10,11 @@ A node that no other has a link with has nothing to give, and so has room: where
 
 from __future__ import annotations
 
+import random
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    import random
-    from collections.abc import Callable, Iterable, Sequence
-
     from triplewire.gates.relay.overlays.overlays import Overlays
 
     from .access import Judge

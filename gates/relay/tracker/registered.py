@@ -19,17 +19,16 @@ read counts for as little as it can: it is told as a problem, and the rest of th
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeAlias
 from urllib.parse import urlsplit
 
 from pyoxigraph import BlankNode, Literal, NamedNode
 
+from triplewire.broker.model import Term
+
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from triplewire.broker.model import Term
-
     Triples: TypeAlias = list[tuple[NamedNode | BlankNode, NamedNode, Term]]
 
 TW = "urn:triplewire:"

@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
@@ -22,11 +23,13 @@ from typing import TYPE_CHECKING, Any
 import pyoxigraph
 from pyoxigraph import NamedNode, RdfFormat, Triple
 
+from triplewire.broker.config import PathsConfig
+from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import ClientError, ConfigError
 from triplewire.broker.model import Query
+from triplewire.broker.runtime.files import write_atomically
 from triplewire.broker.security.audience import Audience
 from triplewire.clients.async_subscriber import AsyncSubscriber
-from triplewire.clients.auth.private_file import replace_file
 from triplewire.clients.protocol.addresses import Addresses
 from triplewire.clients.settings import ClientSettings
 from triplewire.gates.identity import tokens_at
@@ -34,11 +37,6 @@ from triplewire.gates.identity import tokens_at
 from .registered import PREDICATES, read, triples_of
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Mapping
-
-    from triplewire.broker.config import PathsConfig
-    from triplewire.broker.config.overlay import TrackerConfig
-
     from .registered import Registered, Triples
 
 log = logging.getLogger("triplewire.gates.relay")
@@ -77,7 +75,7 @@ class RegistryFile:
         lines = pyoxigraph.serialize((Triple(*one) for one in triples), format=RdfFormat.N_TRIPLES) or b""
         try:
             self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            replace_file(self._path, lines.decode("utf-8"), synced=True)
+            write_atomically(self._path, lines, private=True)
         except OSError as error:
             log.warning("! the registry can't be kept in %s: %s", self._path, error)
 

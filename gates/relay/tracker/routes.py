@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import json
 from collections import OrderedDict
+from collections.abc import Callable
 from dataclasses import asdict
 from functools import cache
 from importlib.resources import files
@@ -17,24 +18,19 @@ from urllib.parse import quote, urlencode
 
 from fastapi import APIRouter, Request, Response
 
+from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import MalformedRequest, NotFound, Overloaded, RequestTooLarge, TooManyRequests
 from triplewire.gates.relay.overlays.paths import way
 from triplewire.gates.relay.protocol.rate_limits import RateLimits
-from triplewire.gates.web.assets import borrowed
+from triplewire.gates.web.assets import Assets, borrowed
 from triplewire.gates.web.frame import policy_of, serve_page
 
-from .callers import answer, parameter, site
+from .callers import Callers, answer, parameter, site
+from .estimates import Estimates
+from .listeners import Listeners
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.broker.config.overlay import TrackerConfig
-    from triplewire.gates.web.assets import Assets
-
     from .access import TrackerAccess
-    from .callers import Callers
-    from .estimates import Estimates
-    from .listeners import Listeners
     from .registry import Registry
     from .tracking import Tracking
 

@@ -12,30 +12,29 @@ from __future__ import annotations
 import random
 import secrets
 import time
+from collections.abc import Callable, Iterable
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import Forbidden, NotFound
+from triplewire.broker.rights import Access
+from triplewire.gates.relay.overlays.overlay import Overlay
 from triplewire.gates.relay.overlays.overlays import Overlays
 from triplewire.gates.relay.protocol.rate_limits import RateLimits
-from triplewire.gates.relay.protocol.statuses import Instructions, Neighbour, StreamInstructions
+from triplewire.gates.relay.protocol.statuses import (
+    Instructions,
+    Neighbour,
+    Status,
+    StreamInstructions,
+    StreamStatus,
+)
+from triplewire.gates.relay.protocol.tickets import TrackerKey
 
-from .access import Everybody
+from .access import Everybody, Judge
 from .metrics import Counts
-from .nodes import Holders, Nodes, owner_of
+from .nodes import Holders, Node, Nodes, owner_of
 from .redirects import Redirects
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from triplewire.broker.config.overlay import TrackerConfig
-    from triplewire.broker.rights import Access
-    from triplewire.gates.relay.overlays.overlay import Overlay
-    from triplewire.gates.relay.protocol.statuses import Status, StreamStatus
-    from triplewire.gates.relay.protocol.tickets import TrackerKey
-
-    from .access import Judge
-    from .nodes import Node
 
 _SEED_BITS = 64
 _RETURNS = 5  # into one stream, that may come at once

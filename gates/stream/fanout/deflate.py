@@ -18,10 +18,8 @@ The eldest group is the main one.  When all its members have left, the next elde
 from __future__ import annotations
 
 import zlib
-from typing import TYPE_CHECKING, Generic, Protocol, Self, TypeVar
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from collections.abc import Callable
+from typing import Generic, Protocol, Self, TypeVar
 
 # CM 8, CINFO 7: deflate with a window of 32 KiB (RFC 1950, 2.2).  The end, a checksum, never comes.
 HEADER = b"\x78\x9c"

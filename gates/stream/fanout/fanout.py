@@ -11,28 +11,23 @@ missing.
 
 from __future__ import annotations
 
+import asyncio
 import time
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Callable
+from typing import NamedTuple
 
 from websockets.frames import CloseCode
 
+from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.wire.items import encode_item
 from triplewire.gates.stream.entry import Batch
+from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.port.requests import Past
 from triplewire.gates.stream.responses import chunk, stream_head
 
 from .consumers import Audience, Consumer, SocketConsumer
 from .deflate import HEADER, Groups, alone
-
-if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Callable
-
-    from triplewire.broker.config import StreamGateConfig
-    from triplewire.gates.stream.feed import Feed
-    from triplewire.gates.stream.port.requests import Past
-
-    from .forms import Form
-
+from .forms import Form
 
 # The past is given in pieces of so much, or one item; and they end at these numbers, so that those who begin at different
 # places soon come to the same pieces.

@@ -7,21 +7,15 @@ compressor is each connection's, and would cost each what `/compressed` costs al
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from websockets.frames import Frame, Opcode
 
 from triplewire.broker.wire.item_json import encode_lines, encode_object
-from triplewire.broker.wire.items import TEST_CONNECTION, encode_item
-from triplewire.gates.stream.entry import Batch
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from triplewire.broker.wire.items import Item
-    from triplewire.gates.stream.entry import Entry
-
+from triplewire.broker.wire.items import TEST_CONNECTION, Item, encode_item
+from triplewire.gates.stream.entry import Batch, Entry
 
 # Client libraries refuse messages over 1 MiB unless they are told otherwise; an item that is larger can't be helped.
 MESSAGE_BYTES = 256 * 1024

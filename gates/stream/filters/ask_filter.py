@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from pyoxigraph import Store
 
+from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import MalformedRequest, SparqlSyntaxError
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.guard import check_query
@@ -25,8 +26,6 @@ from triplewire.broker.sparql.translation import translate_query
 from triplewire.broker.sparql.validation import check_syntax
 
 if TYPE_CHECKING:
-    from triplewire.broker.config import LimitsConfig
-
     from .filters import ParsedItem
 
 MOST_STEPS = 1_000_000

@@ -14,27 +14,22 @@ from __future__ import annotations
 
 import re
 import types
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from operator import attrgetter
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 from urllib.parse import urlencode
 
 import pyoxigraph
-from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, Store
+from pyoxigraph import BlankNode, Literal, NamedNode, Quad, RdfFormat, Store, Triple
 
+from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.wire.item_bodies import iris_of, quads_in
+from triplewire.broker.wire.items import Item
 
 from .ask_filter import ask_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
-    from pyoxigraph import BlankNode, Triple
-
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.wire.items import Item
 
 RDF_SYNTAXES: Mapping[str, RdfFormat] = types.MappingProxyType(
     {

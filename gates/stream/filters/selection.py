@@ -18,26 +18,18 @@ import logging
 import math
 import time
 from collections import deque
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Sequence
 
+from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfig
 from triplewire.broker.errors import Overloaded
 from triplewire.broker.wire.gap_items import GAP
 from triplewire.broker.wire.items import TEST_CONNECTION
-from triplewire.gates.stream.entry import Batch
-from triplewire.gates.stream.feed import FeedWrapper, Listeners
+from triplewire.gates.stream.entry import Batch, Entry
+from triplewire.gates.stream.feed import Feed, FeedWrapper, Listeners
 from triplewire.gates.stream.history.history import History
 from triplewire.gates.stream.stream import sign_of_life
 
-from .filters import ParsedItem, filter_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfig
-    from triplewire.gates.stream.entry import Entry
-    from triplewire.gates.stream.feed import Feed
-
-    from .filters import Filter
+from .filters import Filter, ParsedItem, filter_of
 
 log = logging.getLogger("triplewire.gates.stream")
 

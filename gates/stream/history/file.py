@@ -21,16 +21,14 @@ import shutil
 import struct
 import threading
 import zlib
-from typing import TYPE_CHECKING, BinaryIO, NamedTuple
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import BinaryIO, NamedTuple
 
 from triplewire.broker.errors import ProtocolError, StoreError
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import ItemLimits, encode_item
 from triplewire.gates.stream.entry import Entry
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-    from pathlib import Path
 
 _log = logging.getLogger("triplewire.gates.stream")
 

@@ -9,20 +9,15 @@ from __future__ import annotations
 import math
 import time
 from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from operator import attrgetter
-from typing import TYPE_CHECKING
 from uuid import uuid4
 
+from triplewire.broker.config import StreamConfig
 from triplewire.broker.wire.gap_items import GAP
 from triplewire.broker.wire.items import TEST_CONNECTION, encode_item
-from triplewire.gates.stream.entry import Batch
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from triplewire.broker.config import StreamConfig
-    from triplewire.gates.stream.entry import Entry
+from triplewire.gates.stream.entry import Batch, Entry
 
 _number = attrgetter("number")
 _taken_at = attrgetter("taken_at")

@@ -12,21 +12,17 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable
+from pathlib import Path
 from uuid import uuid4
 
+from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import StoreError
 from triplewire.broker.wire.items import TEST_CONNECTION
+from triplewire.gates.stream.entry import Entry
 
 from .file import HEADER_BYTES, HistoryFile, Kept
 from .history import History
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from pathlib import Path
-
-    from triplewire.broker.config import StreamConfig
-    from triplewire.gates.stream.entry import Entry
 
 _log = logging.getLogger("triplewire.gates.stream")
 

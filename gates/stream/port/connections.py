@@ -5,13 +5,11 @@ from __future__ import annotations
 import socket
 from typing import TYPE_CHECKING, Any
 
+from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import Overloaded
-from triplewire.gates.stream.accounts import Hold
+from triplewire.gates.stream.accounts import Accounts, Hold
 
 if TYPE_CHECKING:
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.gates.stream.accounts import Accounts
-
     from .protocol import Connection
 
 

@@ -3,29 +3,23 @@
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Sequence
+from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from websockets.datastructures import Headers
 from websockets.exceptions import NegotiationError
 from websockets.http11 import Request
 from websockets.server import ServerProtocol
+from websockets.typing import Subprotocol
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.gates.stream.fanout.fanout import OutputKey
-from triplewire.gates.stream.fanout.forms import BINARY, EVENTS, TEXT
+from triplewire.gates.stream.fanout.forms import BINARY, EVENTS, TEXT, Form
+from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.responses import chunk, stream_head, with_field
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from websockets.typing import Subprotocol
-
-    from triplewire.gates.stream.fanout.forms import Form
-    from triplewire.gates.stream.feed import Feed
-
-    from .requests import Past, StreamRequest
-
+from .requests import Past, StreamRequest
 
 # Names of ours, none is registered: lines of JSON as text messages, items as on the wire as binary ones.
 SUBPROTOCOLS: Final[dict[str, Form]] = {"ldjson": TEXT, "ztreamy-stream": BINARY}

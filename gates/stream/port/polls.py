@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from urllib.parse import quote
@@ -10,15 +11,12 @@ from triplewire.broker.wire.item_json import encode_array
 from triplewire.broker.wire.items import TEST_CONNECTION
 from triplewire.gates.stream.entry import Batch
 from triplewire.gates.stream.fanout.forms import ZTREAMY
+from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.responses import gzipped, whole
 
 from .delivery_mode import POSITION
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from triplewire.gates.stream.feed import Feed
-
     from .protocol import Connection
 
 _JSON = "application/json"

@@ -14,14 +14,13 @@ from typing import TYPE_CHECKING, Any, cast
 import httptools
 
 from triplewire.broker.errors import BrokerError, MalformedRequest, RequestTooLarge
+from triplewire.gates.stream.accounts import Hold
 from triplewire.gates.stream.responses import CONTINUE, failure, hang_up
 
+from .polls import Poll
 from .requests import Body, StreamRequest
 
 if TYPE_CHECKING:
-    from triplewire.gates.stream.accounts import Hold
-
-    from .polls import Poll
     from .server import StreamServer
 
 HEAD_BYTES = 64 * 1024

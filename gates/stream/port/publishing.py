@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TYPE_CHECKING, TypeAlias
 
+from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.errors import (
     MalformedRequest,
     Overloaded,
@@ -17,14 +19,10 @@ from triplewire.broker.wire.item_json import LineReader, decode_json
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import PUBLISHED, Item, ItemError, ItemLimits
 from triplewire.gates.http.inflating import Inflating
+from triplewire.gates.stream.accounts import Accounts
+from triplewire.gates.stream.feed import Feed
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
-
-    from triplewire.broker.config import StreamGateConfig
-    from triplewire.gates.stream.accounts import Accounts
-    from triplewire.gates.stream.feed import Feed
-
     from .protocol import Connection
     from .requests import Body, StreamRequest
 

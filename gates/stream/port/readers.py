@@ -4,28 +4,24 @@ from __future__ import annotations
 
 import math
 import time
+from collections.abc import Callable, ValuesView
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
+from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.errors import BrokerError, Overloaded
-from triplewire.broker.rights import OPEN, Scope
+from triplewire.broker.rights import OPEN, Access, Scope
+from triplewire.broker.security.authority import Judge
+from triplewire.gates.stream.accounts import Hold
+from triplewire.gates.stream.fanout.consumers import Consumer
 from triplewire.gates.stream.fanout.fanout import Fanout
+from triplewire.gates.stream.feed import Feed
 
+from .delivery_mode import DeliveryMode
 from .polls import Poll, Polls
+from .protocol import Connection
+from .requests import Past
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, ValuesView
-
-    from triplewire.broker.config import StreamGateConfig
-    from triplewire.broker.rights import Access
-    from triplewire.broker.security.authority import Judge
-    from triplewire.gates.stream.accounts import Hold
-    from triplewire.gates.stream.fanout.consumers import Consumer
-    from triplewire.gates.stream.feed import Feed
-
-    from .delivery_mode import DeliveryMode
-    from .protocol import Connection
-    from .requests import Past
-
     Reader: TypeAlias = Fanout | Polls
 
 

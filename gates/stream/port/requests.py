@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import re
 from collections import deque
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 from urllib.parse import parse_qsl, unquote
 
 from triplewire.broker.errors import MalformedRequest, NotFound, Unauthorized
@@ -18,9 +19,6 @@ from triplewire.broker.wire.media import essence
 from triplewire.gates.bearer import bearer_of
 from triplewire.gates.http.request import ClientGone
 from triplewire.gates.stream.fanout.forms import EVENTS, LDJSON, ZTREAMY, Form
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
 
 READ = ("GET", "HEAD", "OPTIONS")
 WRITE = ("POST", "OPTIONS")

@@ -7,8 +7,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
+import ssl
+from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, TypeAlias
 
+from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import (
     BrokerError,
     EngineError,
@@ -18,36 +22,24 @@ from triplewire.broker.errors import (
     Overloaded,
     ShuttingDown,
 )
-from triplewire.broker.rights import Scope
-from triplewire.broker.security.authority import access_of
+from triplewire.broker.rights import Access, Scope
+from triplewire.broker.security.authority import Judge, access_of
 from triplewire.broker.telemetry import metrics
 from triplewire.gates.http.request import ClientGone
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.stream.accounts import Hold, OwnAccounts
+from triplewire.gates.stream.accounts import Accounts, Hold, OwnAccounts
+from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.responses import failure, preflight, whole
 
 from .connections import Connections, listening
-from .delivery_mode import head_of, opening, way_of
+from .delivery_mode import DeliveryMode, head_of, opening, way_of
 from .polls import polled
 from .protocol import Connection
 from .publishing import ByteAccount, Publishing
 from .readers import Readers, TokenExpiry
-from .requests import ACCESSES
+from .requests import ACCESSES, Body, StreamRequest, Target
 
 if TYPE_CHECKING:
-    import socket
-    import ssl
-    from collections.abc import Awaitable, Callable, Mapping
-
-    from triplewire.broker.config import LimitsConfig, StreamGateConfig
-    from triplewire.broker.rights import Access
-    from triplewire.broker.security.authority import Judge
-    from triplewire.gates.stream.accounts import Accounts
-    from triplewire.gates.stream.feed import Feed
-
-    from .delivery_mode import DeliveryMode
-    from .requests import Body, StreamRequest, Target
-
     # Feeds by what a URL's parameters choose of them.
     Select: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Feed]
     # Returns when that can be had at once.

@@ -10,21 +10,17 @@ import asyncio
 import importlib
 import logging
 import math
-from typing import TYPE_CHECKING, cast
+from collections.abc import Callable, Sequence
+from typing import cast
 
+from triplewire.broker.config import LimitsConfig, StreamConfig
 from triplewire.broker.errors import BrokerError, ConfigError, Overloaded, StoreError
 from triplewire.broker.wire.gap_items import ANY_CHAIN, GAP, Missing, gap_item
-from triplewire.gates.stream.filters.filters import ParsedItem, filter_of
+from triplewire.broker.wire.items import Item
+from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.filters.filters import Filter, ParsedItem, filter_of
 
 from .reader import StreamReader
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from triplewire.broker.config import LimitsConfig, StreamConfig
-    from triplewire.broker.wire.items import Item
-    from triplewire.gates.stream.feed import Feed
-    from triplewire.gates.stream.filters.filters import Filter
 
 log = logging.getLogger("triplewire.gates.stream")
 

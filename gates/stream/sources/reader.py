@@ -7,13 +7,10 @@ the stream is told to hold it (`History.free_upto`).
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from collections.abc import AsyncIterator
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from triplewire.gates.stream.entry import Entry
-    from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.entry import Entry
+from triplewire.gates.stream.feed import Feed
 
 
 class StreamReader:

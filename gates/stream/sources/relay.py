@@ -11,28 +11,24 @@ from __future__ import annotations
 import asyncio
 import logging
 from itertools import islice
-from typing import TYPE_CHECKING
 
+from triplewire.broker.config import PathsConfig, StreamConfig
 from triplewire.broker.errors import ClientError, ConfigError
 from triplewire.broker.wire.gap_items import missing_of
 from triplewire.broker.wire.item_bodies import check_body
-from triplewire.broker.wire.items import ItemError
+from triplewire.broker.wire.items import Item, ItemError
 from triplewire.clients.streams.addresses import followed_url, is_at_tracker, published_url
 from triplewire.clients.streams.consumer import AsyncStreamConsumer
+from triplewire.clients.streams.following import Gap
 from triplewire.clients.streams.last_seen import LastSeen
 from triplewire.clients.streams.progress import published_at
 from triplewire.clients.streams.remembered import MARGIN_S
 from triplewire.clients.streams.settings import StreamSettings
 from triplewire.gates.identity import tokens_at
+from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.port.requests import MOST_OVERLAP_S
 
 from .joined import gap_marker, publish_with_retry
-
-if TYPE_CHECKING:
-    from triplewire.broker.config import PathsConfig, StreamConfig
-    from triplewire.broker.wire.items import Item
-    from triplewire.clients.streams.following import Gap
-    from triplewire.gates.stream.feed import Feed
 
 log = logging.getLogger("triplewire.gates.stream")
 

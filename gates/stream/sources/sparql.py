@@ -13,24 +13,20 @@ and the notification's number, with `-removed` where there are two.  A subscript
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
 
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.engine.scheduler import Scheduler
+from triplewire.broker.model import Notification, Query, Row
 from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.wire.items import Item
+from triplewire.gates.stream.feed import Feed
 from triplewire.gates.subscribers.held_query import HeldQuery
 
 from .joined import publish_with_retry
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from triplewire.broker.config import LimitsConfig
-    from triplewire.broker.engine.scheduler import Scheduler
-    from triplewire.broker.model import Notification, Query, Row
-    from triplewire.gates.stream.feed import Feed
 
 RESULTS = "application/sparql-results+json"
 _TURTLE = "text/turtle"

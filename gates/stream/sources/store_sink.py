@@ -19,28 +19,23 @@ import logging
 import os
 import struct
 import zlib
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Protocol
 from uuid import UUID, uuid5
 
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
 
 from triplewire.broker.errors import BrokerError, Overloaded, StoreError
-from triplewire.broker.model import GraphEdit, GraphWrite
+from triplewire.broker.model import GraphEdit, GraphWrite, Term, Updated
 from triplewire.broker.wire.documents import Document, to_ntriples
-from triplewire.gates.stream.feed import FeedWrapper
+from triplewire.broker.wire.items import Item
+from triplewire.gates.stream.entry import Entry
+from triplewire.gates.stream.feed import Feed, FeedWrapper, Receipt
 from triplewire.gates.stream.filters.filters import rdf_format
 
 from .reader import StreamReader
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
-
-    from triplewire.broker.model import Term, Updated
-    from triplewire.broker.wire.items import Item
-    from triplewire.gates.stream.entry import Entry
-    from triplewire.gates.stream.feed import Feed, Receipt
 
 log = logging.getLogger("triplewire.gates.stream")
 

@@ -7,9 +7,11 @@ import logging
 import socket
 import subprocess
 import sys
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.errors import BrokerError, EngineError
+from triplewire.gates.stream.accounts import Ledger
 from triplewire.gates.stream.channel import (
     Answer,
     Ask,
@@ -25,10 +27,6 @@ from triplewire.gates.stream.channel import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from triplewire.gates.stream.accounts import Ledger
-
     from .workers import Workers
 
 _log = logging.getLogger("triplewire.gates.stream.workers")

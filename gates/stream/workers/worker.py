@@ -16,13 +16,16 @@ import socket
 import sys
 import time
 from collections import OrderedDict
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Sequence
+from typing import Any
 
 import uvloop
 
+from triplewire.broker.rights import Access
 from triplewire.broker.runtime.gc import give_back
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.security.authority import Judge, OpenAuthority
 from triplewire.broker.telemetry.logs import configure
+from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.accounts import AskedAccounts
 from triplewire.gates.stream.channel import (
     Absent,
@@ -44,21 +47,12 @@ from triplewire.gates.stream.channel import (
     Took,
 )
 from triplewire.gates.stream.directory import Directory
-from triplewire.gates.stream.entry import Batch
+from triplewire.gates.stream.entry import Batch, Entry
 from triplewire.gates.stream.feed import FeedListeners, Listeners, Receipt
 from triplewire.gates.stream.filters.selection import Selections
 from triplewire.gates.stream.history.history import History
 from triplewire.gates.stream.port.connections import bound
 from triplewire.gates.stream.port.server import StreamServer
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from triplewire.broker.rights import Access
-    from triplewire.broker.security.authority import Judge
-    from triplewire.broker.wire.items import Item
-    from triplewire.gates.stream.entry import Entry
-
 
 _log = logging.getLogger("triplewire.gates.stream.worker")
 

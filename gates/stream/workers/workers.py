@@ -9,11 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import NotFound
-from triplewire.broker.security.authority import OpenAuthority
+from triplewire.broker.security.authority import Authority, OpenAuthority
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import Ledger
 from triplewire.gates.stream.channel import (
@@ -26,25 +29,19 @@ from triplewire.gates.stream.channel import (
     ItemsAdded,
     Opened,
     Publish,
+    Question,
+    Received,
     Refuse,
     Requested,
     Stop,
     Took,
     packed,
 )
+from triplewire.gates.stream.entry import Batch
+from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.port.connections import listening
 
 from .process import WorkerProcess, reap
-
-if TYPE_CHECKING:
-    import socket
-    from collections.abc import Callable, Mapping, Sequence
-
-    from triplewire.broker.config import LimitsConfig, StreamGateConfig
-    from triplewire.broker.security.authority import Authority
-    from triplewire.gates.stream.channel import Question, Received
-    from triplewire.gates.stream.entry import Batch
-    from triplewire.gates.stream.feed import Feed
 
 _log = logging.getLogger("triplewire.gates.stream.workers")
 

@@ -2,9 +2,9 @@ import pytest
 from support.running import RunningBroker
 
 from triplewire.broker.errors import BrokerRefused
+from triplewire.broker.server.commands.keys import keys
 from triplewire.clients import ClientCredentials, ClientSettings, SparqlClient
 from triplewire.clients.client_credentials import tokens_for
-from triplewire.clients.commands.keys import keys
 from triplewire.clients.notebook import Live, query
 from triplewire.clients.protocol.addresses import Addresses
 

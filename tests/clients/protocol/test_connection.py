@@ -8,10 +8,10 @@ from pyoxigraph import Literal
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.broker.model import Bindings, BindingsDelta, Failure, Notification, Query
+from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.wire.subscribe import Renewed, RenewMessage, decode_client, encode_broker
 from triplewire.clients.callbacks import Callbacks
 from triplewire.clients.protocol.authorization import RENEW, Authorize, Token
-from triplewire.clients.protocol.backoff import Backoff
 from triplewire.clients.protocol.connection import (
     Close,
     Connect,
@@ -23,7 +23,6 @@ from triplewire.clients.protocol.connection import (
     connection,
 )
 from triplewire.clients.protocol.session import Session
-from triplewire.clients.settings import ClientSettings
 
 ONE, TWO = (Literal(1),), (Literal(2),)
 LOST = ConnectionLost("gone")
@@ -39,7 +38,7 @@ class Driver:
             lambda error: self.heard.append(("disconnect", error)),
             lambda _: self.heard.append(("reconnect", None)),
         )
-        backoff = Backoff(ClientSettings(), Random(1))
+        backoff = Backoff(rng=Random(1))
         self.steps = connection(self.session, backoff, watcher, lambda: self.now)
 
     def subscribe(self, **callbacks):
@@ -158,7 +157,7 @@ def test_only_the_difference_is_called_after_it():
 
 def test_a_broker_that_is_away_at_first_is_waited_for(caplog):
     """Where the driver has made no connection yet; that is told once."""
-    steps = connection(Session(), Backoff(ClientSettings(), Random(1)), Watcher(), lambda: 0.0, is_open=False)
+    steps = connection(Session(), Backoff(rng=Random(1)), Watcher(), lambda: 0.0, is_open=False)
     assert next(steps) == Connect()
     assert isinstance(steps.throw(LOST), Pause)
     assert steps.send(None) == Connect()
@@ -269,7 +268,7 @@ def test_an_exception_in_a_watcher_goes_no_further():
     driver = Driver()
     steps = connection(
         driver.session,
-        Backoff(ClientSettings(), Random(1)),
+        Backoff(rng=Random(1)),
         Watcher(lambda _: 1 / 0, lambda _: 1 / 0),
         lambda: 0.0,
     )

@@ -13,7 +13,7 @@ import time
 from contextlib import aclosing
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pyoxigraph
 from aiokafka import AIOKafkaProducer, TopicPartition
@@ -21,17 +21,15 @@ from aiokafka.admin import AIOKafkaAdminClient, NewTopic, RecordsToDelete
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import KafkaError, TopicAlreadyExistsError, for_code
 
+from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.outgoing import MOST_BYTES
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.feed import SnapshotStream, load_snapshot
 from triplewire.broker.journal.quad_lines import WRITER
 from triplewire.broker.journal.receipts import decode_receipts, encode_receipts, receipts_from_counters
 from triplewire.broker.model import Receipt
-from triplewire.clients.kafka.connection import consumer_ended, producer_ended
+from triplewire.broker.runtime.kafka import consumer_ended, producer_ended
 from triplewire.clients.kafka.journal import Head, JournalTopics, batches
-
-if TYPE_CHECKING:
-    from triplewire.broker.dataset.dataset import Dataset
 
 # With room for what a message has besides its record
 _MESSAGE_BYTES = MOST_BYTES + 64 * 1024

@@ -6,16 +6,13 @@ import json
 import sys
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
-from .help import example
-
-if TYPE_CHECKING:
-    from triplewire.broker.journal.inspection import SegmentReport, SnapshotReport
-    from triplewire.broker.journal.moment import Moment
-    from triplewire.broker.journal.record import Record
+from triplewire.broker.journal.inspection import SegmentReport, SnapshotReport
+from triplewire.broker.journal.moment import Moment
+from triplewire.broker.journal.record import Record
+from triplewire.clients.commands.help import example
 
 _directory = click.argument(
     "directory", metavar="DIR", type=click.Path(exists=True, file_okay=False, path_type=Path)

@@ -3,13 +3,12 @@ import ssl
 import pytest
 
 from triplewire.broker.errors import ClientError
-from triplewire.clients.protocol.trust import tls_context
-from triplewire.clients.settings import ClientSettings
+from triplewire.broker.runtime.tls import client_context
 
 
 def test_certificates_are_checked_by_default():
     """And the host's name, with TLS 1.2 or newer."""
-    context = tls_context(ClientSettings())
+    context = client_context(None)
 
     assert context.verify_mode is ssl.CERT_REQUIRED
     assert context.check_hostname
@@ -18,7 +17,7 @@ def test_certificates_are_checked_by_default():
 
 def test_any_certificate_is_believed_only_where_that_is_asked_for():
     """By `verify`."""
-    context = tls_context(ClientSettings(verify=False))
+    context = client_context(None, verify=False)
 
     assert context.verify_mode is ssl.CERT_NONE
     assert not context.check_hostname
@@ -32,4 +31,4 @@ def test_a_file_without_certificates_is_told(tmp_path, content):
         path.write_text(content)
 
     with pytest.raises(ClientError, match=r"ca\.pem: expected a PEM file"):
-        tls_context(ClientSettings(ca_file=str(path)))
+        client_context(str(path))

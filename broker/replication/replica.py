@@ -14,34 +14,30 @@ import contextlib
 import logging
 import time
 from collections import deque
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+import pyoxigraph
 from aiokafka.errors import KafkaError, OffsetOutOfRangeError
 
+from triplewire.broker.config import Config
 from triplewire.broker.dataset.copying import bring_forward, difference
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError, OutcomeUnknown, StoreError
 from triplewire.broker.journal.receipts import decode_origin
-from triplewire.broker.model import QuadDelta, Replay
-from triplewire.clients.kafka.connection import reason_of
+from triplewire.broker.journal.record import Record
+from triplewire.broker.model import QuadDelta, Replay, Updated
+from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.runtime.kafka import reason_of
+from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.clients.kafka.journal import Head, JournalTopics, record_in
-from triplewire.clients.protocol.backoff import Backoff
 
-from .follower import RETRIES, Following
+from .follower import MAX_RETRY_DELAY_S, Following
 from .forwarder import Arrivals, Forwarder
 from .leader import leader_auth
 from .shared_writes import Election, SharedWrites
 from .topic import Topic, TopicSnapshots
 
-if TYPE_CHECKING:
-    import pyoxigraph
-
-    from triplewire.broker.config import Config
-    from triplewire.broker.engine.scheduler import Scheduler
-    from triplewire.broker.journal.record import Record
-    from triplewire.broker.model import Updated
-    from triplewire.broker.store.embedded import EmbeddedStore
-
-log = logging.getLogger("triplewire.gates.journal")
+log = logging.getLogger("triplewire.broker.replication")
 
 _READ_S = 0.2
 _BEAT_S = 1.0
@@ -84,7 +80,7 @@ class Replica:
         Raises:
             StoreError: what is there is not a whole dataset.
         """
-        backoff = Backoff(RETRIES)
+        backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         while True:
             try:
                 await self._topic.open()
@@ -136,7 +132,7 @@ class Replica:
 
     async def run(self, scheduler: Scheduler) -> None:
         """Do this broker's part until cancelled."""
-        backoff = Backoff(RETRIES)
+        backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         joined: asyncio.Task[None] | None = None
         try:
             while True:
@@ -163,7 +159,7 @@ class Replica:
                     task.cancel()
 
     async def _join(self, election: Election) -> None:
-        backoff = Backoff(RETRIES)
+        backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         while True:
             try:
                 await election.join()

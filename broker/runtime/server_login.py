@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
+import ssl
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from triplewire.broker.config.connectors import ServerLogin
 from triplewire.broker.errors import ClientError, ConfigError
-from triplewire.clients.protocol.trust import tls_context
-from triplewire.clients.settings import ClientSettings
 
-if TYPE_CHECKING:
-    import ssl
-
-    from triplewire.broker.config.connectors import ServerLogin
+from .tls import client_context
 
 
 def password_of(path: str, config: ServerLogin) -> str | None:
@@ -36,6 +32,6 @@ def tls_of(path: str, config: ServerLogin) -> ssl.SSLContext:
         ConfigError: `ca` can't be used.
     """
     try:
-        return tls_context(ClientSettings(ca_file=config.ca or None))
+        return client_context(config.ca)
     except ClientError as error:
         raise ConfigError(f"{path}.ca = {error}") from error

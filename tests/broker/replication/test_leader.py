@@ -3,8 +3,8 @@ import pytest
 
 from triplewire.broker.config import FollowConfig, PathsConfig
 from triplewire.broker.errors import BrokerRefused
+from triplewire.broker.replication.leader import BearerAuth, leader_auth, leader_client
 from triplewire.clients.protocol.authorization import Token
-from triplewire.gates.journal.leader import LeaderAuth, leader_auth, leader_client
 
 
 class Tokens:
@@ -26,7 +26,7 @@ async def asked(tokens, *statuses):
         seen.append(request.headers["Authorization"])
         return httpx.Response(next(answers))
 
-    async with httpx.AsyncClient(transport=httpx.MockTransport(leader), auth=LeaderAuth(tokens)) as http:
+    async with httpx.AsyncClient(transport=httpx.MockTransport(leader), auth=BearerAuth(tokens)) as http:
         response = await http.post("https://leader/update", content=b"CLEAR ALL")
     return response.status_code, seen
 

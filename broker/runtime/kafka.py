@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING, Any
+from collections.abc import Awaitable
+from typing import Any
 
 from aiokafka.errors import KafkaConnectionError, KafkaError
 
-from triplewire.clients.auth.server_login import password_of, tls_of
+from triplewire.broker.config.connectors import ServerLogin
+from triplewire.broker.config.topic_address import TopicAddress
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable
-
-    from triplewire.broker.config.connectors import ServerLogin
-    from triplewire.broker.config.topic_address import TopicAddress
+from .server_login import password_of, tls_of
 
 # It tells of each step, and of a Kafka that is away every second
 logging.getLogger("aiokafka").setLevel(logging.CRITICAL)

@@ -7,7 +7,7 @@ import pytest
 
 from triplewire.broker.errors import EndpointError, NotTheWriter, OutcomeUnknown, Overloaded, TooManyRequests
 from triplewire.broker.model import GraphEdit, GraphWrite, Update
-from triplewire.gates.journal.shared_writes import may_be_sent_again
+from triplewire.broker.replication.shared_writes import may_be_sent_again
 
 UPDATE, WRITE = Update("CLEAR ALL", key="a:1"), GraphWrite(GraphEdit.DROP, None)
 

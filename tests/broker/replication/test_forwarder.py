@@ -3,8 +3,8 @@ import pytest
 from triplewire.broker.config import FollowConfig, PathsConfig
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.model import GraphEdit, GraphWrite, Update
+from triplewire.broker.replication.forwarder import Arrivals, Forwarder
 from triplewire.broker.rights import ALL, Rights
-from triplewire.gates.journal.forwarder import Arrivals, Forwarder
 
 
 @pytest.mark.parametrize("rights", [Rights(write=frozenset()), Rights(read=frozenset({"urn:g"}))])

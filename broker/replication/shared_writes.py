@@ -6,13 +6,16 @@ import asyncio
 import json
 import secrets
 import time
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import httpx
 from aiokafka import AIOKafkaConsumer
 from aiokafka.coordinator.protocol import ConsumerProtocolMemberAssignment, ConsumerProtocolMemberMetadata
 
+from triplewire.broker.dataset.outgoing import Outgoing
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import (
     BrokerError,
     EndpointError,
@@ -21,18 +24,11 @@ from triplewire.broker.errors import (
     Overloaded,
     ShuttingDown,
 )
-from triplewire.broker.model import GraphWrite, Update
-from triplewire.clients.kafka.connection import consumer_ended
+from triplewire.broker.model import GraphWrite, Request, Update, Updated
+from triplewire.broker.runtime.kafka import consumer_ended
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Mapping
-
-    from triplewire.broker.dataset.outgoing import Outgoing
-    from triplewire.broker.engine.scheduler import Scheduler
-    from triplewire.broker.model import Request, Updated
-
-    from .forwarder import Forwarder
-    from .topic import Topic
+from .forwarder import Forwarder
+from .topic import Topic
 
 # The least that Kafka allows, if it is not told otherwise
 _SESSION_MS = 6000

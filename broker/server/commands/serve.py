@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import errno
 import socket
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
-from .help import example
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+from triplewire.clients.commands.help import example
 
 config_option = click.option(
     "--config",

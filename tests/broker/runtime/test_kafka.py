@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from triplewire.clients.kafka.connection import within
+from triplewire.broker.runtime.kafka import within
 
 
 async def test_a_task_that_the_client_cancels_ends_nobody_else():

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from .help import example
+from triplewire.clients.commands.help import example
 
 
 @click.command(epilog=example("triplewire config > broker.toml", "triplewire config --config broker.toml"))

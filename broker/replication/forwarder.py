@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import json
 from collections import deque
-from typing import TYPE_CHECKING
 
 import httpx
 
+from triplewire.broker.config import FollowConfig, PathsConfig
 from triplewire.broker.errors import (
     BrokerError,
     ClientError,
@@ -19,21 +19,16 @@ from triplewire.broker.errors import (
     RequestError,
     UnsupportedOperation,
 )
-from triplewire.broker.model import GraphEdit, GraphWrite, QuadDelta, Update, Updated
+from triplewire.broker.model import GraphEdit, GraphWrite, QuadDelta, Request, Update, Updated
 from triplewire.broker.rights import ALL
 from triplewire.broker.telemetry.tracing import COURSE, parent_headers
 from triplewire.clients.protocol.delivery import confirms_update
+from triplewire.gates.bearer_auth import BearerAuth
 from triplewire.gates.http.response import REPLAYED, SEQUENCE
 from triplewire.gates.sparql.idempotency import forwarding_headers
 from triplewire.gates.sparql.update import SPARQL_UPDATE
 
 from .leader import leader_client
-
-if TYPE_CHECKING:
-    from triplewire.broker.config import FollowConfig, PathsConfig
-    from triplewire.broker.model import Request
-
-    from .leader import LeaderAuth
 
 _REMEMBERED = 1000
 
@@ -83,7 +78,7 @@ class Forwarder:
     """Takes the place of the scheduler for what writes; raises what the leader says."""
 
     def __init__(
-        self, config: FollowConfig, paths: PathsConfig, auth: LeaderAuth | None, arrivals: Arrivals
+        self, config: FollowConfig, paths: PathsConfig, auth: BearerAuth | None, arrivals: Arrivals
     ) -> None:
         self._config = config
         self._arrivals = arrivals

@@ -3,22 +3,18 @@
 from __future__ import annotations
 
 import functools
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar
+from pathlib import Path
+from typing import Any, TypeVar
 
 import click
 
 from triplewire.clients.commands.common import with_options
 from triplewire.clients.commands.help import example
-from triplewire.clients.commands.serve import as_overrides, config_option, ports_in_use, set_option
+from triplewire.clients.commands.streams.common import StreamAccess, checked_stream, stream_options
 
-from .common import checked_stream, stream_options
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from .common import StreamAccess
+from .serve import as_overrides, config_option, ports_in_use, set_option
 
 C = TypeVar("C", bound="Callable[..., object]")
 
@@ -139,7 +135,7 @@ def relay(
     elif overlay:
         raise click.UsageError("FROM_URL and TO_URL exclude the options of an overlay: --tracker and so on")
     else:
-        from .mirror import run_mirror  # noqa: PLC0415 - a relay loads no clients of streams
+        from triplewire.clients.commands.streams.mirror import run_mirror  # noqa: PLC0415 - a relay loads no clients of streams
 
         run_mirror(from_url, to_url, access, state)
 

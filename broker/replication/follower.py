@@ -14,36 +14,31 @@ import logging
 import tempfile
 import time
 from collections import deque
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
-from typing import IO, TYPE_CHECKING, Any
+from typing import IO, Any
 
 import httpx
 import pyoxigraph
 
+from triplewire.broker.config import FollowConfig, PathsConfig
 from triplewire.broker.dataset.copying import bring_forward, difference
+from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError, BrokerRefused, ClientError, StoreError
 from triplewire.broker.journal.feed import Beat, FeedParser, SnapshotHead, load_snapshot, record_of
 from triplewire.broker.journal.quad_lines import WRITER
-from triplewire.broker.model import Replay
-from triplewire.clients.protocol.backoff import Backoff
-from triplewire.clients.settings import ClientSettings
+from triplewire.broker.journal.record import Frame
+from triplewire.broker.model import Replay, Updated
+from triplewire.broker.runtime.backoff import Backoff
+from triplewire.gates.journal_feed import EPOCH, WRITER_FIELD
 
 from .forwarder import Arrivals
-from .gate import EPOCH, WRITER_FIELD
 from .leader import leader_auth, leader_client
 
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+log = logging.getLogger("triplewire.broker.replication")
 
-    from triplewire.broker.config import FollowConfig, PathsConfig
-    from triplewire.broker.dataset.dataset import Dataset
-    from triplewire.broker.engine.scheduler import Scheduler
-    from triplewire.broker.journal.record import Frame
-    from triplewire.broker.model import Updated
-
-log = logging.getLogger("triplewire.gates.journal")
-
-RETRIES = ClientSettings(backoff_longest_s=5.0)
+MAX_RETRY_DELAY_S = 5.0
 _SPOOL_BYTES = 16 * 1024 * 1024
 _GONE = 410
 _TIMEOUT = 408
@@ -125,7 +120,7 @@ class Follower:
         Raises:
             StoreError: the leader has nothing to follow, or not for this broker.
         """
-        backoff = Backoff(RETRIES)
+        backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         while True:
             try:
                 found = await self._fetch()
@@ -141,7 +136,7 @@ class Follower:
 
     async def run(self, scheduler: Scheduler) -> None:
         """Follow until cancelled."""
-        backoff = Backoff(RETRIES)
+        backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         while True:
             heard = self.state.heard_at
             try:

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from .help import example
+from triplewire.clients.commands.help import example
 
 _AUTHORITY_DAYS = 3650
 # Apple's clients take none that is good for longer.

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from typing import TYPE_CHECKING
+from pathlib import Path
 
+from triplewire.broker.config import JournalConfig
+from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.errors import (
     Gone,
     MalformedRequest,
@@ -16,21 +18,14 @@ from triplewire.broker.errors import (
     TooManyRequests,
 )
 from triplewire.broker.journal.feed import RECORDS_TYPE, SNAPSHOT_TYPE, SnapshotStream, beat_bytes
+from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.quad_lines import WRITER
-from triplewire.broker.rights import Scope
+from triplewire.broker.rights import Access, Scope
+from triplewire.broker.security.authority import Authority
+from triplewire.gates.http.request import HttpRequest
+from triplewire.gates.http.response import HttpResponse
 
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from triplewire.broker.config import JournalConfig
-    from triplewire.broker.dataset.dataset import Dataset
-    from triplewire.broker.journal.journal import Journal
-    from triplewire.broker.rights import Access
-    from triplewire.broker.security.authority import Authority
-    from triplewire.gates.http.request import HttpRequest
-    from triplewire.gates.http.response import HttpResponse
-
-log = logging.getLogger("triplewire.gates.journal")
+log = logging.getLogger("triplewire.broker.replication")
 
 METHODS = ("GET", "OPTIONS")
 EPOCH, WRITER_FIELD = "Triplewire-Epoch", "Triplewire-Writer"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from triplewire.gates.journal.shared_writes import Election
+from triplewire.broker.replication.shared_writes import Election
 
 TOPIC = SimpleNamespace(name="topic", server="nowhere")
 

@@ -1,0 +1,68 @@
+"""Durable and atomic file writes."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import BinaryIO
+
+
+def sync_folder(folder: Path) -> None:
+    """Make the creation, removal and renaming of files in `folder` durable."""
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def write_synced(path: Path, data: bytes) -> None:
+    """Write a file and make its content durable. Its name is durable only after `sync_folder`."""
+    with path.open("wb") as file:
+        file.write(data)
+        file.flush()
+        os.fsync(file.fileno())
+
+
+@contextmanager
+def atomic_writer(path: Path, *, private: bool = False, sync: bool = True) -> Iterator[BinaryIO]:
+    """Open a temporary file that replaces `path` when the block ends without an exception.
+
+    Readers see the old content or the new content, never a part.
+
+    Args:
+        path: File to create or replace.
+        private: Create the file with mode 600, under a unique temporary name. Otherwise the temporary name is
+            `NAME.draft`, so that the next write removes what a crash left; only one process may then write `path`.
+        sync: Make the new content and name durable, so that they survive a power loss.
+
+    Raises:
+        OSError: The file cannot be written.
+    """
+    draft = path.with_name(f"{path.name}.draft")
+    if private:
+        descriptor, name = tempfile.mkstemp(prefix=f".{path.name}-", dir=path.parent)
+        os.close(descriptor)
+        draft = Path(name)
+    try:
+        with draft.open("wb") as file:
+            yield file
+            if sync:
+                file.flush()
+                os.fsync(file.fileno())
+        draft.replace(path)
+    except BaseException:
+        with suppress(OSError):
+            draft.unlink()
+        raise
+    if sync and os.name == "posix":  # The clients also run on Windows, which cannot open a folder.
+        sync_folder(path.parent)
+
+
+def write_atomically(path: Path, data: bytes, *, private: bool = False, sync: bool = True) -> None:
+    """Replace the content of `path` with `data` in one step. The options are those of `atomic_writer`."""
+    with atomic_writer(path, private=private, sync=sync) as file:
+        file.write(data)

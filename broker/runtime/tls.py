@@ -1,0 +1,41 @@
+"""TLS contexts for outgoing connections."""
+
+from __future__ import annotations
+
+import ssl
+from functools import lru_cache
+from pathlib import Path
+
+from triplewire.broker.errors import ClientError
+
+
+def client_context(ca_file: str | None, *, verify: bool = True) -> ssl.SSLContext:
+    """Return a context for TLS 1.2 or newer.
+
+    Contexts are cached until `ca_file` changes, because reading the system's certificate authorities takes tens of
+    milliseconds.
+
+    Args:
+        ca_file: PEM file of the only certificate authorities to trust. If None or empty, trust those of the system.
+        verify: If False, accept any certificate.
+
+    Raises:
+        ClientError: `ca_file` cannot be read, or contains no certificate.
+    """
+    try:
+        modified_ns = Path(ca_file).stat().st_mtime_ns if ca_file else 0
+        return _create_context(ca_file or None, modified_ns, verify=verify)
+    except OSError as error:  # Includes ssl.SSLError, whose message does not name the file.
+        raise ClientError(
+            f"{ca_file}: expected a PEM file of certificates ({error.strerror or error})"
+        ) from error
+
+
+@lru_cache(maxsize=16)
+def _create_context(ca_file: str | None, _modified_ns: int, *, verify: bool) -> ssl.SSLContext:
+    context = ssl.create_default_context(cafile=ca_file)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    if not verify:
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+    return context

@@ -1,0 +1,51 @@
+"""Files that must survive a loss of power."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from triplewire.broker.runtime import files
+
+
+def test_contents_and_names_are_synced(tmp_path, monkeypatch):
+    """The file when it is written, its name when its folder is synced."""
+    synced = []
+    monkeypatch.setattr(
+        files.os, "fsync", lambda fd: synced.append(str(Path(f"/proc/self/fd/{fd}").readlink()))
+    )
+    files.write_synced(tmp_path / "x", b"content")
+    files.sync_folder(tmp_path)
+    assert (tmp_path / "x").read_bytes() == b"content"
+    assert synced == [str(tmp_path / "x"), str(tmp_path)]
+
+
+@pytest.mark.parametrize("sync", [False, True])
+def test_private_file_gets_mode_600_whatever_its_old_mode(tmp_path, sync):
+    path = tmp_path / "state.json"
+    path.write_text("old")
+    path.chmod(0o644)
+
+    files.write_atomically(path, b"new", private=True, sync=sync)
+
+    assert path.read_bytes() == b"new"
+    assert path.stat().st_mode & 0o777 == 0o600
+    assert [*tmp_path.iterdir()] == [path]
+
+
+@pytest.mark.parametrize("private", [False, True])
+def test_failed_write_keeps_old_content_and_leaves_no_temporary_file(tmp_path, private):
+    path = tmp_path / "state.json"
+    path.write_text("old")
+
+    def write_half():
+        with files.atomic_writer(path, private=private) as file:
+            file.write(b"half")
+            raise OSError("disk full")
+
+    with pytest.raises(OSError, match="disk full"):
+        write_half()
+
+    assert path.read_text() == "old"
+    assert [*tmp_path.iterdir()] == [path]
