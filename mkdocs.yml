@@ -99,6 +99,7 @@ nav:
   - Start:
       - install.md
       - tutorial.md
+      - concepts.md
       - building.md
   - Use:
       - use/subscriptions.md
