@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from fastapi import APIRouter, Request, Response
 
@@ -17,9 +17,7 @@ from triplewire.gates.http.router import authorized
 from triplewire.gates.oauth.answers import answer, answering
 
 from .directory import LD_JSON, PATH, Directory
-
-if TYPE_CHECKING:
-    from .hub import Hub
+from .hub import Hub
 
 log = logging.getLogger("triplewire.gates.stream")
 

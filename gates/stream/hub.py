@@ -17,7 +17,8 @@ from triplewire.broker.config.stream_checks import check_among, check_stream
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import ConfigError, MalformedRequest, NotFound, RequestError, ShuttingDown
 from triplewire.gates.relay.replication import OverlayFeed, Replicator, replicated
-from triplewire.gates.stream.sources.joined import JoinedSource, passing_of
+from triplewire.gates.stream.filters.configured import passing_of
+from triplewire.gates.stream.sources.join import JoinedSource
 from triplewire.gates.stream.sources.sparql import SparqlSource
 from triplewire.gates.stream.sources.store_sink import StoredMark, StoreSink, Writes
 from triplewire.gates.subscribers.held_query import query_of

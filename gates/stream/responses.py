@@ -12,15 +12,12 @@ from collections.abc import Iterable
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import BrokerError, Overloaded, TooManyRequests
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure, utf8
 from triplewire.gates.http.response import JSON_TYPE, error_headers
-
-if TYPE_CHECKING:
-    from triplewire.gates.stream.fanout.forms import Form
+from triplewire.gates.stream.fanout.forms import Form
 
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 LAST_CHUNK = b"0\r\n\r\n"

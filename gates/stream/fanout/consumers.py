@@ -11,16 +11,13 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from typing import TYPE_CHECKING, Self
+from typing import Protocol, Self
 
 from websockets.frames import DATA_OPCODES, CloseCode, Frame
-from websockets.protocol import Protocol, Side, State
+from websockets.protocol import Protocol as WebSocketProtocol
+from websockets.protocol import Side, State
 
 from triplewire.gates.stream.responses import LAST_CHUNK, hang_up
-
-if TYPE_CHECKING:
-    from .fanout import Output
-
 
 MESSAGE_BYTES = 1024  # of what a consumer on a WebSocket may say
 # More than this within so long is an attack: each few bytes of it are a frame to be read.
@@ -36,12 +33,36 @@ _REASONS = {
 }
 
 
+class ConsumerOwner(Protocol):
+    """Interface of the output that writes events to a consumer."""
+
+    @property
+    def framed(self) -> bool:
+        """Whether responses use chunked transfer encoding."""
+
+    @property
+    def unread_bytes(self) -> int:
+        """Maximum size of a consumer's write buffer."""
+
+    def catch_up(self, consumer: Consumer) -> None:
+        """Send a lagging consumer the events that it has not received."""
+
+    def remove(self, consumer: Consumer) -> None:
+        """Remove a consumer that has disconnected."""
+
+    def end_one(self, consumer: Consumer, code: CloseCode) -> None:
+        """End the response of one consumer."""
+
+    def retire(self, consumer: Consumer) -> None:
+        """Stop writing events to a consumer."""
+
+
 class Consumer(asyncio.Protocol):
     """One that follows.  It is live in an `audience`, or catching up: then `position` is what it has got whole."""
 
     __slots__ = ("audience", "descriptor", "lane", "paused", "position", "transport")
 
-    def __init__(self, transport: asyncio.Transport, lane: Output, position: int) -> None:
+    def __init__(self, transport: asyncio.Transport, lane: ConsumerOwner, position: int) -> None:
         self.transport = transport
         self.descriptor = _descriptor(transport)
         self.lane = lane
@@ -76,7 +97,7 @@ class Consumer(asyncio.Protocol):
 
     def say_goodbye(self, code: CloseCode) -> None:  # noqa: ARG002 - HTTP has no word for why
         """The end of its response, as it should be."""
-        if self.lane.key.framed:
+        if self.lane.framed:
             self.transport.write(LAST_CHUNK)
         self.transport.close()
 
@@ -196,9 +217,9 @@ class SocketConsumer(Consumer):
 
     __slots__ = ("_said", "_since", "_talk")
 
-    def __init__(self, transport: asyncio.Transport, lane: Output, position: int) -> None:
+    def __init__(self, transport: asyncio.Transport, lane: ConsumerOwner, position: int) -> None:
         super().__init__(transport, lane, position)
-        self._talk: Protocol | None = None
+        self._talk: WebSocketProtocol | None = None
         self._said = 0
         self._since = 0.0
 
@@ -228,9 +249,11 @@ class SocketConsumer(Consumer):
         """It is too slow."""
         self.lane.end_one(self, CloseCode.TRY_AGAIN_LATER)
 
-    def _talking(self) -> Protocol:
+    def _talking(self) -> WebSocketProtocol:
         if self._talk is None:
-            self._talk = Protocol(Side.SERVER, state=State.OPEN, max_size=MESSAGE_BYTES, logger=_QUIET)
+            self._talk = WebSocketProtocol(
+                Side.SERVER, state=State.OPEN, max_size=MESSAGE_BYTES, logger=_QUIET
+            )
         return self._talk
 
     def _says_too_much(self, size: int) -> bool:
@@ -240,7 +263,7 @@ class SocketConsumer(Consumer):
         self._said += size
         return self._said > _SAID_BYTES
 
-    def _say(self, talk: Protocol) -> None:
+    def _say(self, talk: WebSocketProtocol) -> None:
         writes = talk.data_to_send()
         if not writes:
             return

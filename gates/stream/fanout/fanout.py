@@ -146,6 +146,7 @@ class Output:
 
     def __init__(self, fanout: Fanout, key: OutputKey) -> None:
         self.key = key
+        self.framed = key.framed
         self._fanout = fanout
         self._level = fanout.feed.config.level
         self._audience = Audience()

@@ -12,7 +12,6 @@ An item for which that is more than MOST_STEPS does not pass.  Steps of paths an
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from pyoxigraph import Store
 
@@ -25,8 +24,7 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query
 from triplewire.broker.sparql.validation import check_syntax
 
-if TYPE_CHECKING:
-    from .filters import ParsedItem
+from .parsed_event import ParsedItem
 
 MOST_STEPS = 1_000_000
 _FUNCTION_NAMES = """

@@ -13,39 +13,21 @@ not well-formed, passes none of the last three.
 from __future__ import annotations
 
 import re
-import types
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from functools import cached_property
 from operator import attrgetter
 from typing import TypeAlias
 from urllib.parse import urlencode
 
 import pyoxigraph
-from pyoxigraph import BlankNode, Literal, NamedNode, Quad, RdfFormat, Store, Triple
+from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, Triple
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.wire.item_bodies import iris_of, quads_in
-from triplewire.broker.wire.items import Item
 
 from .ask_filter import ask_of
+from .parsed_event import ParsedItem
 
-RDF_SYNTAXES: Mapping[str, RdfFormat] = types.MappingProxyType(
-    {
-        "text/turtle": RdfFormat.TURTLE,
-        "application/x-turtle": RdfFormat.TURTLE,
-        "application/n-triples": RdfFormat.N_TRIPLES,
-        "text/n3": RdfFormat.N3,
-        "text/rdf+n3": RdfFormat.N3,
-        "application/ld+json": RdfFormat.JSON_LD,
-        "application/rdf+xml": RdfFormat.RDF_XML,
-        "application/trig": RdfFormat.TRIG,
-        "application/n-quads": RdfFormat.N_QUADS,
-    }
-)
-# A filter is asked on the event loop: reading more than this would be felt by all others.
-MOST_BYTES = 256 * 1024
 NAMES = ("source", "application", "event-type", "vocabulary", "triple", "ask")
 _HEADERS = {
     "source": attrgetter("source_id"),
@@ -62,42 +44,6 @@ _PLACE = re.compile(
     r"""\s*(\*|\?\w+|a(?=\s)|<[^<>"{}|^`\x00-\x20]*>|"(?:[^"\\\r\n]|\\.)*"(?:@[A-Za-z]+(?:-[A-Za-z0-9]+)*|\^\^<[^<>\s]*>)?)\s*"""
 )
 _TYPE = NamedNode("http://www.w3.org/1999/02/22-rdf-syntax-ns#type")
-
-
-def rdf_format(syntax: str) -> RdfFormat | None:
-    """What reads a body of that Syntax, which may have parameters; None where it is not RDF."""
-    return RDF_SYNTAXES.get(syntax.partition(";")[0].strip().lower())
-
-
-class ParsedItem:
-    """An item as filters look at it: what its body says in RDF is read once, whoever asks, and only if somebody does."""
-
-    def __init__(self, item: Item) -> None:
-        self.item = item
-
-    @cached_property
-    def quads(self) -> tuple[Quad, ...]:
-        """What its body says; nothing where that is not RDF, is not well-formed, or is over MOST_BYTES."""
-        return tuple(_parsed(self.item))
-
-    @cached_property
-    def iris(self) -> frozenset[str]:
-        """The IRIs in it, those of datatypes as well."""
-        return frozenset(iri for quad in self.quads for iri in iris_of(quad))
-
-    @cached_property
-    def store(self) -> Store:
-        """It as a default graph, for queries."""
-        store = Store()
-        store.extend(Quad(*quad.triple) for quad in self.quads)
-        return store
-
-
-def _parsed(item: Item) -> tuple[Quad, ...]:
-    format_ = rdf_format(item.syntax)
-    if format_ is None or len(item.body) > MOST_BYTES:
-        return ()
-    return quads_in(item.body, format_)
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,7 +29,8 @@ from triplewire.gates.stream.feed import Feed, FeedWrapper, Listeners
 from triplewire.gates.stream.history.history import History
 from triplewire.gates.stream.stream import sign_of_life
 
-from .filters import Filter, ParsedItem, filter_of
+from .filters import Filter, filter_of
+from .parsed_event import ParsedItem
 
 log = logging.getLogger("triplewire.gates.stream")
 

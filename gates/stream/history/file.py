@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from triplewire.broker.errors import ProtocolError, StoreError
+from triplewire.broker.runtime.files import atomic_writer, sync_folder
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import ItemLimits, encode_item
 from triplewire.gates.stream.entry import Entry
@@ -121,9 +122,13 @@ class HistoryFile:
         Raises:
             StoreError: the disk is full or failed; the file is as it was.
         """
-        draft = _draft(self.path)
+        # `atomic_writer` does not fit: the rename must hold the lock against appends, and the slow syncs must not.
+        draft = self.path.with_name(f"{self.path.name}.draft")
         try:
-            _write_draft(draft, *kept)
+            with draft.open("wb") as file:
+                _write_records(file, *kept)
+                file.flush()
+                os.fsync(file.fileno())
             with self._lock:
                 fd = os.open(draft, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC)
                 try:
@@ -135,7 +140,7 @@ class HistoryFile:
                 os.close(self._fd)
                 self._fd, self.size, self._ragged = fd, os.fstat(fd).st_size, False
             os.fsync(fd)
-            _sync_folder(self.path.parent)
+            sync_folder(self.path.parent)
         except OSError as error:
             draft.unlink(missing_ok=True)
             raise _failed(self.path, error) from error
@@ -219,7 +224,8 @@ def _cut(path: Path, size: int) -> None:
         _log.warning("%s: a torn record of %d bytes was cut off", path, lost)
     else:
         aside = path.with_name(f"{path.name}.damaged")
-        _copy(path, aside)
+        with path.open("rb") as source, atomic_writer(aside) as target:
+            shutil.copyfileobj(source, target, _COPY_BYTES)
         _log.error(
             "%s is damaged at byte %d: %d bytes are lost, the file is kept as %s", path, size, lost, aside
         )
@@ -231,45 +237,21 @@ def _cut(path: Path, size: int) -> None:
         os.close(fd)
 
 
-def _copy(path: Path, other: Path) -> None:
-    with path.open("rb") as source, other.open("wb") as target:
-        shutil.copyfileobj(source, target, _COPY_BYTES)
-        target.flush()
-        os.fsync(target.fileno())
-
-
-def _draft(path: Path) -> Path:
-    return path.with_name(f"{path.name}.draft")
-
-
 def _write_new(path: Path, source_id: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
-    draft = _draft(path)
-    _write_draft(draft, source_id, (), 0)
-    draft.replace(path)
-    _sync_folder(path.parent)
+    with atomic_writer(path) as file:
+        _write_records(file, source_id, (), 0)
 
 
-def _write_draft(draft: Path, source_id: str, entries: Iterable[Entry], last: int) -> None:
-    with draft.open("wb") as file:
-        file.write(_record(last, 0.0, source_id.encode()))
-        file.writelines(map(_record_of, entries))
-        file.flush()
-        os.fsync(file.fileno())
+def _write_records(file: BinaryIO, source_id: str, entries: Iterable[Entry], last: int) -> None:
+    file.write(_record(last, 0.0, source_id.encode()))
+    file.writelines(map(_record_of, entries))
 
 
 def _write(fd: int, data: bytes) -> None:
     written = os.write(fd, data)
     while written < len(data):
         written += os.write(fd, data[written:])
-
-
-def _sync_folder(folder: Path) -> None:
-    fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)
 
 
 def _failed(path: Path, error: OSError) -> StoreError:

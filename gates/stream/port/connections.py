@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import socket
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import Overloaded
 from triplewire.gates.stream.accounts import Accounts, Hold
 
-if TYPE_CHECKING:
-    from .protocol import Connection
+from .protocol import Connection
 
 
 class Connections:

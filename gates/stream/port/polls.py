@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from triplewire.broker.wire.item_json import encode_array
@@ -15,9 +14,7 @@ from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.responses import gzipped, whole
 
 from .delivery_mode import POSITION
-
-if TYPE_CHECKING:
-    from .protocol import Connection
+from .protocol import Connection
 
 _JSON = "application/json"
 

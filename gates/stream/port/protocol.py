@@ -9,29 +9,51 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import deque
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, Protocol, cast
 
 import httptools
 
+from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.errors import BrokerError, MalformedRequest, RequestTooLarge
 from triplewire.gates.stream.accounts import Hold
 from triplewire.gates.stream.responses import CONTINUE, failure, hang_up
 
-from .polls import Poll
 from .requests import Body, StreamRequest
-
-if TYPE_CHECKING:
-    from .server import StreamServer
 
 HEAD_BYTES = 64 * 1024
 # Requests that a client may send ahead of their answers before its socket is not read any more.
 _AHEAD = 8
 
 
+class RequestHandler(Protocol):
+    """Interface of the server that a connection passes its requests to."""
+
+    config: StreamGateConfig
+
+    def now(self) -> float:
+        """Return the monotonic time in seconds that deadlines refer to."""
+
+    def opened(self, connection: Connection) -> None:
+        """Register a new connection, or raise a `BrokerError` to refuse it."""
+
+    def closed(self, connection: Connection) -> None:
+        """Unregister a connection that has closed or has become a consumer."""
+
+    async def serve(self, connection: Connection, request: StreamRequest, body: Body) -> None:
+        """Respond to one request."""
+
+
+class PendingResponse(Protocol):
+    """A response that waits for events, as in a long poll."""
+
+    def gone(self) -> None:
+        """Stop waiting, because the client has disconnected."""
+
+
 class Connection(asyncio.Protocol):
     """Reads one client's requests, and has `server` answer them; that cuts it at `deadline`, by its `now`."""
 
-    def __init__(self, server: StreamServer) -> None:
+    def __init__(self, server: RequestHandler) -> None:
         self._server = server
         self._parser: Any = httptools.HttpRequestParser(self)
         self._url = b""
@@ -45,7 +67,7 @@ class Connection(asyncio.Protocol):
         self._upgrading = False  # to a WebSocket: the request for that is the last one
         self._refused = False  # nothing more is read
         self._refusal: BrokerError | None = None  # what is said of that, when what came before it is answered
-        self.waiting: Poll | None = None  # is told when the client has gone
+        self.waiting: PendingResponse | None = None  # is told when the client has gone
         self.address: str | None = None  # the client's
         self.place: Hold | None = None  # on its address's account
         self.lost = False

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.errors import (
@@ -22,11 +22,10 @@ from triplewire.gates.http.inflating import Inflating
 from triplewire.gates.stream.accounts import Accounts
 from triplewire.gates.stream.feed import Feed
 
-if TYPE_CHECKING:
-    from .protocol import Connection
-    from .requests import Body, StreamRequest
+from .protocol import Connection
+from .requests import Body, StreamRequest
 
-    Came: TypeAlias = Callable[[int], Awaitable[None]]
+Came: TypeAlias = Callable[[int], Awaitable[None]]
 
 # `text/plain` and the like are 400 as in Ztreamy; the 0.1 name is read as well, as nothing else can be meant by it.
 _ITEMS = frozenset({"application/ztreamy-event", "application/x-ztreamy-event", "application/ztreamy-stream"})

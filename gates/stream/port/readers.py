@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, ValuesView
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.errors import BrokerError, Overloaded
@@ -21,8 +21,7 @@ from .polls import Poll, Polls
 from .protocol import Connection
 from .requests import Past
 
-if TYPE_CHECKING:
-    Reader: TypeAlias = Fanout | Polls
+Reader: TypeAlias = Fanout | Polls
 
 
 class Readers:

@@ -10,7 +10,7 @@ import logging
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import (
@@ -39,13 +39,12 @@ from .publishing import ByteAccount, Publishing
 from .readers import Readers, TokenExpiry
 from .requests import ACCESSES, Body, StreamRequest, Target
 
-if TYPE_CHECKING:
-    # Feeds by what a URL's parameters choose of them.
-    Select: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Feed]
-    # Returns when that can be had at once.
-    Prepare: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Awaitable[None]]
-    # The list of streams and its media type, by the Host and scheme that a client has come by, its Accept and its rights.
-    Directory: TypeAlias = Callable[[str, str, str, Access], tuple[bytes, str]]
+# Feeds by what a URL's parameters choose of them.
+Select: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Feed]
+# Returns when that can be had at once.
+Prepare: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Awaitable[None]]
+# The list of streams and its media type, by the Host and scheme that a client has come by, its Accept and its rights.
+Directory: TypeAlias = Callable[[str, str, str, Access], tuple[bytes, str]]
 
 log = logging.getLogger("triplewire.gates.stream")
 

@@ -14,6 +14,7 @@ from itertools import islice
 
 from triplewire.broker.config import PathsConfig, StreamConfig
 from triplewire.broker.errors import ClientError, ConfigError
+from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.wire.gap_items import missing_of
 from triplewire.broker.wire.item_bodies import check_body
 from triplewire.broker.wire.items import Item, ItemError
@@ -66,7 +67,7 @@ class Relay:
 
     async def run(self) -> None:
         """Until the stream ends, whatever becomes of the other server."""
-        wait_s = _AGAIN_FIRST_S
+        backoff = Backoff(_AGAIN_FIRST_S, _AGAIN_LONGEST_S, jitter=False)
         while not self._into.closed:
             before = self._into.history.last
             try:
@@ -74,8 +75,9 @@ class Relay:
             except ClientError as error:
                 self.trouble = str(error)
                 log.warning("! %s can't follow %s: %.300s", self._into.name, self._url, error)
-            wait_s = _AGAIN_FIRST_S if self._into.history.last > before else min(2 * wait_s, _AGAIN_LONGEST_S)
-            await asyncio.sleep(wait_s)
+            if self._into.history.last > before:
+                backoff.reset()
+            await asyncio.sleep(backoff.next_s())
 
     async def _follow(self) -> None:
         url = self._url

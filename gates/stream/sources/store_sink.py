@@ -33,7 +33,7 @@ from triplewire.broker.wire.documents import Document, to_ntriples
 from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.entry import Entry
 from triplewire.gates.stream.feed import Feed, FeedWrapper, Receipt
-from triplewire.gates.stream.filters.filters import rdf_format
+from triplewire.gates.stream.filters.parsed_event import rdf_format
 
 from .reader import StreamReader
 

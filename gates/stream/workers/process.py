@@ -8,7 +8,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from triplewire.broker.errors import BrokerError, EngineError
 from triplewire.gates.stream.accounts import Ledger
@@ -26,9 +26,6 @@ from triplewire.gates.stream.channel import (
     Wrong,
 )
 
-if TYPE_CHECKING:
-    from .workers import Workers
-
 _log = logging.getLogger("triplewire.gates.stream.workers")
 
 _START_S = 30.0
@@ -36,10 +33,26 @@ SILENT_S = 10.0  # without a word, or without reading: it is replaced
 _UNREAD_BYTES = 256 * 1024 * 1024  # beyond what it was begun with
 
 
+class WorkerSupervisor(Protocol):
+    """Interface of the pool that handles the messages of a worker process."""
+
+    def took(self, took: Took) -> None:
+        """Record the timing that a worker reports for sending a batch."""
+
+    def received(self, received: Received) -> None:
+        """Charge the bytes that a worker received to a client's quota."""
+
+    async def asked(self, what: Question) -> Any:
+        """Return the result of a worker's request."""
+
+    def lost(self, worker: WorkerProcess) -> None:
+        """Replace a worker whose channel has closed."""
+
+
 class WorkerProcess:
     """One worker: its process, the channel to it, and what it last said."""
 
-    def __init__(self, owner: Workers, index: int, ledger: Ledger) -> None:
+    def __init__(self, owner: WorkerSupervisor, index: int, ledger: Ledger) -> None:
         self.index = index
         self.ledger = ledger
         self.ready: asyncio.Future[None] = asyncio.get_running_loop().create_future()

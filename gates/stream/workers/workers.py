@@ -16,6 +16,7 @@ from typing import Any
 
 from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import NotFound
+from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.security.authority import Authority, OpenAuthority
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import Ledger
@@ -48,7 +49,8 @@ _log = logging.getLogger("triplewire.gates.stream.workers")
 _LOOK_S = 0.5
 _STOP_S = 5.0
 # A worker that dies at once is not started anew at once, or nothing else would be done.
-_DELAYS_S = (0.0, 0.1, 0.5, 1.0, 2.0, 5.0)
+_FIRST_RESTART_DELAY_S = 0.1
+_MAX_RESTART_DELAY_S = 5.0
 _LIVED_S = 10.0
 
 
@@ -81,7 +83,10 @@ class Workers:
         self._listening: dict[str, tuple[Feed, list[Callable[[], None]]]] = {}
         self._following: dict[str, int] = {}  # how many follow, by stream, and one for the copies
         self._absent: frozenset[str] = frozenset()
-        self._failures = [0] * config.workers
+        self._restart_backoffs = [
+            Backoff(_FIRST_RESTART_DELAY_S, _MAX_RESTART_DELAY_S, factor=3, jitter=False)
+            for _ in range(config.workers)
+        ]
         self._starting: dict[int, asyncio.Task[None]] = {}
         self._unlisten: Callable[[], None] | None = None
         self._looking: asyncio.Task[None] | None = None
@@ -206,9 +211,12 @@ class Workers:
         if self._closing:
             return
         lived_s = asyncio.get_running_loop().time() - worker.began
-        failures = self._failures[worker.index]
-        failures = self._failures[worker.index] = 0 if lived_s > _LIVED_S else failures + 1
-        delay_s = _DELAYS_S[min(max(failures - 1, 0), len(_DELAYS_S) - 1)]
+        backoff = self._restart_backoffs[worker.index]
+        if lived_s > _LIVED_S:
+            backoff.reset()
+            delay_s = 0.0
+        else:
+            delay_s = backoff.next_s()
         _log.warning("! the stream worker %d (%d) has ended and is replaced", worker.index, worker.pid)
         self.replaced += 1
         task = asyncio.get_running_loop().create_task(self._replace(worker, delay_s))
@@ -221,7 +229,7 @@ class Workers:
                 await self._start(worker.index)
             except Exception:  # noqa: BLE001 - no descriptor, or no memory: it is tried until it can be
                 _log.exception("! the stream worker %d can't be started", worker.index)
-                await asyncio.sleep(_DELAYS_S[-1])
+                await asyncio.sleep(_MAX_RESTART_DELAY_S)
             else:
                 break
         await asyncio.to_thread(reap, [worker])

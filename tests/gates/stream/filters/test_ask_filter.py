@@ -10,7 +10,7 @@ from support.stepped import item
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
 from triplewire.gates.stream.filters.ask_filter import MOST_STEPS, ask_of
-from triplewire.gates.stream.filters.filters import ParsedItem
+from triplewire.gates.stream.filters.parsed_event import ParsedItem
 
 LIMITS = LimitsConfig()
 READING = b"""

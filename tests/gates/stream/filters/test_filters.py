@@ -9,7 +9,8 @@ from support.stepped import item
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
-from triplewire.gates.stream.filters.filters import NAMES, ParsedItem, filter_of
+from triplewire.gates.stream.filters.filters import NAMES, filter_of
+from triplewire.gates.stream.filters.parsed_event import ParsedItem
 
 LIMITS = LimitsConfig()
 BODY = b"<urn:a> <http://www.w3.org/ns/sosa/hasSimpleResult> 21 ."

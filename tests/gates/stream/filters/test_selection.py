@@ -13,7 +13,7 @@ from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import MalformedRequest, Overloaded
 from triplewire.broker.wire.gap_items import Missing, gap_item
 from triplewire.gates.stream.filters import (
-    filters,
+    parsed_event,
     selection,
 )
 from triplewire.gates.stream.filters.selection import LINGER_S, Selections
@@ -73,7 +73,7 @@ def test_equal_filters_share_one(loop):
 def test_rdf_is_parsed_once_for_all(loop, monkeypatch):
     """However many filters look at an item."""
     parsed = []
-    monkeypatch.setattr(filters, "_parsed", lambda each: parsed.append(each.event_id) or [])
+    monkeypatch.setattr(parsed_event, "_parsed", lambda each: parsed.append(each.event_id) or [])
     stream, found = stream_of(loop), selections_of(loop)
     for prefix in ("urn:a", "urn:b", "urn:c"):
         Reader(found.of(stream, [("vocabulary", prefix)]), loop)

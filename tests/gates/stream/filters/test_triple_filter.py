@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 from support.stepped import item
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.gates.stream.filters.filters import ParsedItem, triple_of
+from triplewire.gates.stream.filters.filters import triple_of
+from triplewire.gates.stream.filters.parsed_event import ParsedItem
 
 BODY = b"""
 <urn:a> <urn:p> <urn:b> . <urn:b> <urn:same> <urn:b> . <urn:a> a <urn:T> .

@@ -190,7 +190,7 @@ def test_a_rewriting_that_fails_harms_nobody(path, monkeypatch, caplog):
         raise OSError(errno.ENOSPC, "No space left on device")
 
     with monkeypatch.context() as patched:
-        patched.setattr(history_file, "_write_draft", full)
+        patched.setattr(history_file, "_write_records", full)
         add(history, *range(1, 1001))
         until(lambda: "No space left on device" in caplog.text and history._rewriting is None)
     large = path.stat().st_size

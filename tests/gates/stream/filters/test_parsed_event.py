@@ -6,12 +6,8 @@ import pytest
 from pyoxigraph import NamedNode
 from support.stepped import item
 
-from triplewire.gates.stream.filters import filters
-from triplewire.gates.stream.filters.filters import (
-    MOST_BYTES,
-    ParsedItem,
-    rdf_format,
-)
+from triplewire.gates.stream.filters import parsed_event
+from triplewire.gates.stream.filters.parsed_event import MOST_BYTES, ParsedItem, rdf_format
 
 
 @pytest.mark.parametrize(
@@ -67,7 +63,7 @@ def test_what_is_no_rdf_says_nothing(syntax, body):
 def test_it_is_read_once(monkeypatch):
     """Whoever asks, and only if somebody does."""
     parsed = []
-    monkeypatch.setattr(filters, "_parsed", lambda each: parsed.append(each) or [])
+    monkeypatch.setattr(parsed_event, "_parsed", lambda each: parsed.append(each) or [])
     found = ParsedItem(item("e"))
     assert parsed == []
     assert (found.quads, found.iris, len(found.store)) == ((), frozenset(), 0)
