@@ -13,6 +13,7 @@ from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import MalformedRequest, Overloaded
 from triplewire.broker.wire.gap_items import Missing, gap_item
 from triplewire.gates.stream.filters import (
+    filters,
     parsed_event,
     selection,
 )
