@@ -1,4 +1,4 @@
-"""The engine: nouns, exact changes, the store, the core and its scheduler.
+"""The broker: its data model, store, core and scheduler, and the server that wires them together.
 
-Import the module you need (``triplewire.broker.model``); importing this package loads nothing.
+Import the module that you need, such as `triplewire.broker.model`. Importing this package loads nothing.
 """

@@ -1,4 +1,4 @@
-"""Several changes of one answer, put together as they come: what is added and removed again cancels."""
+"""Coalesce consecutive deltas of one query's results into a single delta."""
 
 from __future__ import annotations
 
@@ -8,39 +8,41 @@ from .model import BindingsDelta, Row
 
 
 class Composition:
-    """The net change of a bag of rows over `vars`; true where there is one.
+    """The net effect of consecutive deltas: a row that is added and removed again cancels out.
 
-    Its size is bounded by the size of the answer before and after, however many changes are taken in.
+    The object is true if the net effect is not empty. Its size is bounded by the size of the results before
+    and after,
+    however many deltas are added.
     """
 
-    __slots__ = ("_net", "vars")
+    __slots__ = ("_net_counts", "vars")
 
     def __init__(self, vars: tuple[str, ...]) -> None:  # noqa: A002 - head.vars is the format's own name
         self.vars = vars
-        self._net: dict[Row, int] = {}  # how many more of a row there are, or fewer; never 0
+        self._net_counts: dict[Row, int] = {}  # Positive for added rows, negative for removed rows; never 0.
 
     def __len__(self) -> int:
-        """How many different rows came or went."""
-        return len(self._net)
+        """Return the number of distinct rows that were added or removed."""
+        return len(self._net_counts)
 
     def add(self, delta: BindingsDelta) -> None:
-        """Take in the change that came after all the others; the work is that of this change."""
-        net = self._net
+        """Append the next delta, in time proportional to the size of that delta."""
+        net_counts = self._net_counts
         for sign, bag in ((1, delta.added), (-1, delta.removed)):
-            for row, times in bag.items():
-                now = net.get(row, 0) + sign * times
-                if now:
-                    net[row] = now
+            for row, count in bag.items():
+                net_count = net_counts.get(row, 0) + sign * count
+                if net_count:
+                    net_counts[row] = net_count
                 else:
-                    net.pop(row, None)
+                    net_counts.pop(row, None)
 
     def delta(self) -> BindingsDelta:
-        """The net change so far."""
+        """Return the net delta so far."""
         added: Counter[Row] = Counter()
         removed: Counter[Row] = Counter()
-        for row, times in self._net.items():
-            if times > 0:
-                added[row] = times
+        for row, count in self._net_counts.items():
+            if count > 0:
+                added[row] = count
             else:
-                removed[row] = -times
+                removed[row] = -count
         return BindingsDelta(self.vars, added, removed)

@@ -1,18 +1,20 @@
-"""What can go wrong, as classes; each holds the code, the HTTP status and the sentence that the sender is told.
+"""The exceptions of the broker and the clients.
+
+A `BrokerError` has the code, the HTTP status and the description that the client receives.
 
 ::
 
     BrokerError                      code, status, description
-      RequestError                   the sender's doing: 4xx, logged without a traceback
+      RequestError                   the client's fault: logged without a traceback
         MalformedRequest         400
-        SparqlSyntaxError        400  line and column, where they are known
-        UnsupportedOperation     400  well-formed, but refused by a setting
-        QueryTooComplex          400  would endanger the process: too deep, too long a chain, too many joins
-        Unauthorized             401  no token, or one that is not good; `challenge` for WWW-Authenticate
-        Forbidden                403  the token is good, but not for that
+        SparqlSyntaxError        400  with line and column, if known
+        UnsupportedOperation     400  well-formed, but disabled by a setting
+        QueryTooComplex          400  too deeply nested, too many operators or too many joins
+        Unauthorized             401  missing or invalid token
+        Forbidden                403  valid token without the needed scope or right
         GraphNotFound            404
         NotFound                 404
-        MethodNotAllowed         405  allow
+        MethodNotAllowed         405
         NotAcceptable            406
         Conflict                 409
           KeyOutOfOrder               a numbered idempotency key is lower than the last one
@@ -21,31 +23,31 @@
           TermTooLong
         UnsupportedMediaType     415
         KeyReused                422  the idempotency key belongs to a different request
-        UnknownSubscription      500  SEPA's own status for it
-      Overloaded                     come back later: Retry-After
+        UnknownSubscription      500  the status that SEPA uses
+      Overloaded                     the client should retry after Retry-After
         TooManyRequests          429
         DeadlineExceeded         504
         ShuttingDown             503
-        NotTheWriter             503  another broker writes: nothing has changed
-        OutcomeUnknown           503  the writer has changed meanwhile: it may be done
-      EngineError                500  ours: logged with a traceback
-        StoreError               500  the disk's, or the memory's: logged without one
-        EndpointError            502  the remote SPARQL endpoint refused
-          EndpointAway                it can't answer now: the same may work later
-        UnitFailed               500
-      OverBudget                     it would take the core too long: it is done beside it
-    NotAtOnce                        it is not surely short: it is done on the core thread
-    AlreadyApplied                   a request with the same idempotency key was applied: the core repeats the reply
-    StillWriting                     a remote endpoint takes long for a write: the core goes on meanwhile
-    ProtocolError                    bytes that are not of the protocol; a gate makes it a MalformedRequest
-    ConfigError                      a setting: path into the configuration and what was expected
-    ProfileError                     a JSAP: path into the document and what was expected
-    JournalDamaged                   a file of the journal: its path, the byte and what was expected there
-    ClientError                      what our clients raise
+        NotTheWriter             503  another broker is the writer; nothing has changed
+        OutcomeUnknown           503  the writer changed; the update may have been applied
+      EngineError                500  the broker's fault: logged with a traceback
+        StoreError               500  a failure of disk or memory: logged without a traceback
+        EndpointError            502  the remote SPARQL endpoint refused the request
+          EndpointUnavailable         a retry may succeed
+        SubscriptionFailed       500
+      OverBudget                     internal: too slow for the core, evaluate in the background
+    CannotRunInline                  internal: may be slow, run on the core thread
+    AlreadyApplied                   internal: the idempotency key has a receipt
+    WritePending                     internal: a remote write continues while the core goes on
+    ProtocolError                    malformed bytes; a gate turns this into MalformedRequest
+    ConfigError                      an invalid setting
+    ProfileError                     an invalid JSAP file
+    JournalDamaged                   a corrupt journal file
+    ClientError                      raised by the clients
       ConnectionLost
-      BrokerRefused                  code, status, description as the broker sent them
-      BrokerMisbehaved               the broker's bytes are not of the protocol
-      OutboxFull                     too much waits for a broker that is away
+      BrokerRefused                  code, status and description as the broker sent them
+      BrokerMisbehaved               the broker's response violates the protocol
+      OutboxFull                     too many updates wait for an unreachable broker
 """
 
 from __future__ import annotations
@@ -57,7 +59,7 @@ from typing import Any
 
 
 class BrokerError(Exception):
-    """Something that a sender is told in the protocol's own error form (facts: SEPA's flat error object)."""
+    """Base class of the errors that are sent to the client, as SEPA's flat JSON error object."""
 
     code = "internal_error"
     status = 500
@@ -70,14 +72,14 @@ class BrokerError(Exception):
 
 
 class RequestError(BrokerError):
-    """The sender's doing."""
+    """An error that the client's request caused."""
 
     code = "bad_request"
     status = 400
 
 
 class MalformedRequest(RequestError):
-    """The request is not one of the protocol's."""
+    """The request violates the protocol."""
 
 
 class SparqlSyntaxError(RequestError):
@@ -97,19 +99,22 @@ class SparqlSyntaxError(RequestError):
 
 
 class UnsupportedOperation(RequestError):
-    """Well-formed, but refused by a setting (SERVICE, LOAD, a read-only store)."""
+    """The request is well-formed, but a setting disables it: SERVICE, LOAD, or a write to a read-only store."""
 
     code = "unsupported"
 
 
 class QueryTooComplex(RequestError):
-    """Evaluating it would endanger the process; the limits are settings under [limits]."""
+    """The query exceeds one of the `limits` settings that protect the process from crashing or hanging."""
 
     code = "too_complex"
 
 
 class Unauthorized(RequestError):
-    """No token, or one that is wrong, expired or revoked; the code is one of SEPA's, `challenge` that of RFC 6750."""
+    """The token is missing, invalid, expired or revoked.
+
+    The code is one of SEPA's. `challenge` is the value of the WWW-Authenticate header (RFC 6750).
+    """
 
     code = "invalid_grant"
     status = 401
@@ -120,28 +125,28 @@ class Unauthorized(RequestError):
 
 
 class Forbidden(RequestError):
-    """Whoever asks is known, and may not do that."""
+    """The client is authenticated, but lacks the scope or the right for this request."""
 
     code = "forbidden"
     status = 403
 
 
 class GraphNotFound(RequestError):
-    """The Graph Store Protocol names a graph that is not there."""
+    """A Graph Store Protocol request names a graph that does not exist."""
 
     code = "graph_not_found"
     status = 404
 
 
 class NotFound(RequestError):
-    """There is nothing at this path."""
+    """No resource exists at the requested path."""
 
     code = "not_found"
     status = 404
 
 
 class MethodNotAllowed(RequestError):
-    """The path is right, the method is not; `allow` lists those that are."""
+    """The path does not support the HTTP method. `allow` lists the supported methods."""
 
     code = "method_not_allowed"
     status = 405
@@ -152,14 +157,14 @@ class MethodNotAllowed(RequestError):
 
 
 class NotAcceptable(RequestError):
-    """None of the media types asked for can be made of this answer."""
+    """The results cannot be serialized in any of the media types that the client accepts."""
 
     code = "not_acceptable"
     status = 406
 
 
 class Conflict(RequestError):
-    """It does not go together with what is there now."""
+    """The request conflicts with the current state of the resource."""
 
     code = "conflict"
     status = 409
@@ -179,44 +184,44 @@ class KeyReused(RequestError):
 
 
 class RequestTooLarge(RequestError):
-    """The body or message is over its limit."""
+    """The request body or WebSocket message exceeds its size limit."""
 
     code = "too_large"
     status = 413
 
 
 class TermTooLong(RequestTooLarge):
-    """Oxigraph's readers take none so long, and what is stored must be read again: from the journal, by a copy."""
+    """An RDF term is too long for Oxigraph's parsers, which must read it again from the journal or in a compaction."""
 
     LIMIT = 16 * 1024 * 1024
 
     def __init__(self) -> None:
-        super().__init__(f"a term has {self.LIMIT} bytes or more: none so long can be stored")
+        super().__init__(f"cannot store a term of {self.LIMIT} bytes or more")
 
 
 class UnsupportedMediaType(RequestError):
-    """The body's media type is not one that this path reads."""
+    """The path does not accept the media type of the request body."""
 
     code = "unsupported_media_type"
     status = 415
 
 
 class Gone(RequestError):
-    """It was there, and is not kept any more: begin anew."""
+    """The requested data is no longer retained, so the client must start over."""
 
     code = "gone"
     status = 410
 
 
 class UnknownSubscription(RequestError):
-    """No subscription of that id belongs to this connection."""
+    """The connection has no subscription with the given ID."""
 
     code = "sid_not_found"
-    status = 500  # as SEPA's engine; 404 would make SEPA's Java client retry it as a time-out
+    status = 500  # As in SEPA. Its Java client would take a 404 for a timeout, and retry.
 
 
 class Overloaded(BrokerError):
-    """Nothing is wrong with the request; the broker can't take it now.  `retry_after_s` goes into Retry-After."""
+    """The request is valid, but the broker cannot handle it now. `retry_after_s` is sent as Retry-After."""
 
     code = "overloaded"
     status = 503
@@ -224,44 +229,44 @@ class Overloaded(BrokerError):
 
 
 class TooManyRequests(Overloaded):
-    """The queue, or a limit on subscriptions or sockets, is full."""
+    """The scheduler's queue is full, or a limit on subscriptions or sockets is reached."""
 
     code = "too_many_requests"
     status = 429
 
 
 class DeadlineExceeded(Overloaded):
-    """It waited, or ran, longer than the setting allows."""
+    """The request waited or ran for longer than its timeout."""
 
     code = "timeout"
     status = 504
 
 
 class ShuttingDown(Overloaded):
-    """The broker is draining before it ends."""
+    """The broker is shutting down and accepts no new requests."""
 
     code = "shutting_down"
     status = 503
 
 
 class NotTheWriter(Overloaded):
-    """Of the brokers that share a dataset, another one writes, or none does now; nothing has changed."""
+    """This broker is not the writer of the shared journal. The update was not applied."""
 
     code = "not_the_writer"
 
 
 class OutcomeUnknown(Overloaded):
-    """The update may be carried out, or not; with the same Idempotency-Key it can be sent again."""
+    """The update may or may not have been applied. A retry with the same Idempotency-Key is safe."""
 
     code = "outcome_unknown"
 
 
 class EngineError(BrokerError):
-    """Ours: logged with a traceback."""
+    """An internal error of the broker, which is logged with a traceback."""
 
 
 class StoreError(EngineError):
-    """Oxigraph failed for a reason that is not the request's syntax."""
+    """Oxigraph failed for a reason other than the syntax of the request."""
 
     code = "store_error"
 
@@ -274,9 +279,9 @@ class EndpointError(EngineError):
 
 
 class EndpointAway(EndpointError):
-    """The remote SPARQL endpoint can't answer now, or can't be reached: then it is not `there`.
+    """The remote SPARQL endpoint is temporarily unavailable.
 
-    `retry_after_s` says when it wants to be asked again, where it does.
+    `is_reachable` is true if the endpoint responded at all. `retry_after_s` is the delay that it asked for, if any.
     """
 
     def __init__(self, description: str, *, there: bool = False, retry_after_s: float | None = None) -> None:
@@ -286,17 +291,17 @@ class EndpointAway(EndpointError):
 
 
 class UnitFailed(EngineError):
-    """A subscription's query could no longer be evaluated; the subscription has ended."""
+    """A subscription has ended because its query could no longer be evaluated."""
 
     code = "subscription_failed"
 
 
 class OverBudget(BrokerError):
-    """An evaluation would take longer than the core may spend on it.  Nobody is told: it is done beside the core."""
+    """An evaluation exceeds the core's time budget and must run in the background. Clients never see this error."""
 
 
 class NotAtOnce(Exception):
-    """It is not surely short, and was not done: it belongs on the core thread."""
+    """The work may be too slow for the event loop. Nothing has changed, and the core thread must do it."""
 
 
 class AlreadyApplied(Exception):
@@ -310,24 +315,24 @@ class AlreadyApplied(Exception):
 
 
 class StillWriting(Exception):
-    """A write goes on in the store; when `writing` is done, `finish` does what is left, as the write would have."""
+    """A write to a remote store is still running. When `future` is done, the core calls `finish` to complete it."""
 
-    def __init__(self, writing: Future[bool], finish: Callable[[Any], bool]) -> None:
+    def __init__(self, future: Future[bool], finish: Callable[[Any], bool]) -> None:
         super().__init__()
-        self.writing = writing
+        self.writing = future
         self.finish = finish
 
 
 class ProtocolError(ValueError):
-    """Bytes that are not a message of the protocol; says what was expected."""
+    """The bytes are not a valid message of the protocol. The message says what was expected."""
 
 
 class ConfigError(Exception):
-    """A setting is unknown or of the wrong kind; the message starts with its path."""
+    """A setting is unknown or has an invalid value. The message starts with the name of the setting."""
 
 
 class ProfileError(Exception):
-    """A JSAP can't be used; `path` leads into the document."""
+    """A JSAP file is invalid. `path` locates the offending member in the document."""
 
     def __init__(self, path: str, description: str) -> None:
         super().__init__(f"{path}: {description}" if path else description)
@@ -336,9 +341,9 @@ class ProfileError(Exception):
 
 
 class JournalDamaged(Exception):
-    """What the journal keeps can't be trusted: `path`, the byte `offset` in it, and what was `expected` there.
+    """A journal file is corrupt: at byte `offset` of `path`, the reader did not find what it `expected`.
 
-    No part of the journal is skipped because of it: the start stops.
+    The broker never skips a damaged part of the journal. It refuses to start instead.
     """
 
     def __init__(self, path: str, offset: int, expected: str) -> None:
@@ -349,15 +354,21 @@ class JournalDamaged(Exception):
 
 
 class ClientError(Exception):
-    """Raised by the clients."""
+    """Base class of the errors that the clients raise."""
 
 
 class ConnectionLost(ClientError):
-    """The broker can't be reached, or the connection broke."""
+    """The broker is unreachable, or the connection broke."""
 
 
 class BrokerRefused(ClientError):
-    """The broker answered with an error."""
+    """The broker responded with an error.
+
+    Attributes:
+        code: The broker's error code, such as `parsing failed`.
+        status: The HTTP status.
+        description: The broker's explanation.
+    """
 
     def __init__(self, code: str, status: int, description: str) -> None:
         super().__init__(f"{description} ({code}, {status})")
@@ -367,20 +378,23 @@ class BrokerRefused(ClientError):
 
 
 class BrokerMisbehaved(ClientError):
-    """The broker's bytes are not of the protocol."""
+    """The broker's response violates the protocol."""
 
 
 class OutboxFull(ClientError):
-    """Too much waits for a broker that is away; the update was not taken."""
+    """The outbox has reached its size limit while the broker is unreachable. The update was not queued."""
 
 
 def without_frames(error: BrokerError) -> BrokerError:
-    """The error, let go of what its tracebacks hold: a pyoxigraph result in a frame must die on its own thread."""
-    link: BaseException | None = error
-    seen: set[int] = set()  # one that is raised again while another is handled can lead back to itself
-    while link is not None and id(link) not in seen:
-        seen.add(id(link))
-        traceback.clear_frames(link.__traceback__)
-        link.__traceback__ = None
-        link = link.__cause__ or link.__context__
+    """Remove the tracebacks from `error` and its causes, and return `error`.
+
+    A frame can refer to a pyoxigraph result, which must be freed by the thread that created it.
+    """
+    cause: BaseException | None = error
+    seen: set[int] = set()  # An error that is re-raised while another is handled can form a cycle.
+    while cause is not None and id(cause) not in seen:
+        seen.add(id(cause))
+        traceback.clear_frames(cause.__traceback__)
+        cause.__traceback__ = None
+        cause = cause.__cause__ or cause.__context__
     return error

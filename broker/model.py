@@ -1,10 +1,11 @@
-"""The nouns of Triplewire, each once.  Importing this module starts nothing.
+"""The data model that the gates, the core and the clients share. Importing this module starts nothing.
 
-Terms are pyoxigraph's `NamedNode`, `BlankNode`, `Literal` and `Triple`: immutable, hashable, never wrapped.  A row is
-a tuple of terms in the order of its answer's variables, None where a variable is unbound.  Answers are bags: a change
-is two disjoint bags of rows, and changes add up.
+Terms are pyoxigraph's `NamedNode`, `BlankNode`, `Literal` and `Triple`, which are immutable and hashable. A row is a
+tuple of terms in the order of the query's variables, with None for an unbound variable. Results are bags of rows. A
+delta is two disjoint bags, and consecutive deltas can be added up.
 
-What each update makes has `Final` fields instead of a frozen class, which takes five times as long to make.
+Classes that are created for every update have `Final` fields instead of `frozen=True`, which makes construction five
+times slower.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ Row: TypeAlias = tuple[Term | None, ...]
 SubscriberId: TypeAlias = int
 GraphName: TypeAlias = NamedNode | BlankNode | DefaultGraph
 
-# An empty bag of rows, in a tenth of the time of `Counter()`.
+# Creates an empty bag of rows ten times faster than `Counter()`.
 new_bag: Callable[[], Counter[Row]] = partial(Counter.__new__, Counter)
 
 
@@ -42,7 +43,7 @@ class QueryForm(Enum):
 
     @property
     def is_graph(self) -> bool:
-        """Whether the answer is triples."""
+        """Whether the results are triples instead of rows."""
         return self in {QueryForm.CONSTRUCT, QueryForm.DESCRIBE}
 
 
@@ -50,8 +51,9 @@ class QueryForm(Enum):
 class Query:
     """A query operation (SPARQL 1.1 Protocol, 2.1).
 
-    Where either list of graphs is given, together they are the dataset, whatever FROM says (2.1.4).  Of it, the sender
-    sees what is `readable` (`rights.Graphs`), and nothing else is there for the query.
+    If `default_graphs` or `named_graphs` is given, the two define the dataset and override FROM (2.1.4). The
+    query sees
+    only the part of that dataset that is in `readable_graphs`; None means all graphs.
     """
 
     sparql: str
@@ -62,10 +64,11 @@ class Query:
 
 @dataclass(slots=True, unsafe_hash=True)
 class Update:
-    """An update operation (SPARQL 1.1 Protocol, 2.2); the lists of graphs stand for USING and USING NAMED.
+    """An update operation (SPARQL 1.1 Protocol, 2.2). The lists of graphs act as USING and USING NAMED.
 
-    An update with an idempotency `key` is applied once, however often it comes (`broker/store/repeats.py`). The broker sets
-    `sender`, the client that owns the key, and `fingerprint`, a digest of the request.
+    An update with an idempotency `key` is applied once, however often it is sent (`broker/store/repeats.py`).
+    The broker
+    sets `sender`, the client that owns the key, and `fingerprint`, a digest of the request.
     """
 
     sparql: Final[str]
@@ -78,7 +81,7 @@ class Update:
 
 
 class GraphEdit(Enum):
-    """What a Graph Store Protocol request does to its graph."""
+    """The operation that a Graph Store Protocol request performs on its graph."""
 
     REPLACE = "PUT"
     MERGE = "POST"
@@ -87,10 +90,10 @@ class GraphEdit(Enum):
 
 @dataclass(frozen=True, slots=True)
 class GraphWrite:
-    """One writing operation of the Graph Store HTTP Protocol; `graph` None is the default graph.
+    """A write request of the Graph Store HTTP Protocol. A `graph` of None is the default graph.
 
-    `triples` is N-Triples text, so that one path leads from here to every kind of store; N-Quads where it is the `whole`
-    dataset that is written. `key`, `sender` and `fingerprint` are as in `Update`.
+    `triples` is N-Triples text, which every kind of store can read, or N-Quads if `is_whole_dataset` is set. `key`,
+    `sender` and `fingerprint` are as in `Update`.
     """
 
     edit: GraphEdit
@@ -104,10 +107,12 @@ class GraphWrite:
 
 
 class Receipt(NamedTuple):
-    """What the broker remembers of an applied request that had an idempotency key.
+    """The record of an applied request that had an idempotency key.
 
-    An empty `fingerprint` matches any request. `sequence` is the number of the journal record, and `changed` whether the
-    request changed the dataset. `created` says that a Graph Store write created a graph, and `graph` names that graph.
+    An empty `fingerprint` matches any request. `sequence` is the number of the journal record, and `changed`
+    whether the
+    request changed the dataset. `created` says that a Graph Store write created a graph, and `graph` names
+    that graph.
     """
 
     sender: str
@@ -122,9 +127,9 @@ class Receipt(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Resume:
-    """A subscription whose connection was lost, up to the notification that its client saw last.
+    """The subscription that a reconnected client wants to resume, and the last notification that it received.
 
-    None as `sequence`: what came after it is not known any more, so the subscription ends and begins anew.
+    A `sequence` of None means that the later notifications are no longer available, so the subscription starts over.
     """
 
     spuid: str
@@ -133,10 +138,11 @@ class Resume:
 
 @dataclass(frozen=True, slots=True)
 class Subscribe:
-    """The SE Protocol's subscribe: hold `query` for `subscriber` and tell it every change of the answer.
+    """A request to notify `subscriber` of every change in the results of `query` (SPARQL 1.1 SE Protocol).
 
-    A `resumable` one outlives its connection for a while; `resume` is what a client that is back held before: the same
-    `client`, by its client_id, where clients have to say who they are.
+    A `resumable` subscription outlives its connection for a while. `resume` names an earlier subscription to
+    continue. If
+    authentication is on, that subscription must belong to the same `client`, which is an OAuth client ID.
     """
 
     query: Query
@@ -149,7 +155,7 @@ class Subscribe:
 
 @dataclass(frozen=True, slots=True)
 class Unsubscribe:
-    """The SE Protocol's unsubscribe; only the subscriber that owns `spuid` may."""
+    """A request to end the subscription `spuid`. Only the subscriber that owns it may do so."""
 
     spuid: str
     subscriber: SubscriberId
@@ -157,10 +163,11 @@ class Unsubscribe:
 
 @dataclass(frozen=True, slots=True)
 class Leave:
-    """A connection is gone; queued like any request, so that no lock is needed.
+    """A notice to the core that a connection has closed. It is queued like any request, so no lock is needed.
 
-    Its subscriptions end but for those that are to `keep` (their spuids): they stay its own until it leaves again, or
-    its client takes them over.
+    The connection's subscriptions end, except `resumable_spuids`. These stay with the subscriber until a
+    second notice
+    ends them or the client resumes them.
     """
 
     subscriber: SubscriberId
@@ -169,10 +176,12 @@ class Leave:
 
 @dataclass(frozen=True, slots=True)
 class Replay:
-    """A change that was made elsewhere, exactly; `sequence` is the record's number there.
+    """A request to apply the exact delta of another broker's journal record, whose number is `sequence`.
 
-    It is carried out whatever waits, and in order: one that does not follow on the last is refused, unless it is a
-    `leap` from whatever there was to that record.  `client` is its origin; with `is_undone`, its change is taken back.
+    A replay is accepted even if the queue is full. It is refused if it does not follow the last record, unless
+    `skips_records` says that the delta leads from any state to that record. `client` is the origin of the
+    update. With
+    `is_rollback`, the delta takes back the change of that record.
     """
 
     delta: QuadDelta
@@ -183,25 +192,25 @@ class Replay:
 
 
 class Task(Protocol):
-    """Work of the core's that another thread is to do."""
+    """Work that the core hands to another thread."""
 
     def run(self) -> None:
-        """Do it; never raises."""
+        """Do the work. This method never raises."""
 
     def abandon(self) -> None:
-        """It is not wanted any more."""
+        """Cancel the work, because its result is no longer needed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """Work of the core's is done, and comes back to it; or a write that it did not wait for."""
+    """A notice to the core that a background task, or a pending write to a remote store, has finished."""
 
     task: Task | Future[bool]
 
 
 @dataclass(frozen=True, slots=True)
 class Tick:
-    """The time has come to look at what time alone changes; `set_back`: the clock has gone back."""
+    """A request to re-evaluate the subscriptions whose results depend on the current time."""
 
     set_back: bool = False
 
@@ -211,41 +220,41 @@ Request: TypeAlias = Update | GraphWrite | Subscribe | Unsubscribe | Leave | Rep
 
 @dataclass(frozen=True, slots=True)
 class Bindings:
-    """The answer to a query: rows over `vars`, in the answer's order.
+    """The results of a query: ordered rows over the variables `vars`.
 
-    ASK is one row over `boolean`; CONSTRUCT and DESCRIBE are rows over `subject, predicate, object`, each triple once.
+    ASK gives one row over `boolean`. CONSTRUCT and DESCRIBE give distinct rows over `subject, predicate, object`.
     """
 
     vars: tuple[str, ...]
     rows: tuple[Row, ...]
 
     def bag(self) -> Counter[Row]:
-        """The rows with their multiplicities."""
+        """Return the rows with their multiplicities."""
         return Counter(self.rows)
 
 
 @dataclass(frozen=True, slots=True)
 class BindingsDelta:
-    """What changed in the answer to one query: two bags of rows over the same variables, with no row in common."""
+    """A change in the results of one query: the added and the removed rows, as two disjoint bags."""
 
     vars: tuple[str, ...]
     added: Counter[Row]
     removed: Counter[Row]
-    # The encoded form, kept by the codec: one delta goes to many subscribers and is encoded once.
+    # The codec's cache. One delta goes to many subscribers, and is encoded once.
     encoded: list[bytes] = field(default_factory=list, repr=False, compare=False)
 
     @classmethod
     def between(cls, vars: tuple[str, ...], before: Counter[Row], after: Counter[Row]) -> BindingsDelta:  # noqa: A002 - head.vars is the format's own name
-        """The delta that turns the bag `before` into the bag `after`."""
+        """Return the delta that turns the bag `before` into the bag `after`."""
         return cls(vars, after - before, before - after)
 
     @classmethod
-    def first(cls, answer: Bindings) -> BindingsDelta:
-        """The first results: everything is added; the answer's order is kept."""
-        return cls(answer.vars, answer.bag(), Counter())
+    def first(cls, results: Bindings) -> BindingsDelta:
+        """Return the delta that adds all rows of the initial `results`, in their order."""
+        return cls(results.vars, results.bag(), Counter())
 
     def apply(self, before: Counter[Row]) -> Counter[Row]:
-        """The bag after this change; the inverse of `between`."""
+        """Return the bag that results from applying this delta to `before`."""
         after = before.copy()
         after.update(self.added)
         after.subtract(self.removed)
@@ -257,11 +266,14 @@ class BindingsDelta:
 
 @dataclass(slots=True, unsafe_hash=True)
 class QuadDelta:
-    """Exactly what an update adds to the dataset and removes from it; no quad is in both.
+    """The exact quads that an update adds to the dataset and removes from it. No quad is in both sets.
 
-    `created` are graphs that come without a quad, `dropped` graphs that go; a graph comes with its first quad anyway.
-    Where a graph was emptied at once, it may stand in `emptied`: that is quicker to write than its quads.  `implied` are
-    graphs that come with their first quad, as far as that is known.
+    Attributes:
+        created_graphs: Graphs that are created without a quad.
+        dropped_graphs: Graphs that cease to exist.
+        emptied_graphs: Graphs that lose all their quads, if known. Clearing a graph is faster than deleting
+            its quads.
+        implied_graphs: Graphs that are created by their first quad, if known.
     """
 
     inserted: Final[AbstractSet[Quad]]
@@ -275,23 +287,23 @@ class QuadDelta:
         return bool(self.inserted or self.deleted or self.created or self.dropped)
 
     def undone(self) -> QuadDelta:
-        """What takes it back."""
+        """Return the delta that undoes this one."""
         return QuadDelta(self.deleted, self.inserted, self.dropped, self.created | self.implied)
 
-    def seen_by(self, readable: Graphs) -> QuadDelta:
-        """What of it is in these graphs."""
-        if readable is None:
+    def seen_by(self, readable_graphs: Graphs) -> QuadDelta:
+        """Return the part of this delta that is in `readable_graphs`. None means all graphs."""
+        if readable_graphs is None:
             return self
         return QuadDelta(
-            frozenset(quad for quad in self.inserted if name_of(quad.graph_name) in readable),
-            frozenset(quad for quad in self.deleted if name_of(quad.graph_name) in readable),
-            frozenset(graph for graph in self.created if graph.value in readable),
-            frozenset(graph for graph in self.dropped if graph.value in readable),
+            frozenset(quad for quad in self.inserted if name_of(quad.graph_name) in readable_graphs),
+            frozenset(quad for quad in self.deleted if name_of(quad.graph_name) in readable_graphs),
+            frozenset(graph for graph in self.created if graph.value in readable_graphs),
+            frozenset(graph for graph in self.dropped if graph.value in readable_graphs),
         )
 
 
 class QuadPattern(NamedTuple):
-    """Quads by what is known of them; None is any term, or any graph, the default graph included."""
+    """A pattern of quads. None matches any term, or any graph including the default graph."""
 
     subject: Term | None
     predicate: Term | None
@@ -301,9 +313,9 @@ class QuadPattern(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Candidates:
-    """What an update can change at most, where the change itself is not known; never told as a change.
+    """An upper bound on an update's delta, for stores that do not report the exact one. It is never sent to clients.
 
-    Each quad that comes or goes meets one of `patterns`; `graphs` may come or go without a quad.
+    Every added or removed quad matches one of `patterns`. `graphs` may be created or dropped without a quad.
     """
 
     patterns: frozenset[QuadPattern]
@@ -318,7 +330,7 @@ class Candidates:
 
 @dataclass(slots=True)
 class Subscription:
-    """A query held for a subscriber; `sequence` is that of the last notification made, 0 the first results."""
+    """One subscriber's registration of a query. `sequence` numbers its last notification; the initial results are 0."""
 
     spuid: str
     query: Query
@@ -330,7 +342,7 @@ class Subscription:
 
 @dataclass(frozen=True, slots=True)
 class Notification:
-    """One message about one subscription; sequence 0 carries the first results and answers the subscribe."""
+    """A message with a delta for one subscription. Sequence 0 has the initial results, and confirms the subscription."""
 
     spuid: str
     alias: str | None
@@ -340,7 +352,7 @@ class Notification:
 
 @dataclass(frozen=True, slots=True)
 class Resumed:
-    """A subscription has another connection now: what came after `sequence` becomes its next notification."""
+    """A notice that a subscription has a new connection. The changes after `sequence` become its next notification."""
 
     spuid: str
     alias: str | None
@@ -349,14 +361,14 @@ class Resumed:
 
 @dataclass(frozen=True, slots=True)
 class Unsubscribed:
-    """The answer to an unsubscribe."""
+    """The confirmation that a subscription has ended at the client's request."""
 
     spuid: str
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """An error as the protocols send it: SEPA's flat object on WebSocket and HTTP alike."""
+    """An error message in SEPA's flat form, which is the same over WebSocket and HTTP."""
 
     code: str
     status: int
@@ -366,21 +378,22 @@ class Failure:
 
     @classmethod
     def of(cls, subscription: Subscription, error: BrokerError) -> Failure:
-        """What ends a subscription."""
+        """Build the message that ends `subscription` because of `error`."""
         return cls(UnitFailed.code, error.status, error.description, subscription.alias, subscription.spuid)
 
 
 Message: TypeAlias = Notification | Unsubscribed | Failure
-# What the core says; who is told of a Resumed hears a Notification.
+# The messages that the core produces. The send queue turns a Resumed into a Notification.
 CoreMessage: TypeAlias = Message | Resumed
 
 
 @dataclass(slots=True)
 class Updated:
-    """The reply to an update; `created` tells a Graph Store write that its graph was not there before.
+    """The result of an update. `created` is true if a Graph Store write created its graph.
 
-    `delta` is the exact change, None where a remote store does not tell it; `sequence` is the number of its record in
-    the journal, None without one. With `replayed`, an earlier request with the same idempotency key made the change:
+    `delta` is the exact change, or None if a remote store does not report it. `sequence` is the number of the journal
+    record, or None without a journal. With `replayed`, an earlier request with the same idempotency key made
+    the change:
     `created` and `sequence` describe that request, and `graph` is the graph that it created.
     """
 
@@ -394,7 +407,7 @@ class Updated:
 
 @dataclass(frozen=True, slots=True)
 class BackgroundResults:
-    """What comes of work beside the core: messages, answers to earlier subscribes, and what is to be done now."""
+    """The results of background work: messages for subscribers, replies to earlier subscribe requests, and new tasks."""
 
     messages: tuple[tuple[SubscriberId, CoreMessage], ...] = ()
     answers: tuple[tuple[Subscribe, Notification | BrokerError], ...] = ()
@@ -403,10 +416,11 @@ class BackgroundResults:
 
 @dataclass(slots=True)
 class Outcome:
-    """What one request led to: the sender's reply, and messages for subscribers in the order they must arrive.
+    """The result of one request to the core: the sender's reply, and the messages for subscribers in delivery order.
 
-    The message for a Subscribe is its answer; where there is none, that comes later, `aside` of another request.  The outcome
-    of a write that is still `writing` is that of a `Done` of the same.
+    The reply to a subscribe request is its first message. If there is none, the reply comes later, in the
+    `background`
+    of another outcome. If `pending_write` is set, the real outcome is that of the `TaskDone` request for that future.
     """
 
     reply: Final[Updated | None] = None
@@ -416,28 +430,32 @@ class Outcome:
 
 
 Given: TypeAlias = "Mapping[Variable, Term]"
-# The quads with these terms, None being any.
+# Finds the quads with the given subject, predicate, object and graph. None matches anything.
 Match: TypeAlias = "Callable[[NamedNode | BlankNode | None, NamedNode | None, Term | None, GraphName | None], Iterable[Quad]]"
 
 
 class Dataset(Protocol):
-    """The store as subscription units see it; NOW() is `now`, in ns since 1970, or what the clock says where that is 0."""
+    """The read-only view of the store that SPUs evaluate against.
+
+    `now_ns` is the value of NOW() in nanoseconds since 1970. If it is 0, the system clock is used.
+    """
 
     now: int
 
     @property
     def match(self) -> Match:
-        """Finds quads; good until the next write.  Only of a store that tells its changes."""
+        """A function that finds quads, valid until the next write. Only stores that report exact deltas have one."""
 
     def evaluate(
         self, query: Query, given: Sequence[Given] | None = None, as_values: bool = False
     ) -> Bindings:
-        """The whole answer to `query`, in memory; or its rows that have the terms of one of `given`.
+        """Evaluate `query` and return all its results, or only the rows that agree with one of the mappings in `given`.
 
-        All items of `given` bind the same variables. `as_values` allows the store to put them into a VALUES block at the
-        start of the WHERE clause, so that it plans its joins from them and evaluates all at once.
+        All mappings in `given` bind the same variables. `as_values` allows the store to put them into a
+        VALUES block at the
+        start of the WHERE clause, so that it plans its joins from them and evaluates them together.
 
         Raises:
-            RequestError: the query can't be evaluated.
-            EngineError: the store failed.
+            RequestError: The query cannot be evaluated.
+            EngineError: The store failed.
         """

@@ -1,4 +1,4 @@
-"""What a client may do: operations by scopes (RFC 6749, 3.3), and graphs by what it may do with each."""
+"""A client's permissions: scopes for operations (RFC 6749, 3.3), and rights on graphs and streams."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from .errors import Forbidden
 if TYPE_CHECKING:
     from .model import GraphName
 
-# Graphs by their IRIs, the default graph by DEFAULT; None is all graphs, those to come as well.
+# Graph IRIs, with DEFAULT_GRAPH for the default graph. None means all graphs, including future ones.
 Graphs: TypeAlias = frozenset[str] | None
-# Streams by their names; None is all streams.
+# Stream names. None means all streams.
 Streams: TypeAlias = frozenset[str] | None
 DEFAULT = ""
 
 
 class Scope(Enum):
-    """What a token is good for."""
+    """An operation that a token permits."""
 
     QUERY = "query"
     UPDATE = "update"
@@ -34,9 +34,10 @@ class Scope(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Rights:
-    """What may be done with graphs.  Who may write one, may append to it; reading is a right of its own.
+    """The graphs that a client may read, append to and write, and the streams that it may publish to and consume.
 
-    And into which streams may be published, and which followed; rights to the same graphs are equal, whatever streams.
+    The right to write includes the right to append, but not the right to read. Equality ignores the streams, so that
+    clients with the same graph rights can share subscriptions.
     """
 
     read: Graphs = None
@@ -46,37 +47,37 @@ class Rights:
     follow: Streams = field(default=None, compare=False)
 
     def may_read(self, graph: str) -> bool:
-        """Whether what is in the graph may be seen."""
+        """Return whether the client may read `graph`."""
         return self.read is None or graph in self.read
 
     def may_append(self, graph: str) -> bool:
-        """Whether quads may be added to the graph."""
+        """Return whether the client may add quads to `graph`."""
         return self.append is None or graph in self.append or self.may_write(graph)
 
     def may_write(self, graph: str) -> bool:
-        """Whether quads may be added to the graph and taken from it, and it may be dropped."""
+        """Return whether the client may add quads to `graph`, remove quads from it, and drop it."""
         return self.write is None or graph in self.write
 
     def may_publish(self, stream: str) -> bool:
-        """Whether items may be published into the stream."""
+        """Return whether the client may publish events to `stream`."""
         return self.publish is None or stream in self.publish
 
     def may_follow(self, stream: str) -> bool:
-        """Whether what is in the stream may be seen."""
+        """Return whether the client may read the events of `stream`."""
         return self.follow is None or stream in self.follow
 
     def __or__(self, other: Rights) -> Rights:
         return Rights(
-            _united(self.read, other.read),
-            _united(self.append, other.append),
-            _united(self.write, other.write),
-            _united(self.publish, other.publish),
-            _united(self.follow, other.follow),
+            _union(self.read, other.read),
+            _union(self.append, other.append),
+            _union(self.write, other.write),
+            _union(self.publish, other.publish),
+            _union(self.follow, other.follow),
         )
 
 
-def _united(one: Graphs, other: Graphs) -> Graphs:
-    return None if one is None or other is None else one | other
+def _union(left: Graphs, right: Graphs) -> Graphs:
+    return None if left is None or right is None else left | right
 
 
 ALL = Rights()
@@ -84,40 +85,45 @@ NONE = Rights(frozenset(), frozenset(), frozenset(), frozenset(), frozenset())
 
 
 def name_of(graph: GraphName) -> str:
-    """A graph as `Rights` names it; of a graph that a blank node names, something that no right names."""
+    """Return the string that identifies `graph` in `Rights`. For a blank node, no right contains that string."""
     if isinstance(graph, NamedNode):
         return graph.value
     return DEFAULT if isinstance(graph, DefaultGraph) else str(graph)
 
 
 def visible(
-    readable: frozenset[str],
-    given: Sequence[Sequence[str]],
-    own: Sequence[Sequence[str]],
+    readable_graphs: frozenset[str],
+    request_graphs: Sequence[Sequence[str]],
+    from_graphs: Sequence[Sequence[str]],
     *,
     union: bool,
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The dataset of a query as one sees it who may read these graphs: those of its default graph, and the named ones.
+    """Return the default graphs and the named graphs of a query's dataset, without those that the client may not read.
 
-    `given` are the two lists of graphs of the request, `own` those of FROM and FROM NAMED, both before it is looked at
-    who asks; `union`: the default graph of the store is all graphs together (SPARQL 1.1 Protocol, 2.1.4; Query, 13.2).
+    See SPARQL 1.1 Protocol, 2.1.4, and SPARQL 1.1 Query, 13.2.
+
+    Args:
+        readable_graphs: The graphs that the client may read.
+        request_graphs: The default and the named graphs that the request's parameters name.
+        from_graphs: The graphs of the query's FROM and FROM NAMED clauses.
+        union: Whether the store's default graph is the union of all graphs.
     """
-    everything = tuple(sorted(readable))
-    all_named = tuple(name for name in everything if name != DEFAULT)
-    if any(given):
-        default, named = given
-    elif any(own):
-        default, named = everything if union else own[0], own[1]
+    all_readable = tuple(sorted(readable_graphs))
+    all_named = tuple(name for name in all_readable if name != DEFAULT)
+    if any(request_graphs):
+        default, named = request_graphs
+    elif any(from_graphs):
+        default, named = all_readable if union else from_graphs[0], from_graphs[1]
     else:
-        default, named = everything if union else (DEFAULT,), all_named
-    return tuple(filter(readable.__contains__, default)), tuple(filter(all_named.__contains__, named))
+        default, named = all_readable if union else (DEFAULT,), all_named
+    return tuple(filter(readable_graphs.__contains__, default)), tuple(filter(all_named.__contains__, named))
 
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """What the bearer of a token may do until it `expires`, in seconds since the epoch; `client` is its client_id.
+    """The permissions that a token grants to `client`, an OAuth client ID, until the Unix time `expires_at`.
 
-    `issuer` and `jti` are the token's own claims: who gave it, and its identifier (RFC 7519, 4.1).
+    `issuer` and `jti` are the token's claims of those names (RFC 7519, 4.1).
     """
 
     client: str
@@ -128,10 +134,10 @@ class Access:
     jti: str = ""
 
     def need(self, scope: Scope) -> None:
-        """Raises Forbidden where the token is not good for that."""
+        """Raise `Forbidden` if the token lacks `scope`."""
         if scope not in self.scopes:
             raise Forbidden(f"the token has no scope {scope.value}", code="insufficient_scope")
 
 
-# Where nobody has to say who they are.
+# The access of every client when authentication is off.
 OPEN = Access("")

@@ -1,10 +1,11 @@
-"""Every setting: frozen dataclasses, one a section, and how they are read.
+"""The broker's settings, as one frozen dataclass for each section.
 
-Defaults < configuration file < environment (`TRIPLEWIRE_SCHEDULER__QUEUE_SIZE`) < command line (`--set
-scheduler.queue_size=10`, `--set streams.events.window_s=0.5`).  SEPA's engine.jpar and endpoint.jpar stand between the defaults and the file.  An unknown
-key is refused by its path.  `conf/broker.toml` shows each setting with its default; a test holds the two together.
-Units are in the names (`_s` seconds, `_bytes` bytes); each part of the broker is given its own section only.
-A field's type has its bounds or choices (schema.py), and is read at run time.
+Later sources override earlier ones: the defaults, SEPA's engine.jpar and endpoint.jpar, the configuration file, the
+environment (`TRIPLEWIRE_SCHEDULER__QUEUE_SIZE`), and the command line (`--set scheduler.queue_size=10`). An unknown
+key is an error. `conf/broker.toml` documents every setting with its default, and a test keeps the two in step.
+
+Names carry their unit (`_s`, `_bytes`). Each part of the broker receives only its own section. The type of a field
+declares its bounds or choices (see `schema.py`).
 """
 
 import os
@@ -18,13 +19,13 @@ from .connectors import InputConfig, OutputConfig, ServerLogin
 from .jpar import endpoint_settings, engine_settings
 from .overlay import RelayConfig, TrackerConfig
 from .schema import Count, HttpUrl, UrlPath, between, one_of
-from .schema import build as build  # streams that are added at run time are read by it
+from .schema import build as build  # Also reads streams added at run time.
 from .sources import from_environment, from_file, from_override, merged
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HttpConfig:
-    """The HTTP port: SPARQL, Graph Store, server-sent events, WebSocket at the subscribe path, the page."""
+    """Settings of the HTTP port, which serves SPARQL, the Graph Store, subscriptions and the web interface."""
 
     host: str = "127.0.0.1"
     port: int = 8000
@@ -38,7 +39,7 @@ class HttpConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WebSocketConfig:
-    """The WebSocket port, and the WebSocket side of the HTTP port."""
+    """Settings of WebSocket connections, on their own port and on the HTTP port."""
 
     host: str = "127.0.0.1"
     port: int = 9000
@@ -51,7 +52,7 @@ class WebSocketConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TlsConfig:
-    """HTTPS and WSS, on ports of their own, once a certificate is given; read again on SIGHUP."""
+    """Settings of the TLS ports, which open if a certificate is given. SIGHUP reloads the certificate."""
 
     certificate: str = ""
     key: str = ""
@@ -64,7 +65,7 @@ class TlsConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SecurityConfig:
-    """Who may do what: registration, tokens (RFC 6749), an identity provider of one's own, permissions."""
+    """Settings for client registration, tokens (RFC 6749), an external identity provider and permissions."""
 
     enabled: bool = False
     open_to_network: bool = False
@@ -102,7 +103,7 @@ class SecurityConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PathsConfig:
-    """Where things are; an alias of each under /secure is always there."""
+    """The URL paths of the endpoints. Each is also served under /secure."""
 
     query: UrlPath = "/query"
     update: UrlPath = "/update"
@@ -119,7 +120,7 @@ class PathsConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreConfig:
-    """The dataset: in memory, kept by a journal under `data`, or behind a remote SPARQL 1.1 endpoint."""
+    """Settings of the store: in memory, persistent in the directory `data`, or a remote SPARQL 1.1 endpoint."""
 
     data: str = ""
     engine: Annotated[str, one_of("memory", "disk")] = "memory"
@@ -141,12 +142,12 @@ class StoreConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JournalConfig(ServerLogin):
-    """How safe, how large and how old; sizes and ages are of files that a snapshot has made dispensable.
+    """Settings for the durability and retention of the journal. Retention applies only to files that a snapshot covers.
 
-    `fsync` says when what was appended is made safe from a loss of power: before each answer ("always"), every
-    `fsync_s` ("interval"), or when the system likes ("never").  The death of the process loses nothing in any case.
+    `fsync` says when appended records become safe from a power loss: before each response ("always"), every `fsync_s`
+    ("interval"), or when the operating system decides ("never"). A crash of the process loses nothing in any mode.
 
-    With `kafka`, brokers share the journal as a topic there, and reach each other at their `url`.
+    With `kafka`, several brokers share the journal as a Kafka topic, and reach each other at their `url`.
     """
 
     fsync: Annotated[str, one_of("always", "interval", "never")] = "interval"
@@ -165,7 +166,7 @@ class JournalConfig(ServerLogin):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FollowConfig:
-    """Another broker whose dataset this one follows; `updates` are forwarded to it, or refused."""
+    """Settings for replicating a leader's dataset. `updates` says whether updates are forwarded to it or refused."""
 
     url: str = ""
     identity: str = ""
@@ -188,7 +189,7 @@ class IdempotencyConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SparqlConfig:
-    """How SPARQL texts are read."""
+    """Settings that affect how SPARQL is interpreted, and which hosts SERVICE and LOAD may contact."""
 
     base_iri: str = "http://localhost/"
     prefixes: dict[str, str] = field(
@@ -206,7 +207,7 @@ class SparqlConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SchedulerConfig:
-    """The FIFO in front of the core, and what answers queries beside it."""
+    """Settings of the scheduler's queues, the reader processes and background evaluation."""
 
     queue_size: Count = 1000
     timeout_s: float = 60.0
@@ -223,7 +224,7 @@ class SchedulerConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LimitsConfig:
-    """What one request, connection or the whole broker may use."""
+    """Resource limits for one request, one connection, one client and the whole broker."""
 
     body_bytes: int = 64 * 1024 * 1024
     bodies_bytes: int = 512 * 1024 * 1024
@@ -265,7 +266,7 @@ class LimitsConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StreamGateConfig:
-    """The stream port: connections of all streams together.  The streams themselves are `StreamConfig`s."""
+    """Settings of the stream port, which apply to all streams. Each stream also has a `StreamConfig`."""
 
     host: str = "127.0.0.1"
     port: int = 8001
@@ -285,19 +286,22 @@ class StreamGateConfig:
     streams: int = 1000
 
 
-_KEPT = 2_048
-_KEPT_OVERLAY = 32_768
+_DEFAULT_HISTORY_EVENTS = 2_048
+_DEFAULT_OVERLAY_HISTORY_EVENTS = 32_768
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StreamConfig:
-    """One stream: what it is made of, how long its items wait to leave together, and what is kept of them.
+    """Settings of one stream: the source of its events, their batching, and its history.
 
-    `kind` says which of the other settings mean something: `query`, `jsap`, `id`, `bindings` and the two lists of
-    graphs to a subscription; `of` to a join and a filter; `only` and `python` to a filter; `url` and what follows it
-    to a relay; `overlay` to what is published; `store_graph` to all.  With `keep`, blank nodes get IRIs in the store
-    (RDF 1.1 Concepts, 3.5), so that what waited for it at a crash can be stored at the next start; without, that is lost.
-    `kept_items` is what `history_items` comes to.
+    `kind` decides which other settings apply. A subscription uses `query`, `jsap`, `id`, `bindings` and the
+    two lists of
+    graphs. A join uses `of`. A filter uses `of`, `only` and `python`. A relay uses `url` and the settings after it. A
+    published stream uses `overlay`, and every kind can use `store_graph`.
+
+    With `keep`, blank nodes get IRIs in the store (RDF 1.1 Concepts, 3.5), so that events that were not yet
+    stored at a
+    crash can be stored at the next start. Without `keep`, those events are lost.
     """
 
     kind: Annotated[str, one_of("publish", "none", "subscription", "join", "filter", "relay")] = "publish"
@@ -310,7 +314,7 @@ class StreamConfig:
     history_bytes: Count = 16 * 1024 * 1024
     history_s: float = 0.0
     keep: bool = False
-    level: Annotated[int, between(1, 9)] = 6  # of zlib
+    level: Annotated[int, between(1, 9)] = 6  # zlib's compression level
     store_graph: str = ""
     query: str = ""
     jsap: str = ""
@@ -329,13 +333,15 @@ class StreamConfig:
 
     @property
     def kept_items(self) -> int:
-        """How many items are kept: in streams with `overlay` for who comes back to another relay, some seconds earlier."""
-        return self.history_items or (_KEPT_OVERLAY if self.overlay else _KEPT)
+        """The size of the history in events. Overlays default to more, for consumers that switch to another relay."""
+        return self.history_items or (
+            _DEFAULT_OVERLAY_HISTORY_EVENTS if self.overlay else _DEFAULT_HISTORY_EVENTS
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogConfig:
-    """What the broker says on standard error."""
+    """Settings of the log on standard error."""
 
     level: Annotated[str, one_of("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")] = "INFO"
     format: Annotated[str, one_of("text", "json")] = "text"
@@ -343,7 +349,7 @@ class LogConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TracingConfig:
-    """Where spans of writes go (OpenTelemetry); nowhere, and at no cost, without an `endpoint`."""
+    """Settings for OpenTelemetry traces of updates. Without an `endpoint`, tracing is off and costs nothing."""
 
     endpoint: HttpUrl = ""
     sample: Annotated[float, between(0, 1)] = 1.0
@@ -356,7 +362,7 @@ class TracingConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """All settings."""
+    """All settings of a broker, relay or tracker."""
 
     http: HttpConfig = field(default_factory=HttpConfig)
     websocket: WebSocketConfig = field(default_factory=WebSocketConfig)
@@ -388,10 +394,10 @@ def load(
     engine_jpar: Path | None = None,
     endpoint_jpar: Path | None = None,
 ) -> Config:
-    """The settings; `overrides` are `section.key=value`.
+    """Read, merge and validate the settings from all sources. Each of `overrides` is `section.key=value`.
 
     Raises:
-        ConfigError: a file can't be read, a key is unknown, a value is of the wrong kind or out of range.
+        ConfigError: A file cannot be read, a key is unknown, or a value has the wrong type or is out of range.
     """
     layers: list[Mapping[str, Any]] = []
     if engine_jpar is not None:

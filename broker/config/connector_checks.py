@@ -1,4 +1,4 @@
-"""What the settings of outputs and inputs must be."""
+"""Validate the settings of outputs and inputs."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ from .topic_address import SCHEMES, TopicAddress
 if TYPE_CHECKING:
     from . import Config
 
-_NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,99}")  # of a file
-_WEBHOOK = re.compile(r"https?://[^/\s]+(/\S*)?")
-_KEY = "{key}"
+_CONNECTOR_NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,99}")  # It is used as a file name.
+_WEBHOOK_URL = re.compile(r"https?://[^/\s]+(/\S*)?")
+_KEY_PLACEHOLDER = "{key}"
 _HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")  # RFC 9110, 5.1
 _HEADER_VALUE = re.compile(r"[!-~]([ -~]*[!-~])?")
 _RESERVED_HEADER = re.compile(r"(?i)content-(type|length)|transfer-encoding|(ce|webhook)-.*")
-_FILTER = re.compile(r"(([^/+#]*|\+)/)*([^/+#]*|\+|#)")  # MQTT 5, 4.7.1
+_MQTT_TOPIC_FILTER = re.compile(r"(([^/+#]*|\+)/)*([^/+#]*|\+|#)")  # MQTT 5, 4.7.1
 
 
 def check_connectors(config: Config) -> None:
-    """Raises ConfigError where an output or an input is not right."""
+    """Raise `ConfigError` if the settings of an output or an input are invalid."""
     for name, output in config.outputs.items():
         _check_name("outputs", name)
         if output.url:
@@ -51,13 +51,13 @@ def check_connectors(config: Config) -> None:
 
 
 def _check_name(section: str, name: str) -> None:
-    if not _NAME.fullmatch(name):
-        raise ConfigError(f"{section}.{name}: the name is that of a file: letters, digits, '_', '-' and '.'")
+    if not _CONNECTOR_NAME.fullmatch(name):
+        raise ConfigError(f"{section}.{name}: the name may contain only letters, digits, '_', '-' and '.'")
 
 
 def _check_output(path: str, output: OutputConfig) -> None:
     if not output.query and not output.jsap:
-        raise ConfigError(f"{path} needs query or jsap: whose changes are sent")
+        raise ConfigError(f"{path} needs query or jsap: the query whose changes it sends")
     check_subscription(path, output)
     if output.message_bytes < 1 or output.waiting_bytes < 1 or not output.timeout_s:
         raise ConfigError(f"{path}: message_bytes, waiting_bytes and timeout_s must be more than 0")
@@ -71,17 +71,17 @@ def _check_output(path: str, output: OutputConfig) -> None:
         return
     if output.body or output.body_removed or output.headers:
         raise ConfigError(f"{path}: body, body_removed and headers apply only to webhooks")
-    address = _topic(path, output.url, ("http", "https", *SCHEMES))
-    if _KEY in address.topic and not (address.is_mqtt and output.key):
-        raise ConfigError(f"{path}.url has {_KEY}, which only topics of MQTT can have, and with {path}.key")
+    address = _parse_topic_url(path, output.url, ("http", "https", *SCHEMES))
+    if _KEY_PLACEHOLDER in address.topic and not (address.is_mqtt and output.key):
+        raise ConfigError(f"{path}.url has {_KEY_PLACEHOLDER}, which needs an MQTT topic and {path}.key")
     if address.is_mqtt and re.search(r"[+#]", address.topic):
-        raise ConfigError(f"{path}.url: + and # stand for several topics, and messages are sent to one")
+        raise ConfigError(f"{path}.url: cannot publish to a topic with the wildcards + or #")
     check_login(path, address, output)
 
 
 def _check_webhook(path: str, output: OutputConfig) -> None:
-    if not _WEBHOOK.fullmatch(output.url):
-        raise ConfigError(f"{path}.url is no URL of a webhook")
+    if not _WEBHOOK_URL.fullmatch(output.url):
+        raise ConfigError(f"{path}.url is not a valid webhook URL")
     if output.content_type != OutputConfig().content_type and not (output.body or output.body_removed):
         raise ConfigError(f"{path}.content_type needs body or body_removed")
     if not _HEADER_VALUE.fullmatch(output.content_type):
@@ -104,7 +104,7 @@ def _check_connection(path: str, config: ConnectorConfig) -> None:
 
 def _check_input(path: str, input_: InputConfig) -> None:
     if not input_.jsap or not input_.id:
-        raise ConfigError(f"{path} needs jsap and id: which update its messages are made")
+        raise ConfigError(f"{path} needs jsap and id: the update to run for each message")
     if not input_.timeout_s:
         raise ConfigError(f"{path}.timeout_s must be more than 0")
     if input_.format not in INPUT_FORMATS:
@@ -114,15 +114,17 @@ def _check_input(path: str, input_: InputConfig) -> None:
     if input_.elements < 1 or input_.batch < 1:
         raise ConfigError(f"{path}: elements and batch must be at least 1")
     _check_connection(path, input_)
-    address = _topic(path, input_.url, SCHEMES)
-    if address.is_mqtt and not _FILTER.fullmatch(address.topic):
+    address = _parse_topic_url(path, input_.url, SCHEMES)
+    if address.is_mqtt and not _MQTT_TOPIC_FILTER.fullmatch(address.topic):
         raise ConfigError(f"{path}.url: + must be a whole level of the topic, and # the whole last level")
     check_login(path, address, input_)
 
 
-def _topic(path: str, url: str, schemes: tuple[str, ...]) -> TopicAddress:
+def _parse_topic_url(path: str, url: str, schemes: tuple[str, ...]) -> TopicAddress:
     if url.partition("://")[0] not in schemes:
-        raise ConfigError(f"{path}.url must begin with one of {', '.join(f'{each}://' for each in schemes)}")
+        raise ConfigError(
+            f"{path}.url must begin with one of {', '.join(f'{scheme}://' for scheme in schemes)}"
+        )
     try:
         return TopicAddress.of(url)
     except ConfigError as error:
@@ -130,8 +132,8 @@ def _topic(path: str, url: str, schemes: tuple[str, ...]) -> TopicAddress:
 
 
 def check_login(path: str, address: TopicAddress, config: ServerLogin) -> None:
-    """Raises ConfigError where nobody can log in so."""
+    """Raise `ConfigError` if the SASL mechanism is unknown, or only one of user and password is set."""
     if config.sasl not in MECHANISMS:
         raise ConfigError(f"{path}.sasl must be one of {', '.join(MECHANISMS)}, not {config.sasl!r:.80}")
     if bool(address.user) != bool(config.secret):
-        raise ConfigError(f"{path}: a user in the URL and a file with the password, secret, belong together")
+        raise ConfigError(f"{path}: a user in the URL and the password file `secret` must be set together")

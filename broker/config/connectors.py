@@ -1,4 +1,4 @@
-"""The settings of what the broker sends to others by itself, and of what it fetches; `broker/config/__init__.py` reads them."""
+"""The settings of outputs and inputs."""
 
 from dataclasses import dataclass, field
 
@@ -11,7 +11,7 @@ MAX_IN_FLIGHT = 30_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerLogin:
-    """How the broker logs in at another server: files with a secret and with authorities, and Kafka's SASL mechanism."""
+    """Credentials for another server: a secret file, a file of certificate authorities, and Kafka's SASL mechanism."""
 
     secret: str = ""
     ca: str = ""

@@ -1,7 +1,9 @@
-"""SEPA's engine.jpar and endpoint.jpar as settings: wrapped in `parameters` (up to 0.13) or not (later).
+"""Translate SEPA's engine.jpar and endpoint.jpar files into settings.
 
-What has a counterpart here is taken over, and the rest is named in the log, but what SEPA itself never used.  What would
-change who may do what is refused: a broker that was told to be secure must not start open.
+Up to SEPA 0.13 the files are wrapped in `parameters`; both forms are read. Settings with a counterpart are
+translated.
+The others get a warning, unless they have no effect in SEPA either. Security settings are refused, because a broker
+that was configured to be secure must not start open.
 """
 
 from __future__ import annotations
@@ -17,9 +19,9 @@ from triplewire.broker.wire.marked_text import decoded
 
 log = logging.getLogger("triplewire.broker.jpar")
 
-_METHODS = ("GET", "POST", "URL_ENCODED_POST")
-# SEPA's path -> our setting; where that is in seconds, SEPA's is in milliseconds.
-_ENGINE = {
+_ENDPOINT_METHODS = ("GET", "POST", "URL_ENCODED_POST")
+# Maps SEPA's path to our section and key. SEPA's times are in milliseconds, ours in seconds.
+_ENGINE_SETTINGS = {
     "scheduler.queueSize": ("scheduler", "queue_size"),
     "scheduler.timeout": ("scheduler", "timeout_s"),
     "processor.queryTimeout": ("limits", "query_s"),
@@ -31,15 +33,15 @@ _ENGINE = {
     "gates.ports.http": ("http", "port"),
     "gates.ports.ws": ("websocket", "port"),
 }
-# Read by SEPA and without a meaning here, or never read by SEPA at all.
-_PASSED_OVER = frozenset(
+# Settings that have no meaning here, or that SEPA never reads.
+_IGNORED_SETTINGS = frozenset(
     {
-        "processor.reliableUpdate",  # an update is always answered after its notifications are queued
+        "processor.reliableUpdate",  # The response always follows the queuing of the notifications.
         "spu.timeout",
         "gates.paths.unsubscribe",
-        "gates.paths.securePath",  # each path is there below /secure, too
+        "gates.paths.securePath",  # Every path is also served under /secure.
         "gates.paths.secure",
-        "gates.security.type",  # of what must be off
+        "gates.security.type",  # Irrelevant, because security must be off.
         "acl.type",
         "acl.mode",
         "acl.path",
@@ -50,14 +52,14 @@ _PASSED_OVER = frozenset(
         "dsConfig.secondDS.path",
     }
 )
-# Left as they are here, and named where SEPA's file has another value.
-_OURS = {
+# Settings that are not translated, with SEPA's usual value and our setting.
+_WARN_IF_CHANGED = {
     "gates.paths.register": ("/oauth/register", "paths.register"),
     "gates.paths.tokenRequest": ("/oauth/token", "paths.token"),
     "gates.ports.https": (8443, "tls.https_port"),
     "gates.ports.wss": (9443, "tls.wss_port"),
 }
-# What is set instead.
+# Security settings, with the settings to use instead.
 _MUST_BE_OFF = {
     "gates.security.enabled": "security.enabled (--secure)",
     "gates.security.tls": "tls.certificate and tls.key",
@@ -67,70 +69,70 @@ _KEPT = "SEPA keeps its dataset in files, and this broker with --data DIR; `trip
 
 
 def engine_settings(path: Path) -> dict[str, dict[str, Any]]:
-    """The settings of an engine.jpar.
+    """Return the settings that an engine.jpar file describes.
 
     Raises:
-        ConfigError: it can't be read, or asks for security, which these settings can't give.
+        ConfigError: The file cannot be read, or enables SEPA's security.
     """
     table: dict[str, dict[str, Any]] = {}
-    for name, value in _leaves(_read(path)).items():
+    for name, value in _flatten(_read_jpar(path)).items():
         if name in _MUST_BE_OFF:
             if _is_true(value):
-                raise ConfigError(f"{path}: {name} can't be taken over: set {_MUST_BE_OFF[name]}")
-        elif name in _ENGINE:
-            section, key = _ENGINE[name]
+                raise ConfigError(f"{path}: {name} cannot be imported: set {_MUST_BE_OFF[name]}")
+        elif name in _ENGINE_SETTINGS:
+            section, key = _ENGINE_SETTINGS[name]
             table.setdefault(section, {})[key] = (
-                _seconds(value, f"{path}: {name}") if key.endswith("_s") else value
+                _to_seconds(value, f"{path}: {name}") if key.endswith("_s") else value
             )
-        elif name in _OURS:
-            usual, ours = _OURS[name]
-            if value != usual:
-                log.warning("! %s: %s is not taken over: set %s", path, name, ours)
+        elif name in _WARN_IF_CHANGED:
+            usual_value, our_setting = _WARN_IF_CHANGED[name]
+            if value != usual_value:
+                log.warning("%s: %s is ignored: set %s", path, name, our_setting)
         elif name == "dsConfig.firstDS.mode":
             if value != "mem":
-                log.warning("! %s: %s is not taken over: %s", path, name, _KEPT)
-        elif name not in _PASSED_OVER and name != "dsConfig.firstDS.path":
-            log.warning("! %s: %s is not taken over: there is no such setting here", path, name)
+                log.warning("%s: %s is ignored: %s", path, name, _KEPT)
+        elif name not in _IGNORED_SETTINGS and name != "dsConfig.firstDS.path":
+            log.warning("%s: %s is ignored: there is no such setting here", path, name)
     return table
 
 
 def endpoint_settings(path: Path) -> dict[str, dict[str, Any]]:
-    """The settings of an endpoint.jpar; an in-memory endpoint is the embedded store.
+    """Return the settings that an endpoint.jpar file describes. An in-memory endpoint means the embedded store.
 
     Raises:
-        ConfigError: it can't be read, or lacks what a remote endpoint needs.
+        ConfigError: The file cannot be read, or lacks a setting that a remote endpoint needs.
     """
-    document = _read(path)
+    document = _read_jpar(path)
     protocol = document.get("sparql11protocol")
     if not isinstance(protocol, dict):
         raise ConfigError(f"{path}: sparql11protocol must be an object")
     host = protocol.get("host") or document.get("host") or "in-memory"
     scheme = str(protocol.get("protocol", "jena-api")).lower()
     if host == "in-memory" or scheme.replace("_", "-") == "jena-api":
-        log.warning("! %s: %s", path, _KEPT)
+        log.warning("%s: %s", path, _KEPT)
         return {}
     if scheme not in {"http", "https"}:
         raise ConfigError(f"{path}: sparql11protocol.protocol must be http or https, not {scheme}")
     store: dict[str, Any] = {}
     for operation in ("query", "update"):
-        found = protocol.get(operation)
-        if not isinstance(found, dict) or not isinstance(found.get("path"), str):
-            raise ConfigError(f"{path}: sparql11protocol.{operation}.path must be a text")
-        method = str(found.get("method", "POST")).upper()
-        if method not in _METHODS:
+        operation_settings = protocol.get(operation)
+        if not isinstance(operation_settings, dict) or not isinstance(operation_settings.get("path"), str):
+            raise ConfigError(f"{path}: sparql11protocol.{operation}.path must be a string")
+        method = str(operation_settings.get("method", "POST")).upper()
+        if method not in _ENDPOINT_METHODS:
             raise ConfigError(
-                f"{path}: sparql11protocol.{operation}.method must be one of {', '.join(_METHODS)}"
+                f"{path}: sparql11protocol.{operation}.method must be one of {', '.join(_ENDPOINT_METHODS)}"
             )
-        place = found["path"].strip()
+        url_path = operation_settings["path"].strip()
         port = f":{protocol['port']}" if protocol.get("port") not in {None, -1} else ""
-        store[f"{operation}_endpoint"] = f"{scheme}://{host}{port}/{place.lstrip('/')}"
+        store[f"{operation}_endpoint"] = f"{scheme}://{host}{port}/{url_path.lstrip('/')}"
         store[f"{operation}_method"] = method
     if document.get("graphs"):
-        log.warning("! %s: graphs is not taken over: clients name the graphs of a request", path)
+        log.warning("%s: graphs is ignored: clients name the graphs of a request", path)
     return {"store": store}
 
 
-def _read(path: Path) -> dict[str, Any]:
+def _read_jpar(path: Path) -> dict[str, Any]:
     try:
         document = json.loads(decoded(path.read_bytes()))
     except (OSError, ValueError) as error:
@@ -142,20 +144,20 @@ def _read(path: Path) -> dict[str, Any]:
     return document
 
 
-def _leaves(table: Mapping[str, Any], path: str = "") -> dict[str, Any]:
-    found: dict[str, Any] = {}
+def _flatten(table: Mapping[str, Any], path: str = "") -> dict[str, Any]:
+    flat: dict[str, Any] = {}
     for key, value in table.items():
         name = f"{path}.{key}" if path else key
-        found |= _leaves(value, name) if isinstance(value, dict) else {name: value}
-    return found
+        flat |= _flatten(value, name) if isinstance(value, dict) else {name: value}
+    return flat
 
 
 def _is_true(value: Any) -> bool:
     return value is True or str(value).strip().lower() == "true"
 
 
-def _seconds(milliseconds: Any, where: str) -> float:
+def _to_seconds(milliseconds: Any, setting: str) -> float:
     try:
         return float(milliseconds) / 1000
     except (TypeError, ValueError) as error:
-        raise ConfigError(f"{where} must be a number, not {milliseconds!r}") from error
+        raise ConfigError(f"{setting} must be a number, not {milliseconds!r}") from error

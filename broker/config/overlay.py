@@ -1,4 +1,4 @@
-"""The settings of overlays: those of a node, and those of a tracker; `broker/config/__init__.py` has how they are read."""
+"""The settings of relays and trackers."""
 
 import re
 from dataclasses import dataclass
@@ -6,7 +6,7 @@ from typing import Annotated
 
 from .schema import AT_LEAST_ONE, Bound, Count, between, one_of, url_of
 
-_NODE = Bound(
+_NODE_NAME = Bound(
     "be up to 64 letters, digits, '_', '-' and '.'",
     lambda name: bool(re.fullmatch(r"[A-Za-z0-9_.-]{0,64}", name)),
 )
@@ -14,14 +14,15 @@ _NODE = Bound(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RelayConfig:
-    """This process among the nodes of an overlay, once there are `trackers`: its links, what it keeps for the others.
+    """Settings of this process as a node of an overlay. They apply if `trackers` is set.
 
-    Streams with `overlay` are carried; `streams_at` and `links_at` are where others reach this process, if that is not
-    where it listens.
+    The node replicates the streams that have `overlay`. `streams_at` and `links_at` are its public URLs, if
+    they differ
+    from the addresses that it listens on.
     """
 
     trackers: tuple[str, ...] = ()
-    node: Annotated[str, _NODE] = ""
+    node: Annotated[str, _NODE_NAME] = ""
     host: str = "127.0.0.1"
     port: int = 8002
     links_at: Annotated[str, url_of("ws", "wss")] = ""
@@ -53,16 +54,17 @@ class RelayConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TrackerConfig:
-    """A tracker, which arranges the nodes that serve a stream: a program of its own, `triplewire tracker`.
+    """Settings of `triplewire tracker`, which decides how the relays of each stream are linked.
 
-    `registry` is the HTTP port of a broker where streams are registered in `registry_graph`; what follows it says who
-    the tracker is there.
+    `registry` is the HTTP URL of a broker that lists the registered streams in `registry_graph`. The settings
+    after it
+    are the tracker's credentials for that broker.
     """
 
     host: str = "127.0.0.1"
     port: int = 8003
     data: str = ""
-    # Two are a ring, and who has many neighbours sends everything so many times.
+    # Two neighbors make a ring. A node sends every batch once per neighbor, hence the upper bound.
     degree: Annotated[int, between(2, 32)] = 4
     choice: Annotated[str, one_of("detour", "uniform")] = "detour"
     sampled: Count = 32

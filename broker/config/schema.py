@@ -1,7 +1,7 @@
-"""Makes a settings dataclass of a table, and checks its values, both by the types of its fields.
+"""Build a settings dataclass from a table, and validate its values, using the types of its fields.
 
-A field's type says all that holds for that setting alone: `Annotated` gives it a `Bound`, and no number may be
-negative.  Rules between several settings are in checks.py.
+A field's type holds every rule for that setting alone: `Annotated` adds a `Bound`, and no number may be negative.
+Rules that involve several settings are in `checks.py`.
 """
 
 from __future__ import annotations
@@ -16,31 +16,31 @@ from triplewire.broker.errors import ConfigError
 
 T = TypeVar("T")
 
-_KINDS = {int: "a whole number", float: "a number", bool: "true or false", str: "a text"}
-_TRUTHS = {"true": True, "false": False}
+_KINDS = {int: "a whole number", float: "a number", bool: "true or false", str: "a string"}
+_BOOLEANS = {"true": True, "false": False}
 
 
 class Bound(NamedTuple):
-    """A condition on a value; `must` completes the error message "the setting must ..."."""
+    """A condition on a setting's value. `requirement` completes the error message "the setting must ..."."""
 
     must: str
     holds: Callable[[Any], bool]
 
 
 def one_of(*choices: str) -> Bound:
-    """One of these words."""
+    """Return a bound that allows only the given strings."""
     return Bound(f"be one of {', '.join(choices)}", lambda word: word in choices)
 
 
-def between(least: int, most: int) -> Bound:
-    """A number from `least` to `most`."""
-    return Bound(f"be {least} to {most}", lambda number: least <= number <= most)
+def between(minimum: int, maximum: int) -> Bound:
+    """Return a bound that allows the numbers from `minimum` to `maximum`, inclusive."""
+    return Bound(f"be {minimum} to {maximum}", lambda number: minimum <= number <= maximum)
 
 
 def url_of(*schemes: str) -> Bound:
-    """A URL with one of these schemes, or nothing."""
-    starts = tuple(f"{scheme}://" for scheme in schemes)
-    return Bound(f"be {' or '.join(starts)} and so on", lambda url: not url or url.startswith(starts))
+    """Return a bound that allows an empty string, or a URL with one of `schemes`."""
+    prefixes = tuple(f"{scheme}://" for scheme in schemes)
+    return Bound(f"start with {' or '.join(prefixes)}", lambda url: not url or url.startswith(prefixes))
 
 
 AT_LEAST_ONE = Bound("be at least 1", lambda number: number >= 1)
@@ -50,7 +50,7 @@ HttpUrl = Annotated[str, url_of("http", "https")._replace(must="be an http or ht
 
 
 def check_bounds(path: str, section: Any) -> None:
-    """Raises ConfigError where a setting of the section at `path` is not what its type allows."""
+    """Raise `ConfigError` if a setting in the section named `path` violates the bounds of its type."""
     for setting in fields(section):
         name, value = f"{path}.{setting.name}", getattr(section, setting.name)
         if isinstance(value, int | float) and value < 0:
@@ -61,72 +61,80 @@ def check_bounds(path: str, section: Any) -> None:
 
 
 def build(cls: type[T], table: Any, path: str = "") -> T:
-    """A settings dataclass from a table, whose values may be text (environment, command line).
+    """Build the settings dataclass `cls` from a table. Strings from the environment or command line are converted.
 
     Raises:
-        ConfigError: with the path of the offending key.
+        ConfigError: A key is unknown or a value has the wrong type. The message names the key.
     """
     if not isinstance(table, dict):
         raise ConfigError(f"{path or 'the configuration'} must be a table")
-    kinds = {setting.name: setting.type for setting in fields(cls)}  # type: ignore[arg-type]  # it is a dataclass
+    field_types = {setting.name: setting.type for setting in fields(cls)}  # type: ignore[arg-type]  # it is a dataclass
     for key in table:
-        if key not in kinds:
-            near = difflib.get_close_matches(str(key), kinds, 1)
+        if key not in field_types:
+            similar = difflib.get_close_matches(str(key), field_types, 1)
             hint = (
-                f"did you mean {_join(path, near[0])}?" if near else f"there are {', '.join(sorted(kinds))}"
+                f"did you mean {_join_path(path, similar[0])}?"
+                if similar
+                else f"there are {', '.join(sorted(field_types))}"
             )
-            raise ConfigError(f"{_join(path, key)} is not a setting; {hint}")
-    values = {key: _value(kinds[key], value, _join(path, key)) for key, value in table.items()}
+            raise ConfigError(f"{_join_path(path, key)} is not a setting; {hint}")
+    values = {key: _convert(field_types[key], value, _join_path(path, key)) for key, value in table.items()}
     for key, value in values.items():
-        if isinstance(value, dict):  # a table adds to its default: nobody means to lose rdf: by declaring ex:
+        if isinstance(
+            value, dict
+        ):  # A table extends its default: declaring the prefix ex: must not remove rdf:.
             values[key] = getattr(cls(), key) | value
     return cls(**values)
 
 
-def _join(path: str, key: str) -> str:
+def _join_path(path: str, key: str) -> str:
     return f"{path}.{key}" if path else str(key)
 
 
-def _value(kind: Any, value: Any, path: str) -> Any:
-    origin, arguments = get_origin(kind), get_args(kind)
+def _convert(field_type: Any, value: Any, path: str) -> Any:
+    origin, arguments = get_origin(field_type), get_args(field_type)
     if origin is Annotated:
-        return _value(arguments[0], value, path)
+        return _convert(arguments[0], value, path)
     if origin is tuple:
-        return _strings(value, path)
+        return _convert_strings(value, path)
     if origin is dict:
-        return _table(value, path) if arguments[1] is str else _tables(arguments[1], value, path)
-    if isinstance(kind, type) and is_dataclass(kind):
-        return build(kind, value, path)
-    return _scalar(kind, value, path)
+        return (
+            _convert_string_table(value, path)
+            if arguments[1] is str
+            else _convert_subsections(arguments[1], value, path)
+        )
+    if isinstance(field_type, type) and is_dataclass(field_type):
+        return build(field_type, value, path)
+    return _convert_scalar(field_type, value, path)
 
 
-def _scalar(kind: Any, value: Any, path: str) -> Any:
-    if type(value) is kind or (kind is float and type(value) is int):
-        return kind(value)
+def _convert_scalar(field_type: Any, value: Any, path: str) -> Any:
+    if type(value) is field_type or (field_type is float and type(value) is int):
+        return field_type(value)
     if isinstance(value, str):
         with contextlib.suppress(KeyError, ValueError):
-            return _TRUTHS[value.strip().lower()] if kind is bool else kind(value.strip())
-    raise ConfigError(f"{path} must be {_KINDS[kind]}, not {value!r:.200}")
+            return _BOOLEANS[value.strip().lower()] if field_type is bool else field_type(value.strip())
+    raise ConfigError(f"{path} must be {_KINDS[field_type]}, not {value!r:.200}")
 
 
-def _strings(value: Any, path: str) -> tuple[str, ...]:
+def _convert_strings(value: Any, path: str) -> tuple[str, ...]:
     if isinstance(value, str):
         return tuple(part.strip() for part in value.split(",") if part.strip())
     if isinstance(value, list | tuple) and all(isinstance(part, str) for part in value):
         return tuple(value)
-    raise ConfigError(f"{path} must be a list of texts, not {value!r:.200}")
+    raise ConfigError(f"{path} must be a list of strings, not {value!r:.200}")
 
 
-def _table(value: Any, path: str) -> dict[str, str]:
+def _convert_string_table(value: Any, path: str) -> dict[str, str]:
     if isinstance(value, str):
         pairs = [part.partition("=") for part in value.split(",") if part.strip()]
         value = {name.strip(): text.strip() for name, _, text in pairs}
     if isinstance(value, dict) and all(isinstance(part, str) for part in value.values()):
         return dict(value)
-    raise ConfigError(f"{path} must be a table of texts, not {value!r:.200}")
+    raise ConfigError(f"{path} must be a table of strings, not {value!r:.200}")
 
 
-def _tables(kind: Any, value: Any, path: str) -> dict[str, Any]:
+def _convert_subsections(section_type: Any, value: Any, path: str) -> dict[str, Any]:
     if not isinstance(value, dict):
         raise ConfigError(f"{path} must be a table of tables: [{path}.NAME]")
-    return {name: build(kind, table, _join(path, name)) for name, table in value.items()}
+    return {name: build(section_type, table, _join_path(path, name)) for name, table in value.items()}

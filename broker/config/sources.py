@@ -1,4 +1,4 @@
-"""Reads settings from the file, the environment and the command line, each as a table, and merges the tables."""
+"""Read settings from the file, the environment and the command line, each as a table, and merge the tables."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from triplewire.broker.errors import ConfigError
 from triplewire.broker.wire.marked_text import toml_of
 
 _PREFIX = "TRIPLEWIRE_"
-# Settings that have a better name by now: the older ones go on working.
+# Maps the section and old name of a setting to its current name. The old names keep working.
 OLDER: Final = {
     ("security", "plain"): "tokens_without_tls",
     ("security", "attempts"): "attempts_per_minute",
@@ -19,7 +19,7 @@ OLDER: Final = {
 
 
 def from_file(path: Path) -> dict[str, Any]:
-    """The settings in a TOML file.  Raises ConfigError."""
+    """Return the settings in a TOML file, or raise `ConfigError`."""
     try:
         return toml_of(path.read_bytes())
     except RecursionError:
@@ -29,70 +29,74 @@ def from_file(path: Path) -> dict[str, Any]:
 
 
 def from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
-    """Those in variables like TRIPLEWIRE_SECTION__KEY.  Raises ConfigError."""
+    """Return the settings in variables of the form `TRIPLEWIRE_SECTION__KEY`, or raise `ConfigError`."""
     table: dict[str, Any] = {}
     for name, value in sorted(environment.items()):
         section, separator, key = name.removeprefix(_PREFIX).lower().partition("__")
         if name.startswith(_PREFIX) and separator:
-            _put(table, [section, *key.rsplit("__", 1)], value)
+            _set_nested(table, [section, *key.rsplit("__", 1)], value)
     return table
 
 
 def from_override(override: str) -> dict[str, Any]:
-    """The one in `section.key=value`.  Raises ConfigError."""
+    """Return the setting in a `section.key=value` argument, or raise `ConfigError`."""
     path, separator, value = override.partition("=")
     section, dot, key = path.strip().partition(".")
     if not separator or not dot:
         raise ConfigError(f"{override}: expected section.key=value")
     table: dict[str, Any] = {}
-    _put(table, [section, *key.rsplit(".", 1)], value)
+    _set_nested(table, [section, *key.rsplit(".", 1)], value)
     return table
 
 
-def _put(table: dict[str, Any], path: list[str], value: str) -> None:
-    """Put a value where its path leads: section and key, or section, name and key (streams.events.window_s)."""
-    *above, key = path
-    for name in above:
+def _set_nested(table: dict[str, Any], path: list[str], value: str) -> None:
+    """Store `value` in nested tables at `path`, such as `["streams", "events", "window_s"]`."""
+    *parents, key = path
+    for name in parents:
         table = table.setdefault(name, {})
         if not isinstance(table, dict):
-            raise ConfigError(f"{'.'.join(path)} can't be set beside {'.'.join(above)}")
+            raise ConfigError(f"{'.'.join(path)} cannot be set together with {'.'.join(parents)}")
     table[key] = value
 
 
 def merged(layers: Iterable[Mapping[str, Any]], defaults: Any) -> dict[str, Any]:
-    """One table, under the names of today; of a setting in several layers the last counts.  Raises ConfigError."""
-    found: dict[str, Any] = {}
+    """Merge tables of settings, with later ones overriding earlier ones, and translate old setting names."""
+    settings: dict[str, Any] = {}
     for layer in layers:
-        found = _merge(found, _with_todays_names(layer, defaults))
-    return found
+        settings = _merge_tables(settings, _translate_old_names(layer, defaults))
+    return settings
 
 
-def _merge(lower: Mapping[str, Any], upper: Mapping[str, Any]) -> dict[str, Any]:
-    found = dict(lower)
+def _merge_tables(lower: Mapping[str, Any], upper: Mapping[str, Any]) -> dict[str, Any]:
+    result = dict(lower)
     for key, value in upper.items():
-        below = found.get(key)
-        found[key] = _merge(below, value) if isinstance(below, dict) and isinstance(value, dict) else value
-    return found
+        lower_value = result.get(key)
+        result[key] = (
+            _merge_tables(lower_value, value)
+            if isinstance(lower_value, dict) and isinstance(value, dict)
+            else value
+        )
+    return result
 
 
-def _with_todays_names(layer: Mapping[str, Any], defaults: Any) -> dict[str, Any]:
-    """The settings of one source under the names of today.
+def _translate_old_names(layer: Mapping[str, Any], defaults: Any) -> dict[str, Any]:
+    """Return one source's settings under their current names.
 
-    A copy of conf/broker.toml has both: then the one counts that was changed.
+    A copy of conf/broker.toml can have both names of a setting. Then the value that differs from the default wins.
 
     Raises:
-        ConfigError: both were, to different values.
+        ConfigError: Both names have different values, and neither is the default.
     """
-    found = dict(layer)
-    for (section, older), name in OLDER.items():
-        table = found.get(section)
-        if not isinstance(table, dict) or older not in table:
+    result = dict(layer)
+    for (section, old_name), name in OLDER.items():
+        table = result.get(section)
+        if not isinstance(table, dict) or old_name not in table:
             continue
-        found[section] = table = dict(table)
-        value = table.pop(older)
+        result[section] = table = dict(table)
+        value = table.pop(old_name)
         default = getattr(getattr(defaults, section), name)
         if table.setdefault(name, value) in {value, default}:
             table[name] = value
         elif value != default:
-            raise ConfigError(f"{section}.{older} is the older name of {section}.{name}: set one of them")
-    return found
+            raise ConfigError(f"{section}.{old_name} is the older name of {section}.{name}: set one of them")
+    return result

@@ -1,4 +1,4 @@
-"""Settings as TOML, which `config.load` reads; passwords in URLs are left out."""
+"""Format settings as TOML that `config.load` can read, without the passwords in URLs."""
 
 from __future__ import annotations
 
@@ -10,58 +10,68 @@ from typing import Any
 
 from . import Config
 
-_PASSWORD = re.compile(r"//[^/?#\s<>\"]*@")  # with its name, in a URL
-_HIDDEN = "//***@"
+_URL_CREDENTIALS = re.compile(r"//[^/?#\s<>\"]*@")
+_REDACTED_CREDENTIALS = "//***@"
 
 
 def as_toml(config: Config, defaults: Config) -> str:
-    """Each setting on a line; behind one that differs from its default, that one."""
+    """Format all settings as TOML. A value that differs from its default gets a comment with that default."""
     return "".join(f"{line}\n" for line in _table(config, defaults, "")).lstrip("\n")
 
 
 def _table(settings: Any, defaults: Any, path: str) -> Iterator[str]:
-    below: list[tuple[str, Any, Any]] = []
+    subtables: list[tuple[str, Any, Any]] = []
     lines = []
-    for name, value in _items(settings):
-        default = _of(defaults, name)
+    for name, value in _named_values(settings):
+        default = _default_value(defaults, name)
         if is_dataclass(value) or (isinstance(value, dict) and any(map(is_dataclass, value.values()))):
-            below.append((name, value, default))
+            subtables.append((name, value, default))
             continue
-        mark = "" if value == default else f"  # default: {_written(default)}" if default is not None else ""
-        written = _written(value)
-        if _HIDDEN in written:
-            mark = f"{mark or '  #'} without its name and password"
-        lines.append(f"{_key(name)} = {written}{mark}")
+        comment = (
+            ""
+            if value == default
+            else f"  # default: {_format_value(default)}"
+            if default is not None
+            else ""
+        )
+        formatted = _format_value(value)
+        if _REDACTED_CREDENTIALS in formatted:
+            comment = f"{comment or '  #'} without its name and password"
+        lines.append(f"{_format_key(name)} = {formatted}{comment}")
     if lines:
         yield from ("", f"[{path}]", *lines)
-    for name, value, default in below:
-        yield from _table(value, default, f"{path}.{_key(name)}" if path else name)
+    for name, value, default in subtables:
+        yield from _table(value, default, f"{path}.{_format_key(name)}" if path else name)
 
 
-def _items(settings: Any) -> list[tuple[str, Any]]:
+def _named_values(settings: Any) -> list[tuple[str, Any]]:
     if isinstance(settings, dict):
         return list(settings.items())
-    return [(each.name, getattr(settings, each.name)) for each in fields(settings)]
+    return [(setting.name, getattr(settings, setting.name)) for setting in fields(settings)]
 
 
-def _of(defaults: Any, name: str) -> Any:
-    """The default; of a stream that is not there by default, none."""
+def _default_value(defaults: Any, name: str) -> Any:
+    """Return the default of a setting, or None for a stream or connector that does not exist by default."""
     return defaults.get(name) if isinstance(defaults, dict) else getattr(defaults, name, None)
 
 
-def _key(name: str) -> str:
+def _format_key(name: str) -> str:
     return name if name.replace("_", "").replace("-", "").isalnum() and name.isascii() else json.dumps(name)
 
 
-def _written(value: Any) -> str:
-    """TOML has JSON's texts, numbers, truths and arrays."""
+def _format_value(value: Any) -> str:
+    """Format a value as TOML, whose strings, numbers and booleans are written as in JSON."""
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{_key(name)} = {_written(one)}" for name, one in value.items()) + "}"
+        return (
+            "{"
+            + ", ".join(f"{_format_key(name)} = {_format_value(entry)}" for name, entry in value.items())
+            + "}"
+        )
     if isinstance(value, tuple):
-        return "[" + ", ".join(map(_written, value)) + "]"
+        return "[" + ", ".join(map(_format_value, value)) + "]"
     return json.dumps(without_password(value) if isinstance(value, str) else value, ensure_ascii=False)
 
 
 def without_password(text: str) -> str:
-    """A text with URLs, for others to read."""
-    return _PASSWORD.sub(_HIDDEN, text)
+    """Replace the user name and password in every URL in `text` with asterisks."""
+    return _URL_CREDENTIALS.sub(_REDACTED_CREDENTIALS, text)

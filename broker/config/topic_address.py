@@ -1,6 +1,7 @@
-"""URLs of topics: `mqtt://user@host:1883/topic` and `kafka://host:9092,other:9092/topic`, over TLS `mqtts` and `kafka+ssl`.
+"""Parse topic URLs such as `mqtt://user@host:1883/topic` and `kafka://host:9092,other:9092/topic`.
 
-All that stands behind the host is the topic, as it is written: `#`, `?` and `%` mean nothing else here.
+The schemes for TLS are `mqtts` and `kafka+ssl`. Everything after the host is the literal topic: `#`, `?` and `%` have
+no special meaning.
 """
 
 from __future__ import annotations
@@ -12,16 +13,16 @@ from typing import NamedTuple
 
 from triplewire.broker.errors import ConfigError
 
-# Whether it is over TLS, and the port that is meant where none is said.
-_SCHEMES: Mapping[str, tuple[bool, int]] = types.MappingProxyType(
+# For each scheme: whether it uses TLS, and its default port.
+_SCHEME_DEFAULTS: Mapping[str, tuple[bool, int]] = types.MappingProxyType(
     {"mqtt": (False, 1883), "mqtts": (True, 8883), "kafka": (False, 9092), "kafka+ssl": (True, 9092)}
 )
-SCHEMES = tuple(_SCHEMES)
-_HOST = re.compile(r"(\[[0-9A-Fa-f:.%]+\]|[^\[\]:/@\s]+)(?::(\d{1,5}))?")
+SCHEMES = tuple(_SCHEME_DEFAULTS)
+_HOST_AND_PORT = re.compile(r"(\[[0-9A-Fa-f:.%]+\]|[^\[\]:/@\s]+)(?::(\d{1,5}))?")
 
 
 class TopicAddress(NamedTuple):
-    """Where a topic is; the hosts of a cluster are several."""
+    """The location of an MQTT or Kafka topic. A Kafka cluster can have several hosts."""
 
     scheme: str
     user: str
@@ -30,57 +31,57 @@ class TopicAddress(NamedTuple):
 
     @classmethod
     def of(cls, url: str) -> TopicAddress:
-        """The parts of such a URL.
+        """Parse a topic URL.
 
         Raises:
-            ConfigError: it is none, without the path of the setting.
+            ConfigError: The URL is invalid. The caller must prefix the message with the name of the setting.
         """
         scheme, _, rest = url.partition("://")
-        place, _, topic = rest.partition("/")
-        if scheme not in _SCHEMES or not place or not topic:
+        authority, _, topic = rest.partition("/")
+        if scheme not in _SCHEME_DEFAULTS or not authority or not topic:
             raise ConfigError(f"must be like {SCHEMES[0]}://host/topic or {SCHEMES[2]}://host/topic")
-        user, at, hosts = place.rpartition("@")
+        user, at, hosts = authority.rpartition("@")
         if ":" in user:
-            raise ConfigError("must have no password in it: its file is named by secret")
+            raise ConfigError("must not contain a password: put it into a file, and name that in `secret`")
         if at and not user:
             raise ConfigError("has an @ and no user before it")
-        found = []
-        for written in hosts.split(","):
-            match = _HOST.fullmatch(written)
+        addresses = []
+        for host_and_port in hosts.split(","):
+            match = _HOST_AND_PORT.fullmatch(host_and_port)
             if match is None or int(match[2] or 1) not in range(1, 65_536):
-                raise ConfigError(f"has {written!r:.100} where a host and its port were expected")
-            found.append((match[1].strip("[]"), int(match[2] or _SCHEMES[scheme][1])))
-        if scheme.startswith("mqtt") and len(found) > 1:
-            raise ConfigError("has several hosts, and MQTT knows one")
-        return cls(scheme, user, tuple(found), topic)
+                raise ConfigError(f"has {host_and_port!r:.100} where a host and its port were expected")
+            addresses.append((match[1].strip("[]"), int(match[2] or _SCHEME_DEFAULTS[scheme][1])))
+        if scheme.startswith("mqtt") and len(addresses) > 1:
+            raise ConfigError("has several hosts, but MQTT allows only one")
+        return cls(scheme, user, tuple(addresses), topic)
 
     @classmethod
     def of_journal(cls, servers: str, topic: str) -> TopicAddress:
-        """That of `journal.kafka` and `journal.topic`; without a scheme, `kafka://` is meant.
+        """Parse the settings `journal.kafka` and `journal.topic`. The scheme defaults to `kafka://`.
 
         Raises:
-            ConfigError: it is none.
+            ConfigError: The settings are invalid.
         """
-        scheme, _, place = servers.replace(" ", "").removesuffix("/").rpartition("://")
-        if scheme not in {"", "kafka", "kafka+ssl"} or "/" in place:
+        scheme, _, authority = servers.replace(" ", "").removesuffix("/").rpartition("://")
+        if scheme not in {"", "kafka", "kafka+ssl"} or "/" in authority:
             raise ConfigError("journal.kafka must be like host:9092,other:9092 or kafka+ssl://user@host:9093")
         try:
-            return cls.of(f"{scheme or 'kafka'}://{place}/{topic}")
+            return cls.of(f"{scheme or 'kafka'}://{authority}/{topic}")
         except ConfigError as error:
             raise ConfigError(f"journal.kafka {error}") from error
 
     @property
     def is_tls(self) -> bool:
-        """Whether the connection is over TLS."""
-        return _SCHEMES[self.scheme][0]
+        """Whether the connection uses TLS."""
+        return _SCHEME_DEFAULTS[self.scheme][0]
 
     @property
     def is_mqtt(self) -> bool:
-        """Whether it is a topic of MQTT; else it is Kafka's."""
+        """Whether this is an MQTT topic, as opposed to a Kafka topic."""
         return self.scheme.startswith("mqtt")
 
     @property
     def shown(self) -> str:
-        """For people: without the user."""
+        """The URL without the user, for logs and status pages."""
         hosts = ",".join(f"{host}:{port}" for host, port in self.hosts)
         return f"{self.scheme}://{hosts}/{self.topic}"

@@ -1,1 +1,1 @@
-"""The process itself: threads, Python's garbage collector, clocks."""
+"""Utilities without domain knowledge: threads, clocks, files, back-off, TLS, and connections to SQLite and Kafka."""

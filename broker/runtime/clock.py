@@ -1,38 +1,39 @@
-"""The system's clock, which can be set, beside one that nobody sets."""
+"""Detect jumps of the system clock by comparing it with a monotonic clock."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable
 
-# One that is set by more than this is noticed, and believed when it has been steady for so long.
-_STEP_S, _STEADY_S = 5.0, 600.0
+_STEP_S = 5.0
+# A clock that has not jumped again for this long is assumed to be right.
+_ACCEPT_JUMP_AFTER_S = 600.0
 
 
 def since_boot() -> float:
-    """Seconds that nobody sets; they go on while the machine sleeps, where the system can tell."""
+    """Return a monotonic time that includes the periods of suspension, on systems that count them."""
     return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
 class Clock:
-    """Notices when the system's clock is set, as no record and no token can tell a wrong time."""
+    """A detector for jumps of the system clock, which would silently falsify journal times and token lifetimes."""
 
     def __init__(
         self, wall: Callable[[], float] = time.time, steady: Callable[[], float] = since_boot
     ) -> None:
-        self._wall, self._steady = wall, steady
+        self._wall_clock, self._monotonic_clock = wall, steady
         self._known = self._last = wall() - steady()
-        self._set_at = 0.0
+        self._jumped_at = 0.0
 
     def trouble(self) -> str:
-        """By how much it was set a while ago; empty where it is as it was, or has been steady since."""
-        now = self._steady()
-        offset = self._wall() - now
+        """Describe a recent jump of the system clock, or return an empty string if there was none."""
+        now = self._monotonic_clock()
+        offset = self._wall_clock() - now
         if abs(offset - self._last) > _STEP_S:
-            self._last, self._set_at = offset, now
-        if now - self._set_at > _STEADY_S:
+            self._last, self._jumped_at = offset, now
+        if now - self._jumped_at > _ACCEPT_JUMP_AFTER_S:
             self._known = offset
-        by = offset - self._known
-        if abs(by) <= _STEP_S:
+        jump_s = offset - self._known
+        if abs(jump_s) <= _STEP_S:
             return ""
-        return f"it was set {'forward' if by > 0 else 'back'} by {abs(by):.0f} s"
+        return f"it was set {'forward' if jump_s > 0 else 'back'} by {abs(jump_s):.0f} s"

@@ -1,4 +1,4 @@
-"""What connections to Kafka are made with, in both directions."""
+"""Open and close aiokafka's clients. This is the only module that uses aiokafka's private attributes."""
 
 from __future__ import annotations
 
@@ -14,81 +14,88 @@ from triplewire.broker.config.topic_address import TopicAddress
 
 from .server_login import password_of, tls_of
 
-# It tells of each step, and of a Kafka that is away every second
+# aiokafka logs every step, and logs an unreachable cluster every second.
 logging.getLogger("aiokafka").setLevel(logging.CRITICAL)
-_END_S = 2.0
-_TRIES = 10
+_CLOSE_TIMEOUT_S = 2.0
+_MAX_CANCEL_ATTEMPTS = 10
 
 
 def connection_of(
     path: str, config: ServerLogin, address: TopicAddress, timeout_s: float = 120.0
 ) -> dict[str, Any]:
-    """The arguments that all clients of aiokafka have; the caller waits `timeout_s` for one at most.
+    """Return the keyword arguments that all aiokafka clients take.
+
+    Args:
+        path: Name of the settings section, for error messages.
+        config: The login settings.
+        address: The cluster's hosts and the user.
+        timeout_s: Maximum time that the caller will wait for one operation.
 
     Raises:
-        ConfigError: a file that the settings name can't be used.
+        ConfigError: A file that the settings name cannot be used.
     """
-    found: dict[str, Any] = {
+    options: dict[str, Any] = {
         "bootstrap_servers": [f"{host}:{port}" for host, port in address.hosts],
         "client_id": "triplewire",
-        # Cancelled while it connects, aiokafka would leave a socket behind: so that ends by itself, before we lose patience
+        # If aiokafka is cancelled while connecting, it leaks a socket. So it must time out before the caller does.
         "request_timeout_ms": max(1000, int(timeout_s * 1000 / 3)),
     }
     if address.is_tls:
-        found["ssl_context"] = tls_of(path, config)
+        options["ssl_context"] = tls_of(path, config)
     if address.user:
-        found |= {
+        options |= {
             "sasl_mechanism": config.sasl,
             "sasl_plain_username": address.user,
             "sasl_plain_password": password_of(path, config),
         }
-    kind = "SASL_" if address.user else ""
-    return {**found, "security_protocol": f"{kind}{'SSL' if address.is_tls else 'PLAINTEXT'}"}
+    sasl_prefix = "SASL_" if address.user else ""
+    return {**options, "security_protocol": f"{sasl_prefix}{'SSL' if address.is_tls else 'PLAINTEXT'}"}
 
 
 def reason_of(error: BaseException) -> str:
-    """What went wrong with Kafka, for operators."""
+    """Describe a Kafka failure for operators."""
     if isinstance(error, TimeoutError):
-        return "no answer in time"
+        return "no response in time"
     if isinstance(error, KafkaConnectionError) and "bootstrap" in str(error):  # aiokafka drops the cause
-        return "no connection: Kafka is away, refuses the login, or its TLS is not as the settings say"
+        return "no connection: Kafka is unreachable, refuses the login, or does not match the TLS settings"
     return f"{error!r:.200}"
 
 
 async def consumer_ended(consumer: Any) -> None:
-    """Close it; nobody minds its errors."""
-    await within(_END_S, consumer.stop())
-    for part in (consumer._fetcher, consumer._client):  # noqa: SLF001 - `stop` closes them last, and may not get there
+    """Close an aiokafka consumer, ignoring errors."""
+    await within(_CLOSE_TIMEOUT_S, consumer.stop())
+    for part in (consumer._fetcher, consumer._client):  # noqa: SLF001 - `stop` closes these last, and may time out before
         if part is not None:
-            await within(_END_S, part.close())
+            await within(_CLOSE_TIMEOUT_S, part.close())
 
 
 async def producer_ended(producer: Any) -> None:
-    """Close it: what it was given has arrived, or has been given up.
+    """Close an aiokafka producer without waiting for unsent messages, ignoring errors.
 
-    Its own `stop` would wait until Kafka is back.  Its sender, when cancelled, waits for what it has begun, which is
-    cancelled next; connections go after it, as it would make others.
+    `producer.stop()` would wait until Kafka is reachable again. A cancelled sender task waits for its pending
+    requests,
+    so it is cancelled repeatedly. The connections are closed last, because the sender would open new ones.
     """
-    producer._closed = True  # noqa: SLF001 - there is no other way
+    producer._closed = True  # noqa: SLF001 - aiokafka has no public way to abort
     sender = producer._sender.sender_task  # noqa: SLF001
-    for _ in range(_TRIES):
+    for _ in range(_MAX_CANCEL_ATTEMPTS):
         if sender is not None and not sender.done():
             sender.cancel()
-            await asyncio.wait({sender}, timeout=_END_S / _TRIES)
-    await within(_END_S, producer.client.close())
+            await asyncio.wait({sender}, timeout=_CLOSE_TIMEOUT_S / _MAX_CANCEL_ATTEMPTS)
+    await within(_CLOSE_TIMEOUT_S, producer.client.close())
 
 
-async def within(seconds: float, closing: Awaitable[object]) -> None:
-    """Close something, if that does not take longer; nobody minds its errors."""
+async def within(timeout_s: float, closing: Awaitable[object]) -> None:
+    """Await the closing of a client for at most `timeout_s`, ignoring Kafka and network errors."""
     task = asyncio.current_task()
     assert task is not None
     cancelling = task.cancelling()
     try:
-        async with asyncio.timeout(seconds):
+        async with asyncio.timeout(timeout_s):
             await closing
     except (KafkaError, OSError):
         pass
     except asyncio.CancelledError:
-        # aiokafka awaits tasks that it has cancelled, and lets their CancelledError out
+        # aiokafka awaits tasks that it has cancelled, and lets their CancelledError escape.
         if task.cancelling() > cancelling:
             raise

@@ -1,4 +1,4 @@
-"""The files that settings name for a login at another server: a password, and authorities for certificates."""
+"""Read the password and the certificate authorities that the settings name for a connection to another server."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from .tls import client_context
 
 
 def password_of(path: str, config: ServerLogin) -> str | None:
-    """The first line of `secret`; None where there is none.
+    """Return the first line of the file `config.secret`, or None if no file is set.
 
     Raises:
-        ConfigError: it can't be read.
+        ConfigError: The file cannot be read. The message names the settings section `path`.
     """
     if not config.secret:
         return None
@@ -26,10 +26,10 @@ def password_of(path: str, config: ServerLogin) -> str | None:
 
 
 def tls_of(path: str, config: ServerLogin) -> ssl.SSLContext:
-    """What connections over TLS are made with.
+    """Return a TLS context that trusts the certificate authorities in `config.ca`, or else those of the system.
 
     Raises:
-        ConfigError: `ca` can't be used.
+        ConfigError: The file cannot be used. The message names the settings section `path`.
     """
     try:
         return client_context(config.ca)

@@ -1,4 +1,4 @@
-"""An SQLite file that one object of one process has for itself."""
+"""Open an SQLite file for the exclusive use of one object."""
 
 from __future__ import annotations
 
@@ -7,17 +7,17 @@ import weakref
 
 
 def exclusive(path: str, owner: object) -> sqlite3.Connection:
-    """A connection without implicit transactions, which is closed with its `owner` at the latest.
+    """Open an exclusive connection in autocommit mode, which is closed at the latest when `owner` is collected.
 
     Raises:
-        sqlite3.Error: the file can't be used, or somebody else has it.
+        sqlite3.Error: The file cannot be used, or another connection has locked it.
     """
-    # A statement that is kept has the file locked after `close`, until the thread that made it frees it: without
-    # Python's lock no other thread can
-    file = sqlite3.connect(
+    # A cached statement keeps the file locked after `close` until it is freed. Without the GIL, only the thread
+    # that created it can free it.
+    connection = sqlite3.connect(
         path, isolation_level=None, check_same_thread=False, timeout=0.2, cached_statements=0
     )
-    weakref.finalize(owner, file.close).atexit = False  # a thread may still use it then
-    file.execute("PRAGMA locking_mode = EXCLUSIVE")
-    file.execute("PRAGMA journal_mode = WAL")
-    return file
+    weakref.finalize(owner, connection.close).atexit = False  # A thread may still use it at exit.
+    connection.execute("PRAGMA locking_mode = EXCLUSIVE")
+    connection.execute("PRAGMA journal_mode = WAL")
+    return connection

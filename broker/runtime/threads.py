@@ -1,4 +1,4 @@
-"""Worker threads that call Oxigraph: with deep stacks, and not waited for when the process ends."""
+"""Worker threads for calls into Oxigraph, and a fair lock."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from typing import Self
 
 log = logging.getLogger("triplewire.broker.threads")
 
-# Oxigraph's parser and evaluator recurse; the guard's limits are set for far less than this.
+# Oxigraph's parser and evaluator recurse. The limits of the SPARQL guard need far less stack than this.
 STACK_BYTES = 64 * 1024 * 1024
 
 
 def run_side_by_side() -> bool:
-    """Whether threads do: Python is free-threaded, and no extension has turned its lock on again."""
+    """Return whether Python is free-threaded and no extension has enabled the GIL again."""
     return not getattr(sys, "_is_gil_enabled", lambda: True)()
 
 
 class FairLock:
-    """A lock that whoever waits gets next, also where its holder wants it again at once.
+    """A lock that goes to a waiting thread next, even if its holder immediately tries to acquire it again.
 
-    Python's own lock is taken again by a thread in a loop long before a waiting thread has woken up.
+    A thread in a loop reacquires a `threading.Lock` long before a waiting thread has woken up.
     """
 
     def __init__(self) -> None:
@@ -32,24 +32,24 @@ class FairLock:
         self._held = threading.Lock()
 
     def acquire(self, timeout: float = -1) -> bool:
-        """Wait for it, `timeout` seconds at most where that is not negative; whether it was got."""
+        """Acquire the lock, waiting at most `timeout` seconds unless that is negative. Return whether it was acquired."""
         if not timeout:
             return not self._next.locked() and self._held.acquire(blocking=False)
-        began = time.monotonic()
+        started_at = time.monotonic()
         if not self._next.acquire(timeout=timeout):
             return False
         try:
-            left = -1.0 if timeout < 0 else max(0.0, timeout - (time.monotonic() - began))
-            return self._held.acquire(timeout=left)
+            remaining_s = -1.0 if timeout < 0 else max(0.0, timeout - (time.monotonic() - started_at))
+            return self._held.acquire(timeout=remaining_s)
         finally:
             self._next.release()
 
     def release(self) -> None:
-        """Let the next one have it."""
+        """Release the lock."""
         self._held.release()
 
     def locked(self) -> bool:
-        """Whether somebody has it."""
+        """Return whether a thread holds the lock."""
         return self._held.locked()
 
     def __enter__(self) -> Self:
@@ -63,9 +63,9 @@ class FairLock:
 
 
 class Workers:
-    """A few threads that take work in order of arrival; bounding the queue is the caller's part.
+    """A pool of threads with deep stacks that run work in order of arrival. The caller must bound the queue.
 
-    They are daemons: a query that can't be stopped must not keep the process from ending.
+    The threads are daemons, so that a query that cannot be interrupted does not keep the process alive.
     """
 
     def __init__(self, count: int, name: str) -> None:
@@ -82,16 +82,16 @@ class Workers:
             threading.stack_size(previous)
 
     def submit(self, work: Callable[[], None]) -> None:
-        """Queue `work`, which should not raise: nobody hears of it but the log."""
+        """Queue `work`. An exception that it raises is only logged."""
         self._queue.put(work)
 
     def stop(self) -> None:
-        """Let the threads end after what is queued."""
+        """Tell the threads to exit after the queued work."""
         for _ in self._threads:
             self._queue.put(None)
 
     def join(self, timeout_s: float) -> None:
-        """Wait for the threads to end, together no longer than this."""
+        """Wait for all threads to exit, for at most `timeout_s` in total."""
         for thread in self._threads:
             thread.join(timeout_s / len(self._threads))
 
@@ -99,6 +99,6 @@ class Workers:
         while (work := self._queue.get()) is not None:
             try:
                 work()
-            except BaseException:  # a panic inside Oxigraph is one; the next work comes
-                log.exception("! %s", threading.current_thread().name)
-            del work  # what it holds may be large, and is not to wait for the next one
+            except BaseException:  # Includes panics inside Oxigraph; the thread must survive them.
+                log.exception("unhandled error in thread %s", threading.current_thread().name)
+            del work  # It may refer to large objects, which must not stay alive while the thread is idle.
