@@ -6,14 +6,11 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
-from pyoxigraph import DefaultGraph, NamedNode
+from pyoxigraph import BlankNode, DefaultGraph, NamedNode
 
 from .errors import Forbidden
-
-if TYPE_CHECKING:
-    from .model import GraphName
 
 # Graph IRIs, with DEFAULT_GRAPH for the default graph. None means all graphs, including future ones.
 Graphs: TypeAlias = frozenset[str] | None
@@ -84,7 +81,7 @@ ALL = Rights()
 NONE = Rights(frozenset(), frozenset(), frozenset(), frozenset(), frozenset())
 
 
-def name_of(graph: GraphName) -> str:
+def name_of(graph: NamedNode | BlankNode | DefaultGraph) -> str:
     """Return the string that identifies `graph` in `Rights`. For a blank node, no right contains that string."""
     if isinstance(graph, NamedNode):
         return graph.value

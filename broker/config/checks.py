@@ -5,18 +5,15 @@ from __future__ import annotations
 import re
 from dataclasses import fields
 from ipaddress import ip_network
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ConfigError
 
 from .connector_checks import check_connectors, check_login
 from .overlay import RelayConfig, TrackerConfig
 from .schema import check_bounds
+from .sections import Config, StoreConfig
 from .stream_checks import check_streams
 from .topic_address import TopicAddress
-
-if TYPE_CHECKING:
-    from . import Config, StoreConfig
 
 _LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
 _WILDCARD_HOSTS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - nothing is bound here

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ConfigError
 
@@ -17,11 +16,9 @@ from .connectors import (
     OutputConfig,
     ServerLogin,
 )
+from .sections import Config
 from .stream_checks import check_subscription
 from .topic_address import SCHEMES, TopicAddress
-
-if TYPE_CHECKING:
-    from . import Config
 
 _CONNECTOR_NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,99}")  # It is used as a file name.
 _WEBHOOK_URL = re.compile(r"https?://[^/\s]+(/\S*)?")

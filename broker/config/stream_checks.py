@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ConfigError
 
 from .connectors import OutputConfig
 from .schema import check_bounds
-
-if TYPE_CHECKING:
-    from . import Config, StreamConfig
+from .sections import Config, StreamConfig
 
 _NAME = re.compile(r"[A-Za-z0-9_.-]+")
 _ABSOLUTE_IRI = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:[^<>\"{}|^`\\\x00-\x20]*\Z")

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import fields, is_dataclass
 from typing import Any
 
-from . import Config
+from .sections import Config
 
 _URL_CREDENTIALS = re.compile(r"//[^/?#\s<>\"]*@")
 _REDACTED_CREDENTIALS = "//***@"

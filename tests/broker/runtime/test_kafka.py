@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from operator import attrgetter
 
 import pytest
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 
 from triplewire.broker.runtime.kafka import within
 
@@ -25,3 +27,24 @@ async def test_who_closes_can_be_cancelled():
     closing.cancel()
     with pytest.raises(asyncio.CancelledError):
         await closing
+
+
+@pytest.mark.parametrize(
+    ("client_class", "attribute"),
+    [
+        (AIOKafkaConsumer, "_fetcher"),
+        (AIOKafkaConsumer, "_client.close"),
+        (AIOKafkaProducer, "_closed"),
+        (AIOKafkaProducer, "_sender.sender_task"),
+    ],
+)
+async def test_aiokafka_has_the_private_attributes_that_we_use(client_class, attribute):
+    client = client_class(bootstrap_servers="127.0.0.1:1")
+    try:
+        attrgetter(attribute)(client)
+    except AttributeError:
+        pytest.fail(
+            f"{client_class.__name__}.{attribute} is gone: adapt broker/runtime/kafka.py to this aiokafka"
+        )
+    finally:
+        await client.stop()
