@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 _SECTION = re.compile(r"^\[([\w.]+)\]\s*(?:#\s*(.*))?$")
 _SETTING = re.compile(r"""^(\w+) = ("[^"]*"|\[[^\]]*\]|\{[^}]*\}|[^\s#]+)\s*(?:#\s*(.*))?$""")
 _OLDER = "older name of "  # such a setting goes on working, and nobody has to learn it
-_KINDS = {bool: "true or false", int: "whole number", float: "number", str: "text"}
+_KINDS = {bool: "true or false", int: "whole number", float: "number", str: "string"}
 
 _INTRODUCTION = """# Settings
 

@@ -1,4 +1,4 @@
-"""Stores for the tests of the engine."""
+"""Stores, cores and schedulers for the broker's tests."""
 
 from __future__ import annotations
 
@@ -45,47 +45,47 @@ def memory():
 
 @pytest.fixture
 def stub():
-    """An endpoint of our own."""
-    one = Stub()
-    yield one
-    one.close()
+    """A scripted SPARQL endpoint."""
+    endpoint = Stub()
+    yield endpoint
+    endpoint.close()
 
 
 @pytest.fixture
 def stub_store(stub):
-    """A store behind it."""
-    one = remote(f"{stub.url}/q?key=1", f"{stub.url}/u", endpoint_timeout_s=30.0)
-    yield one
-    one.close()
+    """A remote store that uses the scripted endpoint."""
+    store = remote(f"{stub.url}/q?key=1", f"{stub.url}/u", endpoint_timeout_s=30.0)
+    yield store
+    store.close()
 
 
 @pytest.fixture
 def core(memory):
-    """The real thing."""
+    """A core with real SPUs on an in-memory store."""
     return Core(memory, Subscriptions(LimitsConfig(subscriptions_per_socket=50)))
 
 
 @pytest.fixture
 def doubles(memory):
-    """A core whose units are doubles, and the doubles by query."""
-    made = {}
+    """A core whose SPUs are test doubles, and a mapping from each query to its double."""
+    units = {}
 
     def unit(query):
-        return made.setdefault(query, Double(query))
+        return units.setdefault(query, Double(query))
 
-    return Core(memory, Subscriptions(LimitsConfig(), unit)), made
+    return Core(memory, Subscriptions(LimitsConfig(), unit)), units
 
 
 @pytest.fixture
 async def running():
-    """Makes them, and closes them at the end."""
-    made = []
+    """A factory for running schedulers, which are closed after the test."""
+    schedulers = []
 
     def start(limits=None, store=None, **config):
-        made.append(Running(limits, store, **config))
-        return made[-1]
+        schedulers.append(Running(limits, store, **config))
+        return schedulers[-1]
 
     yield start
-    for one in made:
-        one.gate.set()
-        await one.scheduler.close(1)
+    for started in schedulers:
+        started.gate.set()
+        await started.scheduler.close(1)

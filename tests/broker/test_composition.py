@@ -1,4 +1,4 @@
-"""Changes put together are the change from the first answer to the last."""
+"""Coalescing consecutive deltas."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ bags = st.lists(st.tuples(terms, terms), max_size=6).map(Counter)
 
 
 @given(st.lists(bags, min_size=1, max_size=8))
-def test_a_composition_is_the_change_from_the_first_answer_to_the_last(answers):
-    """As bags, with no row on both sides."""
+def test_coalesced_delta_equals_delta_from_first_to_last_results(answers):
     composition = Composition(VARS)
     now = answers[0]
     for answer in answers[1:]:
@@ -34,8 +33,8 @@ def test_a_composition_is_the_change_from_the_first_answer_to_the_last(answers):
 
 
 @given(bags, bags)
-def test_there_and_back_is_nothing(before, after):
-    """It holds no row then, so a value that flips for ever takes no memory."""
+def test_delta_and_its_inverse_cancel_out(before, after):
+    """A value that flips forever must take no memory."""
     composition = Composition(VARS)
     for _ in range(3):
         composition.add(BindingsDelta.between(VARS, before, after))
@@ -45,8 +44,7 @@ def test_there_and_back_is_nothing(before, after):
     assert not composition.delta()
 
 
-def test_a_composition_is_no_larger_than_the_answer():
-    """A thousand new values of one reading are one row that went and one that came."""
+def test_size_stays_bounded_when_one_value_changes_repeatedly():
     composition = Composition(("v",))
     for number in range(1000):
         before, after = Counter([(Literal(number),)]), Counter([(Literal(number + 1),)])
@@ -56,8 +54,8 @@ def test_a_composition_is_no_larger_than_the_answer():
     assert composition.delta() == BindingsDelta(("v",), Counter([(Literal(1000),)]), Counter([(Literal(0),)]))
 
 
-def test_what_was_taken_in_is_left_as_it_is():
-    """Deltas are shared by all who hold the query."""
+def test_added_deltas_are_not_mutated():
+    """All subscribers of a query share its deltas."""
     delta = BindingsDelta(("v",), Counter([(Literal(1),)]), Counter())
     composition = Composition(("v",))
     composition.add(delta)

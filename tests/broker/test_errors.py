@@ -1,4 +1,4 @@
-"""The errors are the tree that their module shows, each with the status and code that senders rely on."""
+"""The hierarchy, codes and statuses of the errors."""
 
 from __future__ import annotations
 
@@ -13,16 +13,21 @@ from triplewire.broker.errors import BrokerError, EngineError, OverBudget, Overl
 LINE = re.compile(r"^( +)(\w+)(?: +(\d{3}))?(?:  (.*))?$")
 
 
-def shown():
-    """The tree of the docstring: name, parent, status, words; in its order."""
+def documented_errors():
+    """Yield the name, parent, status and description of each error in the module's docstring."""
     block = errors.__doc__.split("::\n", 1)[1]
-    above: list[tuple[int, str]] = []
+    ancestors: list[tuple[int, str]] = []
     for line in filter(str.strip, block.splitlines()):
-        indent, name, status, words = LINE.match(line).groups()
-        while above and above[-1][0] >= len(indent):
-            above.pop()
-        yield name, above[-1][1] if above else None, int(status) if status else None, words or ""
-        above.append((len(indent), name))
+        indent, name, status, description = LINE.match(line).groups()
+        while ancestors and ancestors[-1][0] >= len(indent):
+            ancestors.pop()
+        yield (
+            name,
+            ancestors[-1][1] if ancestors else None,
+            int(status) if status else None,
+            description or "",
+        )
+        ancestors.append((len(indent), name))
 
 
 CLASSES = {
@@ -30,17 +35,15 @@ CLASSES = {
     for name, found in inspect.getmembers(errors, inspect.isclass)
     if issubclass(found, Exception) and found.__module__ == errors.__name__
 }
-TREE = {name: (parent, status) for name, parent, status, _ in shown()}
+TREE = {name: (parent, status) for name, parent, status, _ in documented_errors()}
 
 
-def test_the_tree_is_whole():
-    """Every class is in it, and nothing else."""
+def test_docstring_lists_every_error_class():
     assert set(TREE) == set(CLASSES)
 
 
 @pytest.mark.parametrize("name", TREE)
-def test_each_stands_where_the_tree_shows_it(name):
-    """Under its base class, with its status."""
+def test_error_has_its_documented_base_class_and_status(name):
     parent, status = TREE[name]
     base = CLASSES[name].__base__
     assert base is (CLASSES[parent] if parent else (ValueError if name == "ProtocolError" else Exception))
@@ -83,19 +86,18 @@ CODES = {
 }
 
 
-def test_the_codes_are_those_of_the_wire():
-    """Each class that a sender is told has a code and a status, which clients compare."""
-    told = {
+def test_error_codes_and_statuses_are_stable():
+    actual = {
         name: (found.code, found.status)
         for name, found in CLASSES.items()
-        if issubclass(found, BrokerError) and found is not OverBudget  # which nobody is told
+        if issubclass(found, BrokerError) and found is not OverBudget  # never sent to clients
     }
-    assert told == CODES
+    assert actual == CODES
 
 
 @pytest.mark.parametrize("name", CODES)
-def test_who_is_to_blame(name):
-    """Only the sender's doing is 4xx, but for SEPA's own 500 and for 429; only what may pass has Retry-After."""
+def test_only_client_errors_are_4xx_and_only_overload_has_retry_after(name):
+    """The exceptions are SEPA's 500 for an unknown subscription, and 429."""
     found = CLASSES[name]
     if issubclass(found, RequestError) and name != "UnknownSubscription":
         assert 400 <= found.status < 500
@@ -105,15 +107,13 @@ def test_who_is_to_blame(name):
     assert not issubclass(found, EngineError) or found.status >= 500
 
 
-def test_a_code_can_be_given():
-    """To one error; its class keeps its own."""
+def test_code_can_be_overridden_for_one_instance():
     error = RequestError("why", code="parsing failed")
     assert (error.code, error.description, str(error)) == ("parsing failed", "why", "why")
     assert RequestError("why").code == "bad_request"
 
 
-def test_what_some_errors_carry():
-    """A place, the methods allowed, a path into a profile, the broker's own words."""
+def test_errors_expose_their_constructor_arguments():
     syntax = errors.SparqlSyntaxError("x", line=2, column=3)
     assert (syntax.line, syntax.column, errors.SparqlSyntaxError("x").line) == (2, 3, None)
     assert errors.MethodNotAllowed("x", allow=("GET", "POST")).allow == ("GET", "POST")
@@ -128,24 +128,24 @@ def test_what_some_errors_carry():
     )
 
 
-class Held:
-    """Something that a frame holds."""
+class Tracked:
+    """An object that counts its live instances."""
 
     alive = 0
 
     def __init__(self):
-        Held.alive += 1
+        Tracked.alive += 1
 
     def __del__(self):
-        Held.alive -= 1
+        Tracked.alive -= 1
 
 
 def fail_with(cause):
-    """An error whose frames, and whose cause's frames, hold something."""
-    first = Held()
+    """Raise an error whose frames, and whose cause's frames, refer to `Tracked` objects."""
+    first = Tracked()
     assert first
     try:
-        second = Held()
+        second = Tracked()
         assert second
         raise cause
     except ValueError as error:
@@ -153,22 +153,20 @@ def fail_with(cause):
 
 
 @pytest.mark.parametrize("chained", [True, False])
-def test_an_error_lets_go_of_its_frames(chained):
-    """And of those of what led to it; its words stay."""
+def test_stripping_tracebacks_frees_frame_locals(chained):
     try:
         fail_with(ValueError("inner") if chained else RequestError("outer"))
     except RequestError as caught:
         error = caught
-    assert Held.alive == 2
+    assert Tracked.alive == 2
     assert errors.without_frames(error) is error
-    assert Held.alive == 0
+    assert Tracked.alive == 0
     assert error.__traceback__ is None
     assert error.description == "outer"
     assert (error.__cause__ is not None) == chained
 
 
-def test_an_error_that_leads_back_to_itself_is_let_go_of():
-    """One that is kept, and raised again while what came of it is handled."""
+def test_stripping_tracebacks_ends_on_cyclic_exception_chain():
     kept = errors.StoreError("kept")
     later = errors.StoreError("later")
     later.__context__, kept.__context__ = kept, later

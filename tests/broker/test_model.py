@@ -1,4 +1,4 @@
-"""Answers are bags, and changes add up."""
+"""Deltas of results and of the dataset."""
 
 from __future__ import annotations
 
@@ -19,8 +19,7 @@ QUAD = Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(1))
 
 
 @given(bags, bags)
-def test_a_delta_turns_the_old_answer_into_the_new_one(before, after):
-    """Whatever the two are, duplicates included; neither is touched."""
+def test_delta_turns_old_results_into_new_without_mutating_them(before, after):
     kept = Counter(before), Counter(after)
     delta = BindingsDelta.between(VARS, before, after)
     assert delta.apply(before) == after
@@ -28,8 +27,7 @@ def test_a_delta_turns_the_old_answer_into_the_new_one(before, after):
 
 
 @given(bags, bags)
-def test_no_row_both_comes_and_goes(before, after):
-    """The two bags are disjoint, and hold nothing that is not there."""
+def test_added_and_removed_rows_are_disjoint(before, after):
     delta = BindingsDelta.between(VARS, before, after)
     assert not delta.added.keys() & delta.removed.keys()
     assert delta.added <= after
@@ -38,28 +36,24 @@ def test_no_row_both_comes_and_goes(before, after):
 
 
 @given(bags, bags)
-def test_a_delta_is_true_where_something_changed(before, after):
-    """False is no message."""
+def test_delta_is_true_only_if_results_changed(before, after):
     assert bool(BindingsDelta.between(VARS, before, after)) == (before != after)
 
 
 @given(bags, bags)
-def test_the_way_back_is_the_delta_turned_around(before, after):
-    """Added and removed exchanged."""
+def test_reverse_delta_swaps_added_and_removed(before, after):
     there, back = BindingsDelta.between(VARS, before, after), BindingsDelta.between(VARS, after, before)
     assert (there.added, there.removed) == (back.removed, back.added)
 
 
 @given(bags, bags, bags)
-def test_changes_add_up(first, second, third):
-    """Two in turn are as good as one."""
+def test_two_consecutive_deltas_equal_one_combined_delta(first, second, third):
     one, two = BindingsDelta.between(VARS, first, second), BindingsDelta.between(VARS, second, third)
     assert two.apply(one.apply(first)) == BindingsDelta.between(VARS, first, third).apply(first)
 
 
 @given(rows)
-def test_first_results_are_the_answer_in_its_order(found):
-    """Everything is added to nothing; equal rows stand together."""
+def test_initial_delta_adds_all_rows_in_order(found):
     answer = Bindings(VARS, tuple(found))
     first = BindingsDelta.first(answer)
     assert first.apply(Counter()) == answer.bag() == Counter(found)
@@ -68,8 +62,7 @@ def test_first_results_are_the_answer_in_its_order(found):
     assert bool(first) == bool(found)
 
 
-def test_the_encoded_form_is_no_part_of_a_delta():
-    """Two deltas are equal whether or not one was sent already."""
+def test_cached_encoding_does_not_affect_delta_equality():
     one, two = (BindingsDelta(VARS, Counter([(None,)]), Counter()) for _ in range(2))
     one.encoded.append(b"x")
     assert one == two
@@ -87,13 +80,11 @@ def test_the_encoded_form_is_no_part_of_a_delta():
         (QuadDelta(frozenset(), frozenset(), dropped=frozenset([NamedNode("urn:g")])), True),
     ],
 )
-def test_a_change_of_the_dataset_is_true_where_something_changed(delta, true):
-    """An empty graph that comes or goes is a change."""
+def test_quad_delta_is_true_if_quads_or_graphs_changed(delta, true):
     assert bool(delta) is true
 
 
-def test_queries_are_equal_by_text_and_dataset():
-    """So they are shared, and can't change under those who share them."""
+def test_queries_are_immutable_and_equal_by_text_and_dataset():
     assert Query("ASK {}", ("urn:g",)) == Query("ASK {}", ("urn:g",))
     assert hash(Query("ASK {}")) == hash(Query("ASK {}"))
     assert (
@@ -107,6 +98,5 @@ def test_queries_are_equal_by_text_and_dataset():
 @pytest.mark.parametrize(
     ("form", "graph"), [("SELECT", False), ("ASK", False), ("CONSTRUCT", True), ("DESCRIBE", True)]
 )
-def test_forms_that_answer_with_triples(form, graph):
-    """CONSTRUCT and DESCRIBE."""
+def test_only_construct_and_describe_return_graphs(form, graph):
     assert QueryForm(form).is_graph is graph

@@ -1,4 +1,4 @@
-"""Time alone changes answers: what the core tells then, and when it wants to be woken."""
+"""Subscriptions whose results change with the passage of time, and the core's schedule for re-evaluating them."""
 
 from __future__ import annotations
 
@@ -28,8 +28,7 @@ def names(rows):
     return sorted(row[0].value.rpartition("/")[2] for row in rows)
 
 
-def test_a_silent_device_is_told_at_its_moment_and_once(clocked):
-    """Whoever writes something else meanwhile; one that is heard of again is told to be gone."""
+def test_silent_device_is_notified_once_at_its_deadline(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {at(0)} . :b :seen {at(60)} }}")
     held = clocked.subscribe(SILENT)
     assert clocked.core.next_tick == START + 300 * SECOND
@@ -47,8 +46,7 @@ def test_a_silent_device_is_told_at_its_moment_and_once(clocked):
     ]
 
 
-def test_a_window_slides(clocked):
-    """Rows leave a mean as they age."""
+def test_rows_leave_sliding_window_as_they_age(clocked):
     values = " ".join(f":o{number} :at {at(number * 10)} ; :value {number} ." for number in range(4))
     clocked.update(f"INSERT DATA {{ {values} }}")
     window = "FILTER(?t > NOW() - 'PT1M'^^xsd:duration)"
@@ -59,8 +57,7 @@ def test_a_window_slides(clocked):
         assert found.value == mean
 
 
-def test_others_pay_nothing(clocked):
-    """An update of other things asks the store for nothing, and changes no plan."""
+def test_unrelated_update_evaluates_nothing_and_keeps_the_deadline(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {at(0)} }}")
     clocked.subscribe(SILENT)
     asks, evaluate = [], clocked.store.evaluate
@@ -82,8 +79,8 @@ def test_others_pay_nothing(clocked):
         ("HOURS(NOW() - 'PT10M'^^xsd:duration)", [600, 4200]),
     ],
 )
-def test_a_part_of_the_date_is_looked_at_when_it_changes(clocked, expression, moments):
-    """The start is 8 o'clock on 15 January."""
+def test_query_on_date_part_is_reevaluated_when_that_part_changes(clocked, expression, moments):
+    """The clock starts at 8:00 on 15 January."""
     held = clocked.subscribe(f"SELECT ({expression} AS ?part) {{}}")
     for number, moment in enumerate(moments, 1):
         assert clocked.core.next_tick == START + moment * SECOND
@@ -91,8 +88,7 @@ def test_a_part_of_the_date_is_looked_at_when_it_changes(clocked, expression, mo
         assert held.sequence == number
 
 
-def test_what_can_not_be_foreseen_is_looked_at_every_so_often():
-    """By the setting; whoever subscribes meanwhile hears what the others have."""
+def test_unpredictable_query_is_reevaluated_periodically():
     clocked = Clocked(every_s=2.5)
     held = clocked.subscribe("SELECT (NOW() AS ?now) {}")
     clocked.pass_to(START + SECOND)
@@ -107,8 +103,7 @@ def test_what_can_not_be_foreseen_is_looked_at_every_so_often():
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_a_clock_that_is_set_back(seed):
-    """All that is told is a fresh answer again; what was passed comes again."""
+def test_results_equal_fresh_evaluation_after_clock_is_set_back(seed):
     rng, clocked = Random(seed), Clocked()
     for _ in range(15):
         clocked.update(written(rng, clocked.now))
@@ -121,8 +116,7 @@ def test_a_clock_that_is_set_back(seed):
             assert held.bag == clocked.fresh(held.query), held.query.sparql
 
 
-def test_a_clock_that_is_adjusted_repeats_nothing(clocked):
-    """Until it has caught up, the answers are those of the later moment."""
+def test_small_backward_clock_adjustment_repeats_no_notification(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {at(0)} . :b :seen {at(1)} }}")
     held = clocked.subscribe(SILENT)
     clocked.pass_to(START + 300 * SECOND + 5)
@@ -132,8 +126,7 @@ def test_a_clock_that_is_adjusted_repeats_nothing(clocked):
     assert [names(one.delta.added) for one in held.told] == [["a"], ["b"]]
 
 
-def test_one_who_has_gone_wakes_nobody(clocked):
-    """Its moment comes, and there is nothing to do."""
+def test_ended_subscription_schedules_no_further_ticks(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {at(0)} }}")
     clocked.subscribe(SILENT)
     for spuid in clocked.held:
@@ -142,16 +135,14 @@ def test_one_who_has_gone_wakes_nobody(clocked):
     assert clocked.core.next_tick is None
 
 
-def test_a_store_that_does_not_tell_its_changes():
-    """Times that come and go are not known there, so the answer is looked at every so often."""
+def test_store_without_exact_deltas_uses_periodic_evaluation():
     held = Subscriptions(LimitsConfig(), analyse=analyse, exact=False)
     unit, _ = held.unit_of(Query(PROLOGUE + SILENT))
     assert not unit.passing.timing.sources
     assert not unit.passing.timing.foreseen
 
 
-def test_a_day_that_is_not_in_the_calendar_ends_no_subscription(clocked):
-    """Neither when it is there before, nor when it comes."""
+def test_invalid_date_does_not_end_subscription(clocked):
     wrong = "'2027-02-30T00:00:00Z'^^xsd:dateTime"
     clocked.update(f"INSERT DATA {{ :a :seen {wrong} . :b :seen {at(0)} }}")
     held = clocked.subscribe(SILENT)
@@ -160,8 +151,7 @@ def test_a_day_that_is_not_in_the_calendar_ends_no_subscription(clocked):
     assert [names(one.delta.added) for one in held.told] == [["b"]]
 
 
-def test_units_are_planned_once_however_often_their_moment_changes(clocked):
-    """And not any more when they have gone: what they know can be much."""
+def test_timetable_stays_bounded_when_deadline_changes_often(clocked):
     due = "SELECT ?s { ?s :due ?t FILTER(?t <= NOW()) }"
     clocked.update(f"INSERT DATA {{ :far :due {at(10**7)} }}")
     clocked.subscribe(due)
@@ -175,8 +165,7 @@ def test_units_are_planned_once_however_often_their_moment_changes(clocked):
     assert not timetable._planned
 
 
-def test_whoever_fails_at_its_moment_keeps_nobody_else_from_being_told(clocked):
-    """It ends with an error."""
+def test_failure_at_deadline_does_not_affect_other_subscriptions(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {at(0)} ; :due {at(300)} }}")
     fails, goes_on = (
         clocked.subscribe(SILENT),
@@ -193,8 +182,7 @@ def test_whoever_fails_at_its_moment_keeps_nobody_else_from_being_told(clocked):
     assert clocked.held[told.spuid] is goes_on
 
 
-def test_whoever_subscribes_to_what_others_have_reads_no_times(clocked):
-    """They are known."""
+def test_second_subscriber_to_same_query_reads_no_timestamps(clocked):
     clocked.update(f"INSERT DATA {{ :a :seen {at(0)} }}")
     clocked.subscribe(SILENT)
     unit, _ = clocked.subscriptions.unit_of(Query(PROLOGUE + SILENT))
@@ -204,8 +192,7 @@ def test_whoever_subscribes_to_what_others_have_reads_no_times(clocked):
     assert [names(one.delta.added) for held in clocked.held.values() for one in held.told] == [["a"], ["a"]]
 
 
-def test_the_examples_of_the_page(clocked):
-    """A room that is hot for ten minutes, a mean that slides, a booking, and a session."""
+def test_documented_time_queries_notify_at_expected_times(clocked):
     page = (Path(__file__).parents[2] / "docs/use/time.md").read_text(encoding="utf-8")
     hot, mean, booking, session = (
         clocked.subscribe(text) for text in re.findall(r"```sparql\n(.*?)```", page, re.DOTALL)
@@ -236,8 +223,7 @@ def test_the_examples_of_the_page(clocked):
     ]
 
 
-def test_a_tick_without_need(clocked):
-    """It tells nothing."""
+def test_tick_without_due_subscriptions_sends_nothing(clocked):
     assert not clocked.core.handle(Tick()).messages
     clocked.core.handle(Subscribe(Query(PROLOGUE + SILENT), 1))
     assert not clocked.core.handle(Tick()).messages

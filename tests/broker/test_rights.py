@@ -1,4 +1,4 @@
-"""What a client may do with graphs, and what it sees of a dataset."""
+"""Rights on graphs and streams, and the dataset that a client sees."""
 
 from __future__ import annotations
 
@@ -11,8 +11,7 @@ from triplewire.broker.rights import ALL, DEFAULT, NONE, OPEN, Access, Rights, S
 G, H = "urn:g", "urn:h"
 
 
-def test_who_may_write_may_append():
-    """Reading is a right of its own."""
+def test_write_right_implies_append_but_not_read():
     may = Rights(read=frozenset(), append=frozenset({G}), write=frozenset({H}))
     assert [may.may_append(name) for name in (G, H, DEFAULT)] == [True, True, False]
     assert [may.may_write(name) for name in (G, H)] == [False, True]
@@ -21,16 +20,14 @@ def test_who_may_write_may_append():
     assert not (NONE.may_read(G) or NONE.may_append(G) or NONE.may_write(G))
 
 
-def test_rights_add_up():
-    """Those of a client and of its groups."""
+def test_union_of_rights_permits_what_either_permits():
     one = Rights(frozenset({G}), None, frozenset())
     other = Rights(frozenset({H}), frozenset(), frozenset({G}))
     assert one | other == Rights(frozenset({G, H}), None, frozenset({G}))
     assert one | ALL == ALL
 
 
-def test_streams_are_rights_of_their_own():
-    """They add up as well, and say nothing of graphs."""
+def test_stream_rights_combine_and_do_not_affect_equality():
     one, other = Rights(publish=frozenset({"a"}), follow=frozenset()), Rights(publish=frozenset({"b"}))
     assert [(one | other).may_publish(name) for name in "abc"] == [True, True, False]
     assert (one.may_follow("a"), (one | other).may_follow("a")) == (False, True)
@@ -39,8 +36,7 @@ def test_streams_are_rights_of_their_own():
     assert one == ALL, "of graphs they allow the same"
 
 
-def test_graphs_by_their_names():
-    """A blank node's name is nobody's."""
+def test_graph_key_distinguishes_default_named_and_blank_graphs():
     assert name_of(DefaultGraph()) == DEFAULT
     assert name_of(NamedNode(G)) == G
     assert name_of(BlankNode("b")) == "_:b"
@@ -59,18 +55,15 @@ def test_graphs_by_their_names():
         ([(H,), ()], [(), ()], True, ((), ())),
     ],
 )
-def test_the_dataset_that_is_seen(given, own, union, expected):
-    """The request's lists stand for FROM; of either only what can be read is there."""
+def test_visible_dataset_contains_only_readable_graphs(given, own, union, expected):
     assert visible(frozenset({DEFAULT, G}), given, own, union=union) == expected
 
 
-def test_nothing_readable_is_nothing_seen():
-    """Not the store's own dataset."""
+def test_visible_dataset_is_empty_without_read_rights():
     assert visible(frozenset(), [(), ()], [(), ()], union=True) == ((), ())
 
 
-def test_scopes():
-    """Whoever has no token at all where none is asked for may do everything."""
+def test_missing_scope_is_forbidden():
     OPEN.need(Scope.ADMIN)
     access = Access("lamp", frozenset({Scope.QUERY}))
     access.need(Scope.QUERY)

@@ -1,7 +1,7 @@
-"""Nobody learns of a graph that they may not read, and nobody changes one that they may not write.
+"""A client learns nothing about graphs that it may not read, and changes no graph that it may not write.
 
-The first law is one of two worlds: they are alike in the graphs that a client may read, and differ in the others, where
-meanwhile other things happen.  Whatever the client asks, changes or holds, it is told the same in both.
+The first property compares two brokers ("worlds"). They agree in the graphs that the client may read, and differ in
+the others, which also receive different updates. Every response and notification must be the same in both.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ graph_writes = st.builds(
     st.sampled_from([None, *EX_GRAPHS]),
     st.just(TRIPLES),
 )
-# What asks for the graphs in every way that there is.
+# Queries that reach graphs in every possible way.
 seeing = st.builds(
     "{} {}WHERE {{ {} }}".format,
     st.sampled_from(["SELECT *", "ASK", "SELECT (COUNT(*) AS ?n)", "CONSTRUCT { ?s ?p ?o }", "DESCRIBE ?s"]),
@@ -85,7 +85,8 @@ seeing = st.builds(
     ),
 ).map(PROLOGUE.__add__)
 asked = st.one_of(queries, seeing)
-# What looks, and puts what it saw where it can be read; after a change the pattern is evaluated in another way.
+# Updates that copy what they can see into a readable graph. After an earlier operation, the planner takes another
+# path.
 peeking = st.builds(
     "{}{}{{ :copy ?p ?o }} {}WHERE {{ {} }}".format,
     st.sampled_from(["", "INSERT DATA { :x :q 7 } ; ", "DELETE DATA { :a :p 1 } ; "]),
@@ -116,7 +117,7 @@ given_graphs = st.sampled_from(
 
 @st.composite
 def actions(draw):
-    """What happens next: the client asks, changes or holds something, or others do something elsewhere."""
+    """Draw the next step: the client queries, updates or subscribes, or another client updates a hidden graph."""
     kind = draw(
         st.sampled_from(["ask", "update", "update", "peek", "peek", "graph", "hold", "others", "others"])
     )
@@ -132,7 +133,7 @@ def actions(draw):
 
 
 class World:
-    """A broker's core, and what its one client is told."""
+    """A broker core with one client."""
 
     def __init__(self, union):
         self.store = embedded(union_default_graph=union)
@@ -143,31 +144,31 @@ class World:
         self.spuids = {}
 
     def handle(self, request):
-        """What the request's sender and the client hear; blank nodes have no names that count."""
+        """Return the response and the notifications for `request`, without blank node labels."""
         try:
             outcome = self.core.handle(request)
         except BrokerError as error:
-            # Which of several wrong labels Oxigraph names is a matter of chance.
+            # Oxigraph names an arbitrary one of several invalid labels.
             return type(error), error.code, re.sub(r"_:\w+", "_:", error.description)
         reply = None if outcome.reply is None else (outcome.reply.created, outcome.reply.delta)
-        return None, reply, tuple(self._told(message) for _, message in outcome.messages)
+        return None, reply, tuple(self._normalize(message) for _, message in outcome.messages)
 
-    def _told(self, message):
+    def _normalize(self, message):
         assert isinstance(message, Notification | Failure)
         number = self.spuids.setdefault(message.spuid, len(self.spuids))
         if isinstance(message, Failure):
             return number, message.code, message.description
-        return number, message.sequence, _nameless(message.delta)
+        return number, message.sequence, _without_blank_labels(message.delta)
 
     def quads(self):
-        """By the graph."""
+        """Return the triples of each graph."""
         found = {name: set() for name in NAMES}
         for quad in self.store.dataset.store:
             found.setdefault(name_of(quad.graph_name), set()).add(quad.triple)
         return found
 
 
-def _nameless(delta: BindingsDelta):
+def _without_blank_labels(delta: BindingsDelta):
     def bag(rows):
         return Counter(
             tuple("_:" if isinstance(term, BlankNode) else str(term) for term in row)
@@ -177,11 +178,11 @@ def _nameless(delta: BindingsDelta):
     return delta.vars, bag(delta.added), bag(delta.removed)
 
 
-def _seen(told, may):
-    """What gets to the client: of the exact change, the graphs that it may read."""
-    if told[0] is not None:
-        return told
-    _, reply, messages = told
+def _visible_to_client(outcome, may):
+    """Restrict the delta in `outcome` to the graphs that the client may read."""
+    if outcome[0] is not None:
+        return outcome
+    _, reply, messages = outcome
     if reply is not None and reply[1] is not None:
         created, delta = reply
         mine = delta.seen_by(may.read)
@@ -205,18 +206,21 @@ def _seen(told, may):
     st.lists(st.tuples(elsewhere, st.integers(0, 2)), min_size=1, max_size=4),
     st.lists(actions(), min_size=4, max_size=12),
 )
-def test_two_worlds_that_differ_in_what_is_not_readable_are_one(may, union, common, secret, steps):
-    """Answers, changes, counts, errors and answers to updates are the same in both."""
+def test_client_cannot_distinguish_datasets_that_differ_in_unreadable_graphs(
+    may, union, common, secret, steps
+):
     one, other = World(union), World(union)
     hidden = [name for name in NAMES if not may.may_read(name)]
     for text in common:
         for world in (one, other):
             world.handle(Update(f"{PROLOGUE}INSERT DATA {{ {text} }}"))
     for text, place in secret:
-        _elsewhere(other, text, hidden, place)
+        _update_hidden_graph(other, text, hidden, place)
     for kind, what, graphs in steps:
         if kind == "others":
-            assert not _elsewhere(other, what, hidden, graphs), "the client heard of what it may not read"
+            assert not _update_hidden_graph(other, what, hidden, graphs), (
+                "the client heard of what it may not read"
+            )
             continue
         if kind in {"ask", "hold"}:
             query = Query(what, *graphs, readable=may.read)
@@ -231,19 +235,19 @@ def test_two_worlds_that_differ_in_what_is_not_readable_are_one(may, union, comm
 
 def _answer(world, request, may):
     if not isinstance(request, Query):
-        return _seen(world.handle(request), may)
+        return _visible_to_client(world.handle(request), may)
     try:
         answer = world.store.evaluate(request)
     except BrokerError as error:
         return type(error), error.code, re.sub(r"_:\w+", "_:", error.description)
-    return answer.vars, _nameless(BindingsDelta.first(answer))
+    return answer.vars, _without_blank_labels(BindingsDelta.first(answer))
 
 
-def _elsewhere(world, text, hidden, place):
-    """An update of a graph that can't be read, if there is one; what the client hears of it."""
+def _update_hidden_graph(world, text, hidden, index):
+    """Update an unreadable graph, if there is one, and return the messages that the client gets."""
     if not hidden:
         return ()
-    name = hidden[place % len(hidden)]
+    name = hidden[index % len(hidden)]
     text = text.replace("DATA { ", f"DATA {{ GRAPH <{name}> {{ " if name else "DATA { ")
     error, _, messages = world.handle(Update(PROLOGUE + text + (" }" if name else "")))[:3]
     assert error is None
@@ -256,8 +260,7 @@ def _elsewhere(world, text, hidden, place):
     st.lists(data_blocks(), max_size=6),
     st.lists(st.one_of(updates, graph_writes), min_size=1, max_size=8),
 )
-def test_nothing_forbidden_is_ever_written(may, data, changes):
-    """Quads come into graphs that may be added to, and go from those that may be written."""
+def test_updates_never_change_graphs_without_the_right(may, data, changes):
     world = World(union=False)
     for text in data:
         world.handle(Update(f"{PROLOGUE}INSERT DATA {{ {text} }}"))
@@ -279,8 +282,7 @@ def test_nothing_forbidden_is_ever_written(may, data, changes):
 
 @RELAXED
 @given(some_graphs, st.lists(data_blocks(blanks=False), max_size=8), st.lists(asked, min_size=1, max_size=5))
-def test_what_is_readable_is_seen(readable, data, texts):
-    """The answer is that of a store in which there is nothing else."""
+def test_query_results_equal_those_of_store_with_only_readable_graphs(readable, data, texts):
     everything, only = embedded(), embedded()
     for text in data:
         everything.apply(Update(f"{PROLOGUE}INSERT DATA {{ {text} }}"))
@@ -293,26 +295,26 @@ def test_what_is_readable_is_seen(readable, data, texts):
             only.dataset.store.add(quad)
     for text in texts:
         if "FROM NAMED" in text and "{}" in text:
-            continue  # whether a graph is there that the text names is the store's own affair
+            continue  # Whether a named but empty graph exists depends on the store.
         told, must_be = (
-            _tried(store, Query(text, readable=may)) for store, may in ((everything, readable), (only, None))
+            _results_or_error(store, Query(text, readable=may))
+            for store, may in ((everything, readable), (only, None))
         )
         assert told == must_be, text
 
 
-def _tried(store, query):
+def _results_or_error(store, query):
     try:
         answer = store.evaluate(query)
     except BrokerError as error:
         return type(error), error.code
-    return answer.vars, _nameless(BindingsDelta.first(answer))
+    return answer.vars, _without_blank_labels(BindingsDelta.first(answer))
 
 
 @RELAXED
 @given(some_graphs, st.lists(data_blocks(blanks=False), max_size=8), updates)
-def test_an_update_sees_what_is_readable(readable, data, text):
-    """It changes what it would change in a store in which there is nothing else, or is refused."""
-    assume("_:" not in text and "[" not in text)  # blank nodes have another name each time
+def test_update_has_same_delta_as_on_store_with_only_readable_graphs(readable, data, text):
+    assume("_:" not in text and "[" not in text)  # Blank nodes get new labels each time.
     everything, only = embedded(), embedded()
     for block in data:
         everything.apply(Update(f"{PROLOGUE}INSERT DATA {{ {block} }}"))
@@ -330,8 +332,7 @@ def test_an_update_sees_what_is_readable(readable, data, text):
     assert change == only.apply(Update(text))
 
 
-def test_the_laws_are_not_empty():
-    """A client without any right to read sees nothing at all; with all, everything."""
+def test_read_rights_select_the_rows_of_a_query():
     store = embedded()
     store.apply(Update("INSERT DATA { <urn:a> <urn:p> 1 GRAPH <urn:g> { <urn:a> <urn:p> 2 } }"))
     both = "SELECT ?o { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }"

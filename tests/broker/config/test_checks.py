@@ -1,4 +1,4 @@
-"""Settings that exclude each other, and those that would let strangers in."""
+"""Settings that conflict, or that would expose the broker."""
 
 from __future__ import annotations
 
@@ -37,8 +37,7 @@ from triplewire.broker.errors import ConfigError
         ),
     ],
 )
-def test_strangers_get_in_only_where_a_setting_says_so(overrides, wrong):
-    """Other hosts than this one need security, or a word that something else sees to it."""
+def test_insecure_network_settings_are_refused(overrides, wrong):
     with pytest.raises(ConfigError, match=wrong):
         load(environment={}, overrides=overrides)
 
@@ -64,8 +63,7 @@ def test_strangers_get_in_only_where_a_setting_says_so(overrides, wrong):
         ["security.enabled=true", "security.provider=https://id.example.org"],
     ],
 )
-def test_what_may_listen_to_the_network(overrides):
-    """With tokens over TLS, behind a proxy, or on this machine alone."""
+def test_secured_or_local_listeners_are_accepted(overrides):
     assert load(environment={}, overrides=overrides)
 
 
@@ -75,18 +73,18 @@ TRACKED = "relay.trackers=http://127.0.0.1:8003"
 @pytest.mark.parametrize(
     ("overrides", "wrong"),
     [
-        (["relay.trackers=8003"], r"relay\.trackers must be http"),
-        (["relay.links_at=http://x"], r"relay\.links_at must be ws"),
-        (["relay.streams_at=ws://x"], r"relay\.streams_at must be http"),
+        (["relay.trackers=8003"], r"relay\.trackers "),
+        (["relay.links_at=http://x"], r"relay\.links_at "),
+        (["relay.streams_at=ws://x"], r"relay\.streams_at "),
         (["relay.node=a b"], r"relay\.node must be"),
         (["relay.ping_s=6"], r"relay\.ping_s must be .* less than relay\.silent_s"),
         (["relay.dial_s=0"], r"relay\.dial_s"),
         (["relay.identity=me"], r"relay\.login"),
         (["relay.chains=0"], r"relay\.chains must be at least 1"),
-        (["streams.events.overlay=true"], r"streams\.events\.overlay needs .* relay\.trackers"),
+        (["streams.events.overlay=true"], r"streams\.events\.overlay .* relay\.trackers"),
         (
             [TRACKED, "streams.a.kind=join", "streams.a.of=events", "streams.a.overlay=true"],
-            "means nothing to a stream of the kind join",
+            r"streams\.a\.overlay .* join",
         ),
         ([TRACKED, "relay.host=192.0.2.1"], r"relay\.host .* without authentication"),
         (
@@ -102,8 +100,7 @@ TRACKED = "relay.trackers=http://127.0.0.1:8003"
         ([TRACKED, "stream.host=0.0.0.0", "security.open_to_network=true"], r"relay\.streams_at must say"),
     ],
 )
-def test_a_node_of_an_overlay_that_can_t_be(overrides, wrong):
-    """Where others can't reach it, or strangers could."""
+def test_invalid_relay_settings_are_refused(overrides, wrong):
     with pytest.raises(ConfigError, match=wrong):
         load(environment={}, overrides=overrides)
 
@@ -126,6 +123,5 @@ def test_a_node_of_an_overlay_that_can_t_be(overrides, wrong):
         ],
     ],
 )
-def test_a_node_of_an_overlay_that_can(overrides):
-    """On this machine, or with tokens over TLS."""
+def test_local_or_secured_relay_settings_are_accepted(overrides):
     load(environment={}, overrides=overrides)

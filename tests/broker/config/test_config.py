@@ -1,4 +1,4 @@
-"""The settings: their defaults, their layers, and what is refused."""
+"""The defaults of the settings, the order of their sources, and their errors."""
 
 from __future__ import annotations
 
@@ -23,16 +23,14 @@ def listed(value):
     return list(value) if isinstance(value, tuple) else value
 
 
-def test_the_shipped_file_is_every_setting_with_its_default():
-    """conf/broker.toml is complete and true, for older names as well."""
+def test_shipped_file_lists_every_setting_with_its_default():
     shipped = tomllib.loads(SHIPPED.read_text(encoding="utf-8"))
     for (section, older), name in OLDER.items():
         assert shipped[section].pop(older) == shipped[section][name]
     assert shipped == listed(asdict(Config()))
 
 
-def test_every_setting_is_used():
-    """A setting that nothing reads is a promise that is not kept."""
+def test_every_setting_is_read_by_the_source():
     code = "\n".join(
         path.read_text(encoding="utf-8")
         for folder in ("broker", "gates", "spu")
@@ -47,8 +45,7 @@ def test_every_setting_is_used():
             assert re.search(rf"\.{name}\b", code), f"{section}.{name} is read nowhere"
 
 
-def test_the_layers_in_their_order(tmp_path):
-    """Defaults, then the file, then the environment, then the command line."""
+def test_command_line_overrides_environment_overrides_file(tmp_path):
     path = tmp_path / "broker.toml"
     path.write_text("[http]\nport = 1\nkeep_alive_s = 7\n[scheduler]\nqueue_size = 5\n")
     environment = {"TRIPLEWIRE_HTTP__PORT": "2", "TRIPLEWIRE_SCHEDULER__QUEUE_SIZE": "6", "HOME": "/"}
@@ -57,8 +54,7 @@ def test_the_layers_in_their_order(tmp_path):
     assert config.websocket.port == 9000
 
 
-def test_declared_prefixes_add_to_the_default_ones(tmp_path):
-    """Nobody means to lose rdf: by declaring ex:."""
+def test_declared_prefixes_extend_the_default_prefixes(tmp_path):
     path = tmp_path / "broker.toml"
     path.write_text("[sparql.prefixes]\nex = 'http://example.org/'\n")
     prefixes = load(path, environment={}).sparql.prefixes
@@ -75,8 +71,7 @@ def test_declared_prefixes_add_to_the_default_ones(tmp_path):
         ("store.data=x", "x"),
     ],
 )
-def test_texts_become_the_setting_s_kind(override, value):
-    """The environment and the command line have texts only."""
+def test_string_values_are_converted_to_the_type_of_the_setting(override, value):
     path = override.partition("=")[0].split(".")
     config = load(environment={}, overrides=[override])
     assert getattr(getattr(config, path[0]), path[1]) == value
@@ -95,36 +90,32 @@ def test_texts_become_the_setting_s_kind(override, value):
         (["paths.query=query"], "paths.query must start with /"),
         (["nonsense"], "expected section.key=value"),
         (["store.query_method=PUT"], "store.query_method must be one of"),
-        (["store.query_endpoint=http://x"], "belong together"),
+        (["store.query_endpoint=http://x"], "store.update_endpoint"),
         (
             ["store.data=x", "store.query_endpoint=http://x", "store.update_endpoint=http://x"],
-            "exclude each other",
+            "store.data and store.query_endpoint",
         ),
         (["log.level=LOUD"], "log.level must be one of"),
     ],
 )
-def test_a_wrong_setting_is_refused_by_its_path(overrides, told):
-    """The start stops with the path of what is wrong."""
+def test_invalid_setting_is_refused_with_its_name(overrides, told):
     with pytest.raises(ConfigError, match=re.escape(told)):
         load(environment={}, overrides=overrides)
 
 
-def test_an_unknown_environment_setting_is_refused():
-    """A typing error in the environment is as wrong as one in the file."""
+def test_unknown_setting_in_environment_is_refused():
     with pytest.raises(ConfigError, match=r"http\.prot is not a setting"):
         load(environment={"TRIPLEWIRE_HTTP__PROT": "1"})
 
 
 @pytest.mark.parametrize("text", ["[http", "http = 1", "[http]\nport = '1x'", "[http]\nport = true"])
-def test_a_broken_file_is_refused(tmp_path, text):
-    """Syntax and kinds are checked before anything starts."""
+def test_malformed_configuration_file_is_refused(tmp_path, text):
     path = tmp_path / "broker.toml"
     path.write_text(text)
     with pytest.raises(ConfigError):
         load(path, environment={})
 
 
-def test_a_missing_file_is_refused(tmp_path):
-    """--config names a file that must be there."""
+def test_missing_configuration_file_is_refused(tmp_path):
     with pytest.raises(ConfigError, match=r"absent\.toml"):
         load(tmp_path / "absent.toml", environment={})

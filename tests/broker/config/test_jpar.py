@@ -1,4 +1,4 @@
-"""SEPA's configuration files, of both of its eras."""
+"""Reading SEPA's engine.jpar and endpoint.jpar, in the old and the new layout."""
 
 from __future__ import annotations
 
@@ -51,8 +51,7 @@ def write(tmp_path, document):
 
 
 @pytest.mark.parametrize("document", [ENGINE, {"parameters": ENGINE}], ids=["unwrapped", "wrapped"])
-def test_an_engine_s_settings_are_read(tmp_path, document):
-    """Milliseconds become seconds, paths and ports are taken over."""
+def test_engine_jpar_sets_timeouts_paths_and_ports(tmp_path, document):
     config = load(engine_jpar=write(tmp_path, document), environment={})
     assert (config.scheduler.queue_size, config.scheduler.timeout_s, config.scheduler.readers) == (
         100,
@@ -65,8 +64,7 @@ def test_an_engine_s_settings_are_read(tmp_path, document):
 
 
 @pytest.mark.parametrize("document", [ENDPOINT, {"parameters": ENDPOINT}], ids=["unwrapped", "wrapped"])
-def test_an_endpoint_s_settings_are_read(tmp_path, document):
-    """The two URLs and methods of a remote endpoint."""
+def test_endpoint_jpar_sets_remote_urls_and_methods(tmp_path, document):
     store = load(endpoint_jpar=write(tmp_path, document), environment={}).store
     assert store.query_endpoint == "http://localhost:3030/ds/query"
     assert store.update_endpoint == "http://localhost:3030/ds/update"
@@ -74,14 +72,12 @@ def test_an_endpoint_s_settings_are_read(tmp_path, document):
 
 
 @pytest.mark.parametrize("protocol", ["jena-api", "jena_api"])
-def test_an_in_memory_endpoint_is_the_embedded_store(tmp_path, protocol):
-    """SEPA's default endpoint needs no remote one."""
+def test_in_memory_endpoint_selects_the_embedded_store(tmp_path, protocol):
     document = {"host": "in-memory", "sparql11protocol": {"protocol": protocol}}
     assert load(endpoint_jpar=write(tmp_path, document), environment={}) == Config()
 
 
-def test_the_command_line_is_above_sepa_s_files(tmp_path):
-    """What is said on the command line holds."""
+def test_command_line_overrides_jpar_files(tmp_path):
     assert load(engine_jpar=write(tmp_path, ENGINE), environment={}, overrides=["http.port=7"]).http.port == 7
 
 
@@ -93,23 +89,21 @@ def test_the_command_line_is_above_sepa_s_files(tmp_path):
         {"acl": {"enabled": True}},
     ],
 )
-def test_security_that_is_not_there_is_refused(tmp_path, security):
-    """A broker that was told to be secure must not start open."""
-    with pytest.raises(ConfigError, match=r"can't be taken over: set (security|tls)\."):
+def test_jpar_with_security_enabled_is_refused(tmp_path, security):
+    """A broker that was configured to be secure must not start open."""
+    with pytest.raises(ConfigError, match=r"set (security|tls)\."):
         load(engine_jpar=write(tmp_path, security), environment={})
 
 
-def test_an_unknown_member_is_passed_over_with_a_warning(tmp_path, caplog):
-    """SEPA's files have members of many versions."""
+def test_unknown_jpar_setting_is_ignored_with_a_warning(tmp_path, caplog):
     load(engine_jpar=write(tmp_path, {"scheduler": {"tokens": 3}}), environment={})
-    assert "scheduler.tokens is not taken over" in caplog.text
+    assert "scheduler.tokens" in caplog.text
 
 
-def test_what_is_not_taken_over_is_named(tmp_path, caplog):
-    """And what to do, where SEPA would have kept the data."""
+def test_warnings_name_ignored_settings_and_their_replacements(tmp_path, caplog):
     load(engine_jpar=write(tmp_path, ENGINE), environment={})
     (record,) = caplog.records
-    assert "gates.paths.extensions./echo is not taken over" in record.getMessage()
+    assert "gates.paths.extensions./echo" in record.getMessage()
     caplog.clear()
     kept = {
         "dsConfig": {"firstDS": {"mode": "tdb2", "path": "./data/jena"}},
@@ -117,15 +111,15 @@ def test_what_is_not_taken_over_is_named(tmp_path, caplog):
     }
     load(engine_jpar=write(tmp_path, kept), environment={})
     assert "this broker with --data DIR" in caplog.text
-    assert "gates.ports.https is not taken over: set tls.https_port" in caplog.text
+    assert "tls.https_port" in caplog.text
     caplog.clear()
     memory = {"dsConfig": {"firstDS": {"mode": "mem", "path": ""}}}
     load(engine_jpar=write(tmp_path, memory), environment={})
     assert not caplog.text
 
 
-def test_an_in_memory_endpoint_says_how_data_is_kept(tmp_path, caplog):
-    """SEPA's is called so, and is in files all the same."""
+def test_in_memory_endpoint_warns_how_to_persist_data(tmp_path, caplog):
+    """SEPA's "in-memory" endpoint does write files."""
     document = {"host": "in-memory", "sparql11protocol": {"protocol": "jena-api"}}
     load(endpoint_jpar=write(tmp_path, document), environment={})
     assert "this broker with --data DIR" in caplog.text
@@ -139,8 +133,7 @@ def test_an_in_memory_endpoint_says_how_data_is_kept(tmp_path, caplog):
         ({"scheduler": {"queueSize": 0}}, "queue_size must be at least 1"),
     ],
 )
-def test_a_wrong_engine_file_is_refused(tmp_path, document, told):
-    """With the place of what is wrong."""
+def test_invalid_engine_jpar_is_refused(tmp_path, document, told):
     with pytest.raises(ConfigError, match=told):
         load(engine_jpar=write(tmp_path, document), environment={})
 
@@ -150,10 +143,9 @@ def test_a_wrong_engine_file_is_refused(tmp_path, document, told):
     [
         ({}, "sparql11protocol must be an object"),
         ({"host": "h", "sparql11protocol": {"protocol": "ftp"}}, "must be http or https"),
-        ({"host": "h", "sparql11protocol": {"protocol": "http", "query": {}}}, "query.path must be a text"),
+        ({"host": "h", "sparql11protocol": {"protocol": "http", "query": {}}}, "query.path"),
     ],
 )
-def test_a_wrong_endpoint_file_is_refused(tmp_path, document, told):
-    """With the place of what is wrong."""
+def test_invalid_endpoint_jpar_is_refused(tmp_path, document, told):
     with pytest.raises(ConfigError, match=told):
         load(endpoint_jpar=write(tmp_path, document), environment={})

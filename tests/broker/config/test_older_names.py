@@ -1,4 +1,4 @@
-"""Settings by their older names mean what they meant."""
+"""The old names of renamed settings keep working."""
 
 from __future__ import annotations
 
@@ -9,15 +9,13 @@ from triplewire.broker.config.sources import OLDER
 from triplewire.broker.errors import ConfigError
 
 
-def test_each_has_a_name_of_today():
-    """And is none itself."""
+def test_every_old_name_maps_to_a_current_setting():
     for (section, older), name in OLDER.items():
         assert hasattr(getattr(Config(), section), name)
         assert not hasattr(getattr(Config(), section), older)
 
 
-def test_they_are_read_wherever_settings_are(tmp_path):
-    """In a file, the environment and options; what is said last counts, under either name."""
+def test_old_names_work_in_file_environment_and_command_line(tmp_path):
     file = tmp_path / "broker.toml"
     file.write_text("[security]\nplain = true\nattempts = 5\n[stream]\nsilence_s = 2.0\n")
     config = load(
@@ -29,15 +27,13 @@ def test_they_are_read_wherever_settings_are(tmp_path):
 
 
 @pytest.mark.parametrize(("older", "name"), [(7, 60), (60, 7), (7, 7)])
-def test_in_a_copy_of_all_settings_the_changed_one_counts(tmp_path, older, name):
-    """There both stand with their default."""
+def test_changed_value_wins_if_file_has_old_and_new_name(tmp_path, older, name):
     file = tmp_path / "broker.toml"
     file.write_text(f"[security]\nattempts = {older}\nattempts_per_minute = {name}\n")
     assert load(file, environment={}).security.attempts_per_minute == 7
 
 
-def test_two_different_values_are_refused(tmp_path):
-    """Nobody could say which was meant."""
+def test_conflicting_values_for_old_and_new_name_are_refused(tmp_path):
     file = tmp_path / "broker.toml"
     file.write_text("[security]\nattempts = 7\nattempts_per_minute = 8\n")
     with pytest.raises(ConfigError, match=r"older name of security\.attempts_per_minute: set one"):

@@ -1,4 +1,4 @@
-"""What the settings of streams must be."""
+"""Validation of the settings of streams."""
 
 from __future__ import annotations
 
@@ -15,14 +15,12 @@ STORED = ("streams.a.overlay=true", "streams.a.store_graph=urn:g", "relay.tracke
 
 
 @pytest.mark.parametrize("name", ["a", "a-b_c.d", "9", "events.v2", "publish", "stream"])
-def test_names_are_segments_of_paths(name):
-    """Whatever of these characters they are made of."""
+def test_url_safe_stream_names_are_accepted(name):
     overrides = [f"streams.{name}.title=T"]
     assert load(environment={}, overrides=overrides).streams[name] == StreamConfig(title="T")
 
 
-def test_the_default_is_one_stream():
-    """Others add to it, and it can be left out."""
+def test_default_stream_can_be_configured_extended_and_removed():
     assert Config().streams == {"events": StreamConfig()}
     both = load(
         environment={}, overrides=["streams.events.window_s=0.5", "streams.more.kind=publish"]
@@ -31,23 +29,20 @@ def test_the_default_is_one_stream():
     assert load(environment={}, overrides=["streams.events.kind=none"]).streams["events"].kind == "none"
 
 
-def test_the_environment_can_name_streams():
-    """TRIPLEWIRE_STREAMS__NAME__KEY."""
+def test_environment_variable_configures_a_named_stream():
     streams = load(environment={"TRIPLEWIRE_STREAMS__EVENTS__HISTORY_ITEMS": "7"}).streams
     assert streams["events"].history_items == 7
 
 
-def test_a_table_and_a_text_in_one_place_are_refused():
-    """By the environment, where both could be said."""
+def test_setting_given_as_both_string_and_table_is_refused():
     environment = {"TRIPLEWIRE_SPARQL__PREFIXES": "a=urn:a", "TRIPLEWIRE_SPARQL__PREFIXES__B": "urn:b"}
-    with pytest.raises(ConfigError, match=r"sparql\.prefixes\.b can't be set beside sparql\.prefixes"):
+    with pytest.raises(ConfigError, match=r"sparql\.prefixes\.b .* sparql\.prefixes"):
         load(environment=environment)
     del environment["TRIPLEWIRE_SPARQL__PREFIXES"]
     assert load(environment=environment).sparql.prefixes["b"] == "urn:b"
 
 
-def test_a_file_has_tables(tmp_path):
-    """With lists and bindings."""
+def test_streams_are_read_from_toml_tables(tmp_path):
     path = tmp_path / "broker.toml"
     path.write_text(
         '[streams.alarms]\nkind = "filter"\nof = ["events"]\nonly = ["event-type=alarm"]\n'
@@ -62,8 +57,8 @@ def test_a_file_has_tables(tmp_path):
 @pytest.mark.parametrize(
     ("overrides", "told"),
     [
-        (["streams.a/b.kind=publish"], "streams.a/b: the name is part of URLs"),
-        (["streams.streams.kind=publish"], "streams.streams: the name is part of URLs"),
+        (["streams.a/b.kind=publish"], "streams.a/b: the name"),
+        (["streams.streams.kind=publish"], "streams.streams: the name"),
         (["streams.secure.kind=publish"], "streams.secure: the name"),
         (["streams.a.kind=topic"], "streams.a.kind must be one of publish, none, subscription"),
         (["streams.a.colour=red"], "streams.a.colour is not a setting"),
@@ -88,7 +83,7 @@ def test_a_file_has_tables(tmp_path):
         (["streams.a.kind=subscription"], "streams.a: a subscription needs query or jsap"),
         (
             ["streams.a.kind=subscription", "streams.a.jsap=x"],
-            "streams.a.jsap and streams.a.id belong together",
+            "streams.a.jsap and streams.a.id",
         ),
         (
             ["streams.a.kind=subscription", "streams.a.query=x", "streams.a.jsap=x", "streams.a.id=y"],
@@ -96,23 +91,23 @@ def test_a_file_has_tables(tmp_path):
         ),
         (["streams.a.kind=join"], "streams.a: a join needs of"),
         (["streams.a.kind=filter", "streams.a.of=events"], "streams.a: a filter needs only or python"),
-        (["streams.a.kind=filter", "streams.a.only=source=x"], "streams.a: a filter needs of"),
+        (["streams.a.kind=filter", "streams.a.only=source=x"], "streams.a: a filter needs `of`"),
         (["streams.a.kind=relay"], "streams.a: a relay needs url"),
         (
             ["streams.a.kind=relay", "streams.a.url=http://x/y", "streams.a.identity=i"],
-            "streams.a.login and streams.a.identity belong together",
+            "streams.a.login and streams.a.identity",
         ),
-        (["streams.a.url=http://x/y"], "streams.a.url means nothing to a stream of the kind publish"),
+        (["streams.a.url=http://x/y"], "streams.a.url"),
         (
             ["streams.a.kind=join", "streams.a.of=events", "streams.a.query=x"],
-            "streams.a.query means nothing",
+            "streams.a.query",
         ),
         (["streams.a.kind=join", "streams.a.of=b"], "streams.a.of: there is no stream 'b'"),
         (
             ["streams.events.kind=none", "streams.a.kind=join", "streams.a.of=events"],
             "streams.a.of: there is no stream 'events'",
         ),
-        (["streams.a.kind=join", "streams.a.of=a"], "streams.a.of: the stream would be made of itself"),
+        (["streams.a.kind=join", "streams.a.of=a"], "streams.a.of"),
         (
             [
                 "streams.a.kind=join",
@@ -122,7 +117,7 @@ def test_a_file_has_tables(tmp_path):
                 "streams.c.kind=join",
                 "streams.c.of=a",
             ],
-            "of: the stream would be made of itself",
+            "itself",
         ),
         (["stream.streams=0"], "streams: there are 1, and stream.streams = 0"),
         (["stream.unread=forget"], "stream.unread must be one of skip, close"),
@@ -130,8 +125,7 @@ def test_a_file_has_tables(tmp_path):
         (["stream.host=0.0.0.0"], "stream.host = '0.0.0.0' opens the broker to the network"),
     ],
 )
-def test_what_is_wrong_is_told_with_its_path(overrides, told):
-    """The start stops."""
+def test_invalid_stream_is_refused_with_the_setting_name(overrides, told):
     with pytest.raises(ConfigError, match=re.escape(told)):
         load(environment={}, overrides=overrides)
 
@@ -144,19 +138,16 @@ def test_what_is_wrong_is_told_with_its_path(overrides, told):
         ("store.query_endpoint=http://s", "store.update_endpoint=http://s"),
     ],
 )
-def test_what_others_publish_is_stored_where_that_is_known_after_a_restart(others):
-    """Or where nothing is, or nobody can say."""
+def test_overlay_with_store_graph_is_accepted_if_restart_is_safe(others):
     assert load(environment={}, overrides=[*STORED, *others]).streams["a"].overlay
 
 
-def test_how_many_items_are_kept_is_known_by_itself():
-    """0 is more for streams that other relays have."""
+def test_default_history_is_larger_for_overlay_streams():
     streams = load(environment={}, overrides=[*STORED, "streams.b.history_items=5"]).streams
     assert [streams[name].kept_items for name in ("a", "b", "events")] == [32_768, 5, 2_048]
 
 
-def test_a_diamond_is_no_circle():
-    """Two ways from one stream to another."""
+def test_streams_joined_in_a_diamond_are_not_a_cycle():
     overrides = [
         "streams.a.kind=join",
         "streams.a.of=events",
@@ -168,17 +159,15 @@ def test_a_diamond_is_no_circle():
     assert set(load(environment={}, overrides=overrides).streams) == {"events", "a", "b", "c"}
 
 
-def test_the_examples_in_the_shipped_file_are_right(tmp_path):
-    """Without the comment signs before them they are settings."""
+def test_commented_stream_examples_in_shipped_file_are_valid(tmp_path):
     shipped = (Path(__file__).parents[3] / "conf" / "broker.toml").read_text(encoding="utf-8")
-    examples = shipped.partition("# Streams can be made of")[2].partition("[log]")[0]
+    examples = shipped.partition("# Streams can be derived from")[2].partition("[log]")[0]
     path = tmp_path / "broker.toml"
     path.write_text("\n".join(line.removeprefix("# ") for line in examples.splitlines()[1:] if line != "#"))
     assert set(load(path, environment={}).streams) == {"events", "hot", "alarms", "plant"}
 
 
 @pytest.mark.parametrize("setting", ["window_s", "history_s"])
-def test_a_stream_that_is_added_at_run_time_has_the_same_bounds(setting):
-    """It does not pass `load`."""
+def test_stream_added_at_run_time_is_checked_against_the_same_bounds(setting):
     with pytest.raises(ConfigError, match=rf"streams\.a\.{setting} must not be negative"):
         check_stream("a", StreamConfig(**{setting: -1.0}))

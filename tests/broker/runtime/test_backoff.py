@@ -3,8 +3,7 @@ from random import Random
 from triplewire.broker.runtime.backoff import Backoff
 
 
-def test_no_wait_is_shorter_than_the_first_or_longer_than_the_longest():
-    """However long the broker is away."""
+def test_delays_stay_between_first_and_maximum():
     backoff = Backoff(rng=Random(7))
 
     waits = [backoff.next_s() for _ in range(1000)]
@@ -13,28 +12,24 @@ def test_no_wait_is_shorter_than_the_first_or_longer_than_the_longest():
     assert 25 < max(waits) <= 30
 
 
-def test_the_ceiling_doubles():
-    """The n-th wait is at most 0.1 s times two to the n."""
+def test_upper_bound_of_delay_doubles_with_each_attempt():
     backoff = Backoff(rng=Random(7))
 
     for attempt in range(1, 9):
         assert backoff.next_s() <= 0.1 * 2**attempt
 
 
-def test_clients_do_not_wait_in_step():
-    """The jitter is the whole width below the ceiling."""
+def test_jitter_gives_clients_different_delays():
     waits = {Backoff(rng=Random(seed)).next_s() for seed in range(50)}
 
     assert len(waits) == 50
 
 
-def test_the_same_seed_waits_the_same():
-    """So that a test knows what will happen."""
+def test_same_seed_gives_same_delay():
     assert Backoff(rng=Random(1)).next_s() == Backoff(rng=Random(1)).next_s()
 
 
-def test_after_a_reset_the_waits_are_short_again():
-    """As at the beginning."""
+def test_reset_restores_short_delays():
     backoff = Backoff(rng=Random(7))
     for _ in range(20):
         backoff.next_s()

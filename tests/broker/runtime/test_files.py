@@ -1,4 +1,4 @@
-"""Files that must survive a loss of power."""
+"""Durable and atomic file writes."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ import pytest
 from triplewire.broker.runtime import files
 
 
-def test_contents_and_names_are_synced(tmp_path, monkeypatch):
-    """The file when it is written, its name when its folder is synced."""
+def test_file_content_and_folder_are_fsynced(tmp_path, monkeypatch):
     synced = []
     monkeypatch.setattr(
         files.os, "fsync", lambda fd: synced.append(str(Path(f"/proc/self/fd/{fd}").readlink()))

@@ -1,4 +1,4 @@
-"""What stands for long is left out of collections, and comes back when it has gone."""
+"""Tuning of the garbage collector and the allocator."""
 
 from __future__ import annotations
 
@@ -21,8 +21,7 @@ def thawed():
     gc.unfreeze()
 
 
-def test_it_freezes_at_each_step():
-    """Not in between."""
+def test_heap_is_frozen_at_each_step_of_subscriptions():
     heap = Heap(step=100)
     heap.hold(99)
     assert gc.get_freeze_count() == 0
@@ -36,8 +35,7 @@ def test_it_freezes_at_each_step():
     assert gc.get_freeze_count() > frozen + len(more) // 2
 
 
-def test_it_thaws_when_half_have_gone():
-    """And begins anew."""
+def test_heap_is_unfrozen_when_subscriptions_halve():
     heap = Heap(step=100)
     heap.hold(100)
     heap.hold(50)
@@ -50,8 +48,7 @@ def test_it_thaws_when_half_have_gone():
     assert gc.get_freeze_count() > 0
 
 
-def test_cycles_are_collected_before_they_would_be_frozen():
-    """So that nothing is frozen for ever that nobody has."""
+def test_garbage_cycles_are_collected_before_freezing():
     deleted = []
 
     class Node:
@@ -71,8 +68,7 @@ def test_cycles_are_collected_before_they_would_be_frozen():
         gc.enable()
 
 
-def test_what_the_start_made_is_left_out():
-    """And there are fewer collections from then on; those of the middle generation are short."""
+def test_gc_tuning_freezes_startup_objects_and_raises_thresholds():
     before = gc.get_threshold()
     try:
         settle()
@@ -84,7 +80,7 @@ def test_what_the_start_made_is_left_out():
         gc.set_threshold(*before)
 
 
-_BUSY = """
+_ALLOCATION_SCRIPT = """
 import ctypes, sys
 from triplewire.broker.runtime.gc import give_back
 if sys.argv[1] == "yes":
@@ -112,10 +108,11 @@ print(resident() - before)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="glibc is Linux's")
-def test_large_blocks_go_back():
-    """What is kept is what is used; without it much more is kept."""
+def test_allocator_tuning_returns_large_freed_blocks_to_the_system():
     kept = {}
     for told in ("no", "yes"):
-        done = subprocess.run([sys.executable, "-c", _BUSY, told], capture_output=True, text=True, check=True)
+        done = subprocess.run(
+            [sys.executable, "-c", _ALLOCATION_SCRIPT, told], capture_output=True, text=True, check=True
+        )
         kept[told] = int(done.stdout)
     assert kept["yes"] < 1_000_000 < kept["no"]

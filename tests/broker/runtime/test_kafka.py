@@ -11,8 +11,8 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from triplewire.broker.runtime.kafka import within
 
 
-async def test_a_task_that_the_client_cancels_ends_nobody_else():
-    """Else a broker that has just read a snapshot ends without a word."""
+async def test_cancellation_inside_aiokafka_does_not_cancel_the_caller():
+    """Otherwise a broker that has just read a snapshot would exit silently."""
     fetch = asyncio.create_task(asyncio.sleep(60))
     fetch.cancel()
     closing = asyncio.create_task(within(60, fetch))
@@ -20,8 +20,7 @@ async def test_a_task_that_the_client_cancels_ends_nobody_else():
     assert not closing.cancelled()
 
 
-async def test_who_closes_can_be_cancelled():
-    """A broker's end does not wait for Kafka."""
+async def test_closing_a_client_can_be_cancelled():
     closing = asyncio.create_task(within(60, asyncio.sleep(60)))
     await asyncio.sleep(0)
     closing.cancel()

@@ -1,4 +1,4 @@
-"""Worker threads: in order, not waited for, and deep enough for what the guards let pass."""
+"""Worker threads and the fair lock."""
 
 from __future__ import annotations
 
@@ -12,8 +12,7 @@ from support.faults import until
 from triplewire.broker.runtime.threads import STACK_BYTES, FairLock, Workers
 
 
-def test_one_worker_keeps_the_order():
-    """Whatever is queued, first in, first out."""
+def test_single_worker_runs_work_in_order():
     workers, done = Workers(1, "test"), []
     for number in range(1000):
         workers.submit(lambda number=number: done.append(number))
@@ -22,8 +21,7 @@ def test_one_worker_keeps_the_order():
     assert done == list(range(1000))
 
 
-def test_several_workers_work_at_once():
-    """Each its own piece; one that is stuck does not hold up the others."""
+def test_blocked_worker_does_not_hold_up_the_others():
     workers, stuck, done = Workers(3, "test"), threading.Event(), threading.Event()
     together = threading.Barrier(3)
     workers.submit(lambda: stuck.wait(60))
@@ -38,8 +36,7 @@ def test_several_workers_work_at_once():
     assert not any(thread.is_alive() for thread in workers._threads)
 
 
-def test_stopping_finishes_what_is_queued():
-    """But waits for nothing itself."""
+def test_stop_returns_immediately_and_queued_work_finishes():
     workers, release, done = Workers(1, "test"), threading.Event(), []
     workers.submit(lambda: release.wait(30))
     workers.submit(lambda: done.append(1))
@@ -50,8 +47,7 @@ def test_stopping_finishes_what_is_queued():
     assert done == [1]
 
 
-def test_joining_is_bounded():
-    """By the time given, for all threads together; they are daemons, so the process can end without them."""
+def test_join_returns_after_timeout_while_workers_are_busy():
     workers, release = Workers(2, "test"), threading.Event()
     for _ in range(2):
         workers.submit(lambda: release.wait(30))
@@ -63,8 +59,7 @@ def test_joining_is_bounded():
     workers.join(30)
 
 
-def test_the_stack_size_is_for_these_threads_only():
-    """The process's other threads keep their own; the names tell what they are."""
+def test_large_stack_size_applies_only_to_worker_threads():
     before = threading.stack_size()
     workers = Workers(2, "reader")
     assert threading.stack_size() == before
@@ -140,8 +135,8 @@ workers.join(500)
 
 
 @pytest.mark.slow
-def test_the_deepest_that_the_guards_let_pass_is_evaluated():
-    """In a process of its own: an overflow would end it without a word."""
+def test_deepest_queries_that_guard_allows_do_not_overflow_the_stack():
+    """Runs in a subprocess, which an overflow would kill."""
     run = subprocess.run(
         [sys.executable, "-P", "-c", DEEPEST], capture_output=True, text=True, timeout=510, check=False
     )
@@ -157,8 +152,7 @@ def test_the_deepest_that_the_guards_let_pass_is_evaluated():
 
 
 @pytest.mark.parametrize("count", [1, 4])
-def test_what_no_thread_takes_waits(count):
-    """Bounding the queue is the caller's part."""
+def test_work_waits_while_all_workers_are_busy(count):
     workers, release, done = Workers(count, "test"), threading.Event(), []
     occupied = threading.Barrier(count + 1)
     for _ in range(count):
@@ -173,8 +167,7 @@ def test_what_no_thread_takes_waits(count):
     assert sorted(done) == [0, 1, 2]
 
 
-def test_whoever_waits_for_a_fair_lock_gets_it_next():
-    """Though its holder wants it again at once."""
+def test_fair_lock_goes_to_waiter_before_holder_reacquires():
     lock, turns = FairLock(), []
 
     def wait_for_lock():
@@ -192,8 +185,7 @@ def test_whoever_waits_for_a_fair_lock_gets_it_next():
     assert turns == ["waiter", "holder"]
 
 
-def test_a_fair_lock_is_waited_for_no_longer_than_was_said():
-    """And is not held then."""
+def test_fair_lock_acquire_times_out():
     lock = FairLock()
     with lock:
         assert not lock.acquire(timeout=0.1)

@@ -6,8 +6,7 @@ from triplewire.broker.errors import ClientError
 from triplewire.broker.runtime.tls import client_context
 
 
-def test_certificates_are_checked_by_default():
-    """And the host's name, with TLS 1.2 or newer."""
+def test_certificates_and_host_names_are_verified_by_default():
     context = client_context(None)
 
     assert context.verify_mode is ssl.CERT_REQUIRED
@@ -15,8 +14,7 @@ def test_certificates_are_checked_by_default():
     assert context.minimum_version is ssl.TLSVersion.TLSv1_2
 
 
-def test_any_certificate_is_believed_only_where_that_is_asked_for():
-    """By `verify`."""
+def test_verify_false_accepts_any_certificate():
     context = client_context(None, verify=False)
 
     assert context.verify_mode is ssl.CERT_NONE
@@ -24,8 +22,7 @@ def test_any_certificate_is_believed_only_where_that_is_asked_for():
 
 
 @pytest.mark.parametrize("content", [None, "no certificate"])
-def test_a_file_without_certificates_is_told(tmp_path, content):
-    """By its path."""
+def test_unusable_ca_file_raises_error_with_its_path(tmp_path, content):
     path = tmp_path / "ca.pem"
     if content is not None:
         path.write_text(content)

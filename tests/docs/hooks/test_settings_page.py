@@ -35,9 +35,9 @@ def test_a_row_says_default_kind_and_meaning(page):
     """As conf/broker.toml has them; the kind is that of the code."""
     default, kind, meaning = rows(page)["scheduler.queue_size"]
     assert (default, kind) == ("`1000`", "whole number")
-    assert meaning.startswith("Updates, subscribes and unsubscribes in the queue")
+    assert meaning.startswith("Maximum number of queued updates")
     assert rows(page)["security.enabled"][1] == "true or false"
-    assert rows(page)["security.provider_algorithms"][:2] == ['`["RS256", "ES256"]`', "list of texts"]
+    assert rows(page)["security.provider_algorithms"][:2] == ['`["RS256", "ES256"]`', "list of strings"]
     assert rows(page)["streams.events.bindings"][1] == "table"
 
 
