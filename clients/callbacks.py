@@ -13,15 +13,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeAlias, TypedDict
+from typing import Any, TypeAlias, TypedDict
 
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import Notification, Row
 
+from .live_query import LiveQuery
 from .solutions import Solution, solutions
-
-if TYPE_CHECKING:
-    from .live_query import LiveQuery
 
 Told: TypeAlias = "tuple[Callable[[Any], object], Any]"
 

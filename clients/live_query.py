@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from concurrent.futures import Future
+from collections.abc import Callable, Iterator
 from enum import Enum
-from typing import Any
+from typing import Any, Protocol
 
+from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import BindingsDelta, Query, Resume, Row
 
-from .callbacks import Callbacks
 from .solutions import Solution, solutions
 
 
@@ -84,10 +84,27 @@ class State(Enum):
     ENDED = "ended"
 
 
+class SubscriptionHandler(Protocol):
+    """The part of `Callbacks` that a subscriber needs to report the events of a subscription."""
+
+    def told(self, event: Any) -> Iterator[tuple[Callable[[Any], object], Any]]:
+        """Yield the callbacks to call for an event, each with its argument."""
+        ...
+
+    def on_error(self, error: Exception) -> object:
+        """Handle an error of the subscription or of another callback."""
+
+    def on_disconnect(self, error: ConnectionLost) -> object:
+        """Handle the loss of the connection."""
+
+    def on_reconnect(self, _: None) -> object:
+        """Handle the return of the connection."""
+
+
 class LiveQuery:
     """A subscription.  It outlives connections; its `spuid` can change with each."""
 
-    def __init__(self, query: Query, alias: str | None, callbacks: Callbacks) -> None:
+    def __init__(self, query: Query, alias: str | None, callbacks: SubscriptionHandler) -> None:
         self.query = query
         self.alias = alias
         self.callbacks = callbacks
@@ -98,9 +115,7 @@ class LiveQuery:
         self.answered = False  # whether first results were ever told
         self.label = ""  # the alias on the wire: unique on its connection, as the user's need not be
         self.kept = KeptAnswer()
-        self.waiter: asyncio.Future[None] | Future[None] | None = (
-            None  # of whoever waits for the broker's answer
-        )
+        self.waiter: asyncio.Future[None] | None = None  # of the caller that waits for the broker's response
 
     @property
     def vars(self) -> tuple[str, ...]:

@@ -1,57 +1,68 @@
-"""Many live queries on one WebSocket, for programs without an event loop: one thread reads and calls the callbacks."""
+"""`Subscriber`: many subscriptions on one WebSocket, for programs without an event loop.
+
+A `Subscriber` runs an `AsyncSubscriber` on the event loop that all blocking clients share. Callbacks may block, so they
+must not run on that loop. Instead, each task of the subscriber has a thread that waits for it and runs its callbacks,
+through a `_CallbackChannel`:
+
+- The reader task has a dedicated thread, which runs nearly all callbacks. The task awaits each callback before it reads
+  on, which keeps the order and bounds the memory.
+- The task of a blocking method has the thread that called the method. This thread runs the few callbacks that the
+  method causes directly, such as `on_unsubscribe` while there is no connection.
+
+The loop itself never waits for a thread, so a callback can call the blocking methods of any client.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import inspect
+import os
 import threading
-import time
-from collections.abc import Callable
-from concurrent.futures import Future
+from collections.abc import Callable, Coroutine
+from contextvars import ContextVar
+from queue import SimpleQueue
 from random import Random
-from typing import Any, Self, Unpack
+from typing import Any, Self, TypeVar, Unpack
 
-from triplewire.broker.errors import ClientError, ConnectionLost
+from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import Query
-from triplewire.clients.protocol.addresses import Failover, socket_url
-from triplewire.clients.protocol.authorization import Authorization, Authorize
+from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import Closing
-from triplewire.clients.protocol.connection import (
-    Close,
-    Connect,
-    Invoke,
-    Pause,
-    Receive,
-    Send,
-    Step,
-    Steps,
-    Watcher,
-    connection,
-    deliver,
-    logger,
-)
+from triplewire.clients.protocol.connection import Callback
 from triplewire.clients.protocol.loop_thread import LOOP
-from triplewire.clients.protocol.session import Session
-from triplewire.clients.protocol.sockets import BlockingSocket, TlsSocket
-from triplewire.clients.settings import create_backoff
 
+from .async_subscriber import AsyncSubscriber
 from .callbacks import CallbackOptions, Callbacks
-from .live_query import LiveQuery, State
+from .live_query import LiveQuery
 from .settings import ClientSettings
 from .sparql import as_query
 
+T = TypeVar("T")
+
 
 class Subscriber(Closing):
-    """Subscribes to queries over one WebSocket.  Threads can share a subscriber.
+    """A blocking client that subscribes to queries over one WebSocket. Threads can share a subscriber.
 
-    The connection opens with the first `subscribe`, or by `open` or `with`, and is opened again when it is lost.  A thread
-    calls the callbacks one at a time, in the order of the notifications.  While one runs, nothing more is read, so the
-    broker coalesces what follows.  `on_disconnect` and `on_reconnect` are called when the connection is lost, and back.
+    The first `subscribe` opens the connection, as do `open` and `with`. A lost connection is opened again.
 
-    `url` may name several brokers that share a dataset, with commas in between: where one is away, the subscriptions go
-    on at another.
+    One thread calls the callbacks, one at a time and in the order of the notifications. A callback may block, and may
+    use this subscriber or any other client. While a callback runs, nothing more is read, so the broker coalesces the
+    notifications that follow.
+
+    Args:
+        url: The broker's WebSocket URL. For brokers that share a dataset, give all URLs, separated by commas: if one
+            broker becomes unavailable, the subscriptions continue at another.
+        settings: Timeouts, limits and TLS options.
+        authorization: `ClientCredentials`, or a function that returns a bearer token without blocking.
+        rng: Source of the jitter in the delays between attempts to reconnect.
+        on_disconnect: Called with the error when the connection is lost.
+        on_reconnect: Called with `None` when the connection is restored.
+
+    Raises:
+        ValueError: `url` is not a WebSocket or HTTP URL.
     """
 
-    def __init__(  # noqa: PLR0913 - all but the URL are keywords
+    def __init__(  # noqa: PLR0913 - all but the URL are keyword-only
         self,
         url: str = "ws://localhost:9000/subscribe",
         *,
@@ -61,216 +72,193 @@ class Subscriber(Closing):
         on_disconnect: Callable[[ConnectionLost], object] = lambda _: None,
         on_reconnect: Callable[[None], object] = lambda _: None,
     ) -> None:
-        self._failover = Failover(",".join(map(socket_url, Failover(url).urls)))
         self._settings = settings or ClientSettings()
-        self._session = Session(reconnect=self._settings.reconnect, authorization=authorization)
-        self._backoff = create_backoff(self._settings, rng)
-        self._watcher = Watcher(on_disconnect, on_reconnect)
-        self._lock = threading.Lock()  # around the session, and never while anything can block
-        self._opening = threading.Lock()
-        self._closing = threading.Event()
-        self._socket: BlockingSocket | TlsSocket | None = None
-        self._thread: threading.Thread | None = None
-        self._running = False
+        self._async_subscriber = _ThreadedSubscriber(
+            url,
+            settings=self._settings,
+            authorization=authorization,
+            rng=rng,
+            on_disconnect=on_disconnect,
+            on_reconnect=on_reconnect,
+        )
 
     @property
     def url(self) -> str:
-        """The broker that it is connected to, or was the last time."""
-        return self._failover.urls[0]
+        """The URL of the broker that the subscriber is connected to, or was last connected to."""
+        return self._async_subscriber.url
 
     def open(self) -> Self:
-        """Connect, if that is not done yet.
+        """Connect to the broker, unless the subscriber is already open.
 
         Raises:
-            ConnectionLost: the broker can't be reached.  Only a connection that was there is opened again.
+            ConnectionLost: The broker is unreachable. The first connection is not retried, only later ones are.
         """
-        with self._opening:
-            if self._closing.is_set():
-                raise ConnectionLost("this subscriber is closed")
-            if not self._running:
-                self._socket = self._connect()
-                self._running = True
-                self._thread = threading.Thread(target=self._live, name="triplewire-subscriber", daemon=True)
-                self._thread.start()
+        self._run_on_loop(self._async_subscriber.open())
         return self
 
     def subscribe(
         self, query: str | Query, *, alias: str | None = None, **callbacks: Unpack[CallbackOptions]
     ) -> LiveQuery:
-        """Subscribe to a query; returns when `on_first_results` has been called.
+        """Subscribe to a query, and wait until `on_first_results` has been called.
 
-        In a callback it returns at once, and an error goes to `on_error`.
+        Inside a callback, this method returns immediately, and errors are passed to `on_error`.
+
+        Args:
+            query: The SPARQL query.
+            alias: A name for the subscription, which its notifications carry.
+            **callbacks: Functions named like the methods of `Callbacks`, such as `on_added=print`.
+
+        Returns:
+            The subscription, to be passed to `unsubscribe`.
 
         Raises:
-            BrokerRefused: the broker's own error.
-            ConnectionLost: it can't be reached, or sent no initial results in time.
+            BrokerRefused: The broker refused the subscription.
+            ConnectionLost: The broker is unreachable, or sent no initial results in time.
         """
         return self.follow(as_query(query), alias, Callbacks(**callbacks))
 
     def follow(self, query: Query, alias: str | None, callbacks: Callbacks) -> LiveQuery:
-        """`subscribe` for callbacks that are one object."""
-        if not self._is_callback():
-            self.open()
-        with self._lock:
-            if not self._running:
-                raise ConnectionLost("the connection was lost just now")
-            live = self._session.subscribe(query, alias, callbacks)
-            waiter = self._waiter(live)
-        try:
-            self._speak()
-        except ClientError:
-            with self._lock:
-                self._session.forget(live)
-            raise
-        if not self._came(live, waiter):
-            self.unsubscribe(live, wait=False)
-            raise ConnectionLost(f"no first results from {self.url} within {self._settings.timeout_s:g} s")
-        return live
+        """Subscribe to a query like `subscribe`, with the callbacks given as one object."""
+        return self._run_on_loop(self._async_subscriber.follow(query, alias, callbacks))
 
     def unsubscribe(self, live: LiveQuery, *, wait: bool = True) -> None:
-        """End a subscription; returns when the broker has confirmed it, in a callback at once.
+        """End a subscription.
+
+        Args:
+            live: The subscription that `subscribe` returned.
+            wait: Wait for the broker's confirmation. Inside a callback, this method never waits.
 
         Raises:
-            ConnectionLost: the broker did not confirm it in time.
+            ConnectionLost: The broker did not confirm in time.
         """
-        with self._lock:
-            events = self._session.unsubscribe(live)
-            waiter = self._waiter(live) if wait and live.state is State.LEAVING else None
-        self._drive(deliver(events))
-        self._speak(fetch=wait)
-        if not self._came(live, waiter):
-            raise ConnectionLost(f"no answer from {self.url} within {self._settings.timeout_s:g} s")
+        self._run_on_loop(self._async_subscriber.unsubscribe(live, wait=wait))
 
     def close(self) -> None:
-        """Close the connection, and with it all subscriptions.  A running callback may end first."""
-        self._closing.set()
+        """Close the connection, which ends all subscriptions. A running callback may finish first."""
+        if self._async_subscriber.is_inherited:
+            return  # the connection belongs to the parent process
         if LOOP.is_current:
-            # A finalizer runs on whichever thread collects the garbage, and a TLS socket needs this one to close
-            threading.Thread(target=self.close, daemon=True).start()
+            # The garbage collector may run a finalizer on the loop's thread, which cannot wait for the loop.
+            LOOP.begin(_CallbackChannel().attach(self._async_subscriber.close()))
             return
-        with self._opening:
-            thread, socket = self._thread, self._socket
-        if socket is not None:
-            socket.close()
-        if thread is not None and not self._is_callback():
+        self._run_on_loop(self._async_subscriber.close())
+        thread = self._async_subscriber.callback_thread
+        if self._async_subscriber.is_reader_done and thread and thread is not threading.current_thread():
             thread.join(self._settings.timeout_s)
 
     def __enter__(self) -> Self:
         return self.open()
 
-    def _is_callback(self) -> bool:
-        return threading.current_thread() is self._thread
-
-    def _waiter(self, live: LiveQuery) -> Future[None] | None:
-        if self._is_callback():
-            return None  # the one who would let us go on is waiting for us
-        if live.waiter is None:
-            live.waiter = Future()
-        return live.waiter  # type: ignore[return-value]  # ours are all of this kind
-
-    def _came(self, live: LiveQuery, waiter: Future[None] | None) -> bool:
-        try:
-            if waiter is not None:
-                waiter.result(self._settings.timeout_s)
-        except TimeoutError:
-            live.waiter = None
-            return False
-        return True
-
-    def _speak(self, *, fetch: bool = True) -> None:
-        """Send what there is to say, with a token that is fetched where it must be; raises what that raises.
-
-        In a callback the thread itself does that, when the callback is done.
-        """
-        with self._lock:
-            wanted, refused = self._session.token_wanted, self._session.refused_token
-        if wanted and fetch and not self._is_callback():
-            token = self._session.tokens.token(refused)
-            with self._lock:
-                events = self._session.authorized(token)
-            self._drive(deliver(events))
-        with self._lock:
-            socket, texts = self._socket, self._session.outgoing()
-        self._send(socket, texts)
-
-    def _send(self, socket: BlockingSocket | TlsSocket | None, texts: list[str]) -> None:
-        try:
-            for text in texts:
-                assert socket is not None  # the session has texts only for an open connection
-                socket.send(text)
-        except ConnectionLost:
-            logger.debug("= the connection broke while sending; the next one begins with what it missed")
-
-    def _live(self) -> None:
-        """What the thread does."""
-        steps = connection(self._session, self._backoff, self._watcher, time.monotonic)
-        try:
-            self._drive(steps)
-        except Exception:  # noqa: BLE001 - ours; nobody else would hear of it
-            logger.exception("! the subscriber's thread ended")
-        finally:
-            with self._lock:
-                self._running = False
-                steps.close()
-                for event in self._session.abandon(ConnectionLost("the subscriber was closed")):
-                    event.live.settle(event.error)
-            if self._socket is not None:
-                self._socket.close()
-
-    def _drive(self, steps: Steps) -> None:
-        result: Any = None
-        error: Exception | None = None
-        while True:
-            with self._lock:
-                try:
-                    step = steps.send(result) if error is None else steps.throw(error)
-                except StopIteration:
-                    return
-            if self._closing.is_set():
-                return
-            try:
-                result, error = self._perform(step), None
-            except Exception as raised:  # noqa: BLE001 - the generator knows what to make of it
-                if self._closing.is_set() and not isinstance(step, Invoke):
-                    return  # it broke because we close it
-                error = raised
-
-    def _perform(self, step: Step) -> Any:
-        match step:
-            case Invoke(function, argument):
-                return _called(function, argument)
-            case Pause(seconds):
-                return self._closing.wait(seconds)
-            case Connect():
-                self._socket = self._connect()
-                return None
-            case Receive(within_s):
-                return self._connected().receive(within_s)
-            case Send(text):
-                return self._connected().send(text)
-            case Authorize(source, refused):
-                return source.token(refused)
-            case Close():
-                return self._connected().close()
-
-    def _connect(self) -> BlockingSocket | TlsSocket:
-        """To the same broker as before, else to another."""
-        for url in self._failover:
-            try:
-                return BlockingSocket.open(url, self._settings)
-            except ConnectionLost as error:
-                lost = error
-        raise lost
-
-    def _connected(self) -> BlockingSocket | TlsSocket:
-        assert self._socket is not None  # `open` made the first one
-        return self._socket
+    def _run_on_loop(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine on the shared loop, and run the callbacks that it causes on the current thread."""
+        if self._async_subscriber.is_inherited:
+            coroutine.close()
+            raise ConnectionLost(
+                "this subscriber was opened before a fork; create a new one in the child process"
+            )
+        channel = _CallbackChannel()
+        future = LOOP.begin(channel.attach(coroutine))
+        future.add_done_callback(lambda _: channel.close())
+        channel.serve(cancel_task=future.cancel)
+        return future.result()
 
 
-def _called(function: Callable[[Any], object], argument: Any) -> None:
-    result = function(argument)
-    if inspect.iscoroutine(result):
-        result.close()
-        raise TypeError(
-            f"{function!r} is a coroutine function: AsyncSubscriber can call it, Subscriber can't"
+class _CallbackChannel:
+    """A queue through which a task has its callbacks run by a thread."""
+
+    def __init__(self, thread: threading.Thread | None = None) -> None:
+        self.thread = thread or threading.current_thread()
+        self._calls: SimpleQueue[tuple[Callback, Any, asyncio.Future[Exception | None]] | None] = (
+            SimpleQueue()
         )
+        self._is_abandoned = False
+
+    async def attach(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """Await a coroutine, with this channel as the channel of the current task."""
+        _current_channel.set(self)
+        return await coroutine
+
+    async def call(self, callback: Callback, argument: Any) -> None:
+        """Have the thread run a callback, wait until the callback has returned, and raise its exception."""
+        if self._is_abandoned:
+            return
+        outcome: asyncio.Future[Exception | None] = asyncio.get_running_loop().create_future()
+        self._calls.put((callback, argument, outcome))
+        if (error := await outcome) is not None:
+            raise error
+
+    def serve(self, cancel_task: Callable[[], object]) -> None:
+        """Run callbacks until the channel is closed. On Ctrl-C or `sys.exit`, cancel the task."""
+        try:
+            while (call := self._calls.get()) is not None:
+                _run_callback(*call)
+                del call  # do not keep the rows alive until the next notification
+        except BaseException:
+            self._is_abandoned = True
+            cancel_task()
+            raise
+
+    def close(self) -> None:
+        """Make `serve` return."""
+        self._calls.put(None)
+
+
+_current_channel: ContextVar[_CallbackChannel] = ContextVar("callback_channel")
+
+
+def _run_callback(callback: Callback, argument: Any, outcome: asyncio.Future[Exception | None]) -> None:
+    """Run a callback, and complete `outcome` with its exception or with None."""
+
+    def complete(error: Exception | None) -> None:
+        if not outcome.cancelled():
+            outcome.set_result(error)
+
+    error: Exception | None = None
+    try:
+        if inspect.iscoroutine(result := callback(argument)):
+            result.close()
+            error = TypeError(
+                f"{callback!r} is a coroutine function; use AsyncSubscriber instead of Subscriber"
+            )
+    except Exception as raised:  # noqa: BLE001 - the task raises it again
+        error = raised
+    outcome.get_loop().call_soon_threadsafe(complete, error)
+
+
+class _ThreadedSubscriber(AsyncSubscriber):
+    """An `AsyncSubscriber` whose callbacks run on threads instead of the event loop."""
+
+    callback_thread: threading.Thread | None = None
+    _owner_pid: int | None = None
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether the connection was opened by a parent of this process."""
+        return self._owner_pid not in {None, os.getpid()}
+
+    @property
+    def is_reader_done(self) -> bool:
+        """Whether the reader task has ended, so that the callback thread is about to exit."""
+        return self._reader_task is not None and self._reader_task.done()
+
+    def _is_in_callback(self) -> bool:
+        return _current_channel.get().thread is self.callback_thread
+
+    async def _call(self, callback: Callback, argument: Any) -> None:
+        await _current_channel.get().call(callback, argument)
+
+    async def _run_reader(self) -> None:
+        loop, task = asyncio.get_running_loop(), asyncio.current_task()
+        assert task is not None
+        self._owner_pid = os.getpid()
+        self.callback_thread = threading.Thread(
+            target=lambda: channel.serve(cancel_task=lambda: loop.call_soon_threadsafe(task.cancel)),
+            name="triplewire-subscriber",
+            daemon=True,
+        )
+        channel = _CallbackChannel(self.callback_thread)
+        self.callback_thread.start()
+        try:
+            await channel.attach(super()._run_reader())
+        finally:
+            channel.close()

@@ -1,267 +1,259 @@
-"""The life of a subscriber's connection as a generator without I/O, for the blocking and the asyncio driver alike.
+"""Runs a subscriber's session over one WebSocket after another.
 
-It yields what must be done and is sent what came of it; where it can't be done, the error is thrown in::
+`Session` decides what to send and what a message means, but does no I/O and has no clock. `SessionRunner` supplies
+both. Its `run` method is the only reader of the WebSocket, and repeats these steps:
 
-    Connect()                  open a WebSocket; ConnectionLost
-    Send(text)                 ConnectionLost
-    Receive(within_s)          the next message, or None where none came within that time; ConnectionLost
-    Close()                    close the WebSocket at once
-    Pause(seconds)
-    Authorize(source, refused) have a token fetched, and send it in; ClientError
-    Invoke(function, argument) call a user's function; whatever it raises
+1. Fetch a token if the session needs one, and send the session's outgoing messages.
+2. Wait for the next message or for the earliest timer, whichever comes first.
+3. Pass the message to the session, and await the callbacks of the resulting events, one at a time.
 
-A driver may stop driving after any step.  The session is touched only while the generator runs, so a driver with
-threads holds its lock around `send` and `throw`, and not while it does a step.
+Nothing is read while a callback runs, so a slow callback makes the broker coalesce notifications, and no backlog grows
+in this process. If the connection is lost, the runner reconnects with back-off, and the session resubscribes.
+
+The socket, the clock and the way to call a callback are passed in, so that tests need no event loop.
 """
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import math
 import re
-from collections.abc import Callable, Generator, Iterable
-from dataclasses import dataclass, field
-from enum import Enum
+import time
+from collections.abc import Awaitable, Callable, Iterable
+from enum import Enum, auto
 from typing import Any, TypeAlias
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.clients.callbacks import Callbacks, Event, Failed
 
-from .authorization import Authorize, token_from
 from .session import Session
+from .sockets import AsyncSocket
 
 logger = logging.getLogger("triplewire.clients")
 
-# A broker that knows what a renewal is answers at once.
-_ANSWER_S = 10.0
-_TOKEN = re.compile(r'("authorization"\s*:\s*")[^"]*')
+Callback: TypeAlias = Callable[[Any], object]
+
+# A broker that supports token renewal responds immediately.
+_RENEWAL_TIMEOUT_S = 10.0
+_TOKEN_PATTERN = re.compile(r'("authorization"\s*:\s*")[^"]*')
+# These do nothing, so they are skipped: for a blocking subscriber each call costs two thread switches.
+_DEFAULT_CALLBACKS = {method for name, method in vars(Callbacks).items() if name.startswith("on_")}
 
 
-@dataclass(frozen=True, slots=True)
-class Connect:
-    """Open a WebSocket."""
+class _Timer(Enum):
+    """An action that the runner schedules while a connection is open."""
+
+    RETRY_SUBSCRIBES = auto()  # those that the broker was too busy for
+    RETRY_TOKEN_FETCH = auto()
+    RENEW_TOKEN = auto()
+    RENEWAL_TIMEOUT = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class Send:
-    """Send a text message."""
+class SessionRunner:
+    """The I/O of a subscriber's session: it connects, sends, receives, calls the callbacks, and reconnects.
 
-    text: str = field(repr=False)
-
-
-@dataclass(frozen=True, slots=True)
-class Receive:
-    """Wait for the next message; None is for ever."""
-
-    within_s: float | None
-
-
-@dataclass(frozen=True, slots=True)
-class Close:
-    """Close the WebSocket; what it still holds is of no use."""
-
-
-@dataclass(frozen=True, slots=True)
-class Pause:
-    """Let this many seconds pass."""
-
-    seconds: float
-
-
-@dataclass(frozen=True, slots=True)
-class Invoke:
-    """Call a function of the user's."""
-
-    function: Callable[[Any], object]
-    argument: Any
-
-
-Step: TypeAlias = Connect | Send | Receive | Close | Pause | Invoke | Authorize
-Steps: TypeAlias = Generator[Step, Any, None]
-
-
-@dataclass(frozen=True, slots=True)
-class Watcher:
-    """Functions that hear of the connection itself."""
-
-    on_disconnect: Callable[[ConnectionLost], object] = lambda _: None
-    on_reconnect: Callable[[None], object] = lambda _: None
-
-
-def connection(
-    session: Session,
-    backoff: Backoff,
-    watcher: Watcher,
-    now: Callable[[], float],
-    *,
-    is_open: bool = True,
-) -> Steps:
-    """Everything from the first open connection to the end of the last.
-
-    Where the driver has not made the first (`is_open`), it is tried again and again, as those after it are.
+    Args:
+        session: The protocol state.
+        backoff: The delays between attempts to connect, to fetch a token, and to subscribe at a busy broker.
+        open_socket: Opens a WebSocket, or raises `ConnectionLost`.
+        call: Calls a user's callback with its argument.
+        on_disconnect: Called with the error when a connection is lost.
+        on_reconnect: Called with `None` when the connection is restored.
+        sleep: Waits for a number of seconds.
+        now: Returns the monotonic time in seconds.
     """
-    if not is_open:
-        yield from _first(backoff)
-    while True:
-        began = now()
-        error = yield from _conversation(session, backoff, now)
-        logger.warning("= connection lost: %s", error)
-        yield Close()
-        events = session.lost(error)
-        yield from _invoked(watcher.on_disconnect, error)
-        yield from _told_all(session, "on_disconnect", error)
-        yield from deliver(events)
-        if not session.reconnect:
-            return
-        # Only a connection that lasted makes the waits short again: a broker may accept us just to drop us.
-        if now() - began >= backoff.max_s:
-            backoff.reset()
-        yield from _reconnected(backoff)
-        logger.info("= connected again")
-        yield from _invoked(watcher.on_reconnect, None)
-        yield from _told_all(session, "on_reconnect", None)
 
+    def __init__(  # noqa: PLR0913 - most are keyword-only
+        self,
+        session: Session,
+        backoff: Backoff,
+        *,
+        open_socket: Callable[[], Awaitable[AsyncSocket]],
+        call: Callable[[Callback, Any], Awaitable[None]],
+        on_disconnect: Callable[[ConnectionLost], object],
+        on_reconnect: Callable[[None], object],
+        sleep: Callable[[float], Awaitable[object]] = asyncio.sleep,
+        now: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self.socket: AsyncSocket | None = None
+        self.is_closed = False  # once this is set, no callback starts, and `run` returns as soon as it can
+        self._session = session
+        self._backoff = backoff
+        self._open_socket = open_socket
+        self._call = call
+        self._on_disconnect = on_disconnect
+        self._on_reconnect = on_reconnect
+        self._sleep = sleep
+        self._now = now
+        self._deadlines: dict[_Timer, float] = {}
 
-def _told_all(session: Session, name: str, argument: object) -> Steps:
-    """Call what each live query has for it; most have nothing."""
-    for live in session.followed:
-        function = getattr(live.callbacks, name)
-        if getattr(function, "__func__", None) is not getattr(Callbacks, name):
-            yield from _invoked(function, argument, live.callbacks)
+    async def connect(self) -> None:
+        """Open a WebSocket, or raise `ConnectionLost`."""
+        self.socket = await self._open_socket()
 
+    async def run(self) -> None:
+        """Serve the session until the runner is closed, or a connection is lost and reconnecting is disabled.
 
-class _Alarm(Enum):
-    """What is to be done at a time."""
+        If `connect` was not called before, wait for the broker as long as it takes.
+        """
+        if self.socket is None:
+            await self._connect_patiently()
+        while self.socket is not None:
+            started_at = self._now()
+            error = await self._serve_connection(self.socket)
+            if self.is_closed:
+                return
+            logger.warning("connection lost: %s", error)
+            events = self._session.lost(error)
+            await self.close_socket()
+            await self._invoke(self._on_disconnect, error)
+            for live in self._session.followed:
+                await self._invoke(live.callbacks.on_disconnect, error, live.callbacks.on_error)
+            await self.deliver(events)
+            if self.is_closed or not self._session.reconnect:
+                return
+            # Only a lasting connection resets the delay, because a broker may accept connections just to drop them.
+            if self._now() - started_at >= self._backoff.max_s:
+                self._backoff.reset()
+            await self._reconnect()
+            logger.info("connected again")
+            await self._invoke(self._on_reconnect, None)
+            for live in self._session.followed:
+                await self._invoke(live.callbacks.on_reconnect, None, live.callbacks.on_error)
 
-    ASK = "ask again for what the broker had no time for"
-    FETCH = "try again to have a token"
-    RENEW = "the token ends"
-    ANSWER = "the renewal should have been answered"
+    async def close_socket(self) -> None:
+        """Close the current WebSocket, if there is one."""
+        if self.socket is not None:
+            socket, self.socket = self.socket, None
+            await socket.close()
 
+    async def flush(self) -> None:
+        """Send the session's outgoing messages, or raise `ConnectionLost`."""
+        # The messages belong to this connection, even if another one replaces it during an `await`.
+        socket = self.socket
+        for text in self._session.outgoing():
+            if socket is None:
+                raise ConnectionLost("the connection is closed")
+            logger.debug("> %.75s", _TOKEN_PATTERN.sub(r"\1..", text))
+            await socket.send(text)
 
-_Alarms: TypeAlias = dict[_Alarm, float]
-
-
-def _conversation(
-    session: Session, backoff: Backoff, now: Callable[[], float]
-) -> Generator[Step, Any, ConnectionLost]:
-    """Say and hear until the connection breaks; returns why it did."""
-    alarms: _Alarms = {}
-    try:
-        session.opened()
-        while True:
-            if session.token_wanted and _Alarm.FETCH not in alarms:
-                yield from _authorized(session, backoff, now, alarms)
-            for text in session.outgoing():
-                logger.debug("> %.75s", _shown(text))
-                yield Send(text)
-            _set(alarms, session, backoff, now)
-            due = min(alarms.values(), default=math.inf)
-            text = yield Receive(None if due == math.inf else max(0.0, due - now()))
-            if text is None:
-                _ring(min(alarms, key=alarms.__getitem__), session, alarms)
+    async def deliver(self, events: Iterable[Event]) -> None:
+        """Call the callbacks of each event in order, then wake the caller that waits for its subscription."""
+        for event in events:
+            live = event.live
+            if self.is_closed:
+                live.settle(ConnectionLost("the subscriber was closed"))
                 continue
-            logger.debug("< %.75s", text)
-            yield from deliver(session.received(text))
-            # A broker that never pauses must not make us forget the time.
-            for alarm in [alarm for alarm, at in alarms.items() if at <= now()]:
-                _ring(alarm, session, alarms)
-    except ConnectionLost as error:
-        return error
-    except ClientError as error:
-        # The broker's bytes make no sense, or a function that gives tokens raised: begin anew.
-        lost = ConnectionLost(f"given up by us: {error}")
-        lost.__cause__ = error
-        return lost
+            if isinstance(event, Failed) and live.settle(event.error):
+                continue  # the waiting caller raises the error, so `on_error` is not called
+            # An exception in `on_error` is not passed to `on_error` again.
+            on_error = None if isinstance(event, Failed) else live.callbacks.on_error
+            for callback, argument in live.callbacks.told(event):
+                await self._invoke(callback, argument, on_error)
+            live.settle()
 
-
-def _authorized(session: Session, backoff: Backoff, now: Callable[[], float], alarms: _Alarms) -> Steps:
-    """Have a token fetched for the session; where nobody is there to give one, try again after a while."""
-    try:
-        token = yield from token_from(session.tokens, session.refused_token)
-    except ClientError as error:
-        away = isinstance(error, ConnectionLost) or (
-            isinstance(error, BrokerRefused) and (error.status == 429 or error.status >= 500)
-        )
-        if away:
-            logger.info("= no token yet: %s", error)
-            alarms[_Alarm.FETCH] = now() + backoff.next_s()
-        else:
-            logger.warning("= no token: %s", error)
-            yield from deliver(session.denied(error))
-    else:
-        yield from deliver(session.authorized(token))
-
-
-def _set(alarms: _Alarms, session: Session, backoff: Backoff, now: Callable[[], float]) -> None:
-    if not session.token_wanted:
-        alarms.pop(_Alarm.FETCH, None)
-    if session.postponed and _Alarm.ASK not in alarms:
-        alarms[_Alarm.ASK] = now() + backoff.next_s()
-    alarms[_Alarm.RENEW] = math.inf if session.renew_at is None else session.renew_at
-    if session.renewing:
-        alarms.setdefault(_Alarm.ANSWER, now() + _ANSWER_S)
-    else:
-        alarms.pop(_Alarm.ANSWER, None)
-
-
-def _ring(alarm: _Alarm, session: Session, alarms: _Alarms) -> None:
-    del alarms[alarm]
-    match alarm:
-        case _Alarm.ASK:
-            session.ask_again()
-        case _Alarm.RENEW:
-            session.want_token()
-        case _Alarm.ANSWER:
-            session.renew_unanswered()
-        case _Alarm.FETCH:
-            pass  # tried again where a token is still wanted
-
-
-def _shown(text: str) -> str:
-    """A message of ours as the log may have it: without its token."""
-    return _TOKEN.sub(r"\1..", text)
-
-
-def _first(backoff: Backoff) -> Steps:
-    try:
-        yield Connect()
-    except ConnectionLost as error:
-        logger.warning("= %s; trying again until it is there", error)
-        yield from _reconnected(backoff)
-        logger.info("= connected")
-
-
-def _reconnected(backoff: Backoff) -> Steps:
-    while True:
-        yield Pause(backoff.next_s())
-        try:
-            yield Connect()
-        except ConnectionLost as error:
-            logger.info("= not yet: %s", error)
-        else:
+    async def _invoke(self, callback: Callback, argument: Any, on_error: Callback | None = None) -> None:
+        """Call a callback. If it raises an exception, log the exception and pass it to `on_error`."""
+        if self.is_closed or getattr(callback, "__func__", None) in _DEFAULT_CALLBACKS:
             return
+        try:
+            await self._call(callback, argument)
+        except Exception as error:
+            logger.exception("a callback raised an exception")
+            if on_error is not None:
+                await self._invoke(on_error, error)
 
+    async def _connect_patiently(self) -> None:
+        try:
+            await self.connect()
+        except ConnectionLost as error:
+            logger.warning("%s; trying again until the broker is available", error)
+            await self._reconnect()
+            logger.info("connected")
 
-def deliver(events: Iterable[Event]) -> Steps:
-    """Tell the users, in order; whoever waits for a live query's first results or its end goes on after that."""
-    for event in events:
-        live = event.live
-        error = event.error if isinstance(event, Failed) else None
-        if error is not None and live.settle(error):
-            continue  # raised where it was asked for, which is telling enough
-        complaints = live.callbacks if error is None else None  # what on_error raises is not for on_error
-        for function, argument in live.callbacks.told(event):
-            yield from _invoked(function, argument, complaints)
-        live.settle()
+    async def _reconnect(self) -> None:
+        while True:
+            await self._sleep(self._backoff.next_s())
+            try:
+                return await self.connect()
+            except ConnectionLost as error:
+                logger.info("still not connected: %s", error)
 
+    async def _serve_connection(self, socket: AsyncSocket) -> ConnectionLost:
+        """Exchange messages until the connection ends, and return the reason."""
+        self._deadlines.clear()
+        try:
+            self._session.opened()
+            while not self.is_closed:
+                if self._session.token_wanted and _Timer.RETRY_TOKEN_FETCH not in self._deadlines:
+                    await self._fetch_token()
+                await self.flush()
+                await self._receive(socket)
+        except ConnectionLost as error:
+            return error
+        except ClientError as error:
+            # The broker sent an invalid message, or the user's token function raised. Start a new connection.
+            lost = ConnectionLost(f"the client dropped the connection: {error}")
+            lost.__cause__ = error
+            return lost
+        return ConnectionLost("the subscriber was closed")
 
-def _invoked(function: Callable[[Any], object], argument: Any, complaints: Callbacks | None = None) -> Steps:
-    """Call it; what it raises is logged and told to `on_error`, and goes no further."""
-    try:
-        yield Invoke(function, argument)
-    except Exception as error:
-        logger.exception("! a callback raised")
-        if complaints is not None:
-            yield from _invoked(complaints.on_error, error)
+    async def _receive(self, socket: AsyncSocket) -> None:
+        """Handle the next message or the next timer."""
+        self._update_timers()
+        timer = min(self._deadlines, key=self._deadlines.__getitem__)
+        deadline = self._deadlines[timer]
+        text = await socket.receive(None if deadline == math.inf else max(0.0, deadline - self._now()))
+        if text is None:
+            self._fire(timer)
+            return
+        logger.debug("< %.75s", text)
+        await self.deliver(self._session.received(text))
+        # A broker that sends without a pause must not starve the timers.
+        for timer, deadline in list(self._deadlines.items()):
+            if deadline <= self._now():
+                self._fire(timer)
+
+    async def _fetch_token(self) -> None:
+        """Pass a token to the session. If the token endpoint is unavailable, schedule a retry."""
+        source, refused = self._session.tokens, self._session.refused_token
+        try:
+            token = source.known(refused) or await source.token_async(refused)
+        except ClientError as error:
+            is_temporary = isinstance(error, ConnectionLost) or (
+                isinstance(error, BrokerRefused) and (error.status == 429 or error.status >= 500)
+            )
+            if is_temporary:
+                logger.info("cannot get a token yet: %s", error)
+                self._deadlines[_Timer.RETRY_TOKEN_FETCH] = self._now() + self._backoff.next_s()
+            else:
+                logger.warning("cannot get a token: %s", error)
+                await self.deliver(self._session.denied(error))
+        else:
+            await self.deliver(self._session.authorized(token))
+
+    def _update_timers(self) -> None:
+        session, deadlines = self._session, self._deadlines
+        if not session.token_wanted:
+            deadlines.pop(_Timer.RETRY_TOKEN_FETCH, None)
+        if session.postponed and _Timer.RETRY_SUBSCRIBES not in deadlines:
+            deadlines[_Timer.RETRY_SUBSCRIBES] = self._now() + self._backoff.next_s()
+        deadlines[_Timer.RENEW_TOKEN] = math.inf if session.renew_at is None else session.renew_at
+        if session.renewing:
+            deadlines.setdefault(_Timer.RENEWAL_TIMEOUT, self._now() + _RENEWAL_TIMEOUT_S)
+        else:
+            deadlines.pop(_Timer.RENEWAL_TIMEOUT, None)
+
+    def _fire(self, timer: _Timer) -> None:
+        del self._deadlines[timer]
+        match timer:
+            case _Timer.RETRY_SUBSCRIBES:
+                self._session.ask_again()
+            case _Timer.RENEW_TOKEN:
+                self._session.want_token()
+            case _Timer.RENEWAL_TIMEOUT:
+                self._session.renew_unanswered()
+            case _Timer.RETRY_TOKEN_FETCH:
+                pass  # the next iteration fetches a token if one is still needed

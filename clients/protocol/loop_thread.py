@@ -1,56 +1,81 @@
-"""An event loop on a thread of its own, for blocking code that needs one."""
+"""An event loop on a background thread, on which blocking clients run their asyncio counterparts."""
 
 from __future__ import annotations
 
 import asyncio
 import os
 import threading
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, TypeVar
 
 T = TypeVar("T")
 
 
 class LoopThread:
-    """One loop and its thread, which is started when it is needed first and ends with the process."""
+    """An event loop and its daemon thread, which starts on first use and ends with the process."""
 
     def __init__(self) -> None:
-        self._forget()
-        if hasattr(os, "register_at_fork"):  # threads do not go along
-            os.register_at_fork(after_in_child=self._forget)
+        self._reset()
+        if hasattr(os, "register_at_fork"):  # a forked child does not inherit the thread
+            os.register_at_fork(after_in_child=self._reset)
 
-    def _forget(self) -> None:
-        self._lock = threading.Lock()
+    def _reset(self) -> None:
+        self._lock = threading.RLock()  # reentrant, because a finalizer may close a client at any point
         self._loop: asyncio.AbstractEventLoop | None = None
 
     @property
     def is_current(self) -> bool:
-        """Whether this is the loop's own thread, where nobody may wait for it."""
+        """Whether the caller runs on the loop's thread, and so must not wait for the loop."""
         try:
             return asyncio.get_running_loop() is self._loop
         except RuntimeError:
             return False
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Wait for `work`, on any thread but this one; raises what it raises."""
-        future = asyncio.run_coroutine_threadsafe(work, self._running())
+    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine on the loop, and wait for its result. Do not call this on the loop's thread."""
+        future = self.begin(coroutine)
         try:
             return future.result()
-        except BaseException:  # the one who waits is interrupted, as by Ctrl-C
+        except BaseException:  # the waiting thread was interrupted, for example by Ctrl-C
             future.cancel()
             raise
 
-    def begin(self, work: Coroutine[Any, Any, None]) -> None:
-        """Have `work` done, on any thread, without waiting for it."""
-        asyncio.run_coroutine_threadsafe(work, self._running())
-
-    def _running(self) -> asyncio.AbstractEventLoop:
+    def begin(self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
+        """Schedule a coroutine on the loop from any thread, and return a future for its result."""
         with self._lock:
             if self._loop is None:
                 self._loop = asyncio.new_event_loop()
+                self._loop.set_default_executor(_LastingExecutor(thread_name_prefix="triplewire-worker"))
                 threading.Thread(target=self._loop.run_forever, name="triplewire-loop", daemon=True).start()
-            return self._loop
+            loop = self._loop
+        return asyncio.run_coroutine_threadsafe(coroutine, loop)
+
+
+class _LastingExecutor(ThreadPoolExecutor):
+    """A thread pool that still accepts work after the main thread has ended.
+
+    Python shuts all pools down at that point, but other threads of the program may still use their clients, and the loop
+    needs its executor to resolve host names and to fetch tokens.
+    """
+
+    def submit(self, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+        """Run a function in the pool or, after the pool was shut down, on a new thread."""
+        try:
+            return super().submit(function, *args, **kwargs)
+        except RuntimeError:
+            future: Future[T] = Future()
+
+        def run() -> None:
+            try:
+                future.set_result(function(*args, **kwargs))
+            except Exception as error:  # noqa: BLE001 - the future raises it again
+                future.set_exception(error)
+
+        future.set_running_or_notify_cancel()
+        threading.Thread(target=run, daemon=True).start()
+        return future
 
 
 LOOP = LoopThread()
-"""The one that all clients share."""
+"""The loop that all blocking clients share."""

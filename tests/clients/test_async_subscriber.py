@@ -206,7 +206,7 @@ async def test_without_reconnection_a_lost_connection_ends_everything(fake, hear
     settings = ClientSettings(reconnect=False)
     async with AsyncSubscriber(fake.ws, settings=settings) as subscriber:
         live = await subscriber.subscribe(SELECT, on_error=heard.on_error)
-        task = subscriber._task
+        task = subscriber._reader_task
         fake.drop()
 
         assert isinstance((await heard.next())[1], ConnectionLost)
@@ -229,7 +229,7 @@ async def test_closing_ends_the_task_and_the_connection(fake, heard):
     await subscriber.close()
     await subscriber.close()
 
-    assert subscriber._task.done()
+    assert subscriber._reader_task.done()
     with pytest.raises(ConnectionLost, match="closed"):
         await subscriber.subscribe(SELECT)
 
@@ -262,8 +262,8 @@ async def test_a_callback_may_close(fake):
 
     await subscriber.subscribe(SELECT, on_first_results=close)
 
-    await asyncio.wait({subscriber._task}, timeout=30)
-    assert subscriber._task.done()
+    await asyncio.wait({subscriber._reader_task}, timeout=30)
+    assert subscriber._reader_task.done()
 
 
 async def test_closing_lets_go_whoever_waits(fake):

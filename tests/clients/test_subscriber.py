@@ -1,4 +1,8 @@
+import asyncio
+import multiprocessing
 import queue
+import subprocess
+import sys
 import threading
 from contextlib import suppress
 from random import Random
@@ -8,10 +12,9 @@ from pyoxigraph import Literal
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.broker.model import Failure, Query
-from triplewire.clients import ClientSettings, Subscriber
+from triplewire.clients import ClientSettings, Subscriber, connect
 from triplewire.clients.live_query import State
-from triplewire.clients.protocol.loop_thread import LoopThread
-from triplewire.clients.protocol.sockets import AsyncSocket, BlockingSocket, TlsSocket
+from triplewire.clients.protocol.loop_thread import LOOP
 
 SELECT = "SELECT ?n { <a:b> <a:c> ?n }"
 QUICK = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
@@ -60,6 +63,13 @@ def insert(*numbers):
 
 def ns(*numbers):
     return [{"n": Literal(number)} for number in numbers]
+
+
+def find_callback_thread(subscriber):
+    """Subscribe, and return the thread that runs the callbacks."""
+    threads = []
+    subscriber.subscribe(SELECT, on_first_results=lambda _: threads.append(threading.current_thread()))
+    return threads[0]
 
 
 def test_first_results_and_changes_are_called_back(fake, subscriber, heard):
@@ -247,7 +257,7 @@ def test_without_reconnection_a_lost_connection_ends_everything(fake, heard):
     settings = ClientSettings(reconnect=False)
     with Subscriber(fake.ws, settings=settings) as subscriber:
         live = subscriber.subscribe(SELECT, on_error=heard.on_error)
-        thread = subscriber._thread
+        thread = find_callback_thread(subscriber)
         fake.drop()
 
         assert isinstance(heard.next()[1], ConnectionLost)
@@ -259,17 +269,17 @@ def test_without_reconnection_a_lost_connection_ends_everything(fake, heard):
 
 def test_closing_ends_the_thread_and_the_connection(fake):
     """Also while it waits to connect again."""
-    subscriber = Subscriber(fake.ws, settings=ClientSettings(backoff_first_s=3600, backoff_longest_s=3600))
     lost = threading.Event()
-    subscriber._watcher = type(subscriber._watcher)(lambda _: lost.set())
-    subscriber.subscribe(SELECT)
+    settings = ClientSettings(backoff_first_s=3600, backoff_longest_s=3600)
+    subscriber = Subscriber(fake.ws, settings=settings, on_disconnect=lambda _: lost.set())
+    thread = find_callback_thread(subscriber)
     fake.drop()
     assert lost.wait(30)
 
     subscriber.close()
     subscriber.close()
 
-    assert not subscriber._thread.is_alive()
+    assert not thread.is_alive()
     with pytest.raises(ConnectionLost, match="closed"):
         subscriber.subscribe(SELECT)
 
@@ -278,10 +288,12 @@ def test_a_callback_may_close(fake):
     """It does not wait for itself."""
     subscriber = Subscriber(fake.ws, settings=QUICK)
 
+    thread = find_callback_thread(subscriber)
+
     subscriber.subscribe(SELECT, on_first_results=lambda _: subscriber.close())
 
-    subscriber._thread.join(30)
-    assert not subscriber._thread.is_alive()
+    thread.join(30)
+    assert not thread.is_alive()
 
 
 def test_closing_lets_go_whoever_waits(fake):
@@ -334,22 +346,106 @@ def test_the_token_goes_into_each_message(fake):
     assert [message.authorization for message in fake.said] == ["secret", "secret"]
 
 
-def test_the_shared_loop_may_close_it(fake, monkeypatch):
-    """As the garbage collector does for a forgotten live graph, on any thread; over TLS, closing needs that loop."""
-    loop = LoopThread()
-    monkeypatch.setattr("triplewire.clients.protocol.sockets.LOOP", loop)
-    monkeypatch.setattr("triplewire.clients.subscriber.LOOP", loop)
-    monkeypatch.setattr(BlockingSocket, "open", lambda *given: TlsSocket(loop.run(AsyncSocket.open(*given))))
+def test_close_on_the_shared_loop_does_not_deadlock(fake):
+    """The garbage collector may finalize a forgotten live graph on any thread."""
     subscriber = Subscriber(fake.ws, settings=QUICK)
-    subscriber.subscribe(SELECT)
-    returned = threading.Event()
+    thread = find_callback_thread(subscriber)
 
     async def collect():
         subscriber.close()
-        returned.set()
 
-    loop.begin(collect())
+    LOOP.begin(collect()).result(30)
 
-    assert returned.wait(30)
-    subscriber._thread.join(30)
-    assert not subscriber._thread.is_alive()
+    thread.join(30)
+    assert not thread.is_alive()
+
+
+def test_callbacks_run_in_order_on_one_thread_without_an_event_loop(fake, subscriber):
+    calls = []
+
+    def record(rows):
+        calls.append((threading.current_thread(), asyncio.run(asyncio.sleep(0, rows))))
+
+    subscriber.subscribe(SELECT, on_first_results=record, on_added=record)
+    for number in range(20):
+        fake.update(insert(number))
+    fake.until(lambda: len(calls) == 21)
+
+    assert [rows for _, rows in calls] == [[], *(ns(number) for number in range(20))]
+    assert len({thread for thread, _ in calls} - {threading.current_thread()}) == 1
+
+
+def test_blocked_callback_stops_reading_but_not_other_subscribers(fake, subscriber, heard):
+    release = threading.Event()
+    live = subscriber.subscribe(SELECT, on_added=lambda _: release.wait(30))
+    with Subscriber(fake.ws) as other:
+        other.subscribe(SELECT, on_added=heard.on_added)
+        for number in range(5):
+            fake.update(insert(number))
+            assert heard.next() == ("on_added", ns(number))
+
+    assert live.sequence == 1
+    release.set()
+    fake.until(lambda: live.sequence == 5)
+
+
+def test_callback_can_use_other_blocking_clients(fake, subscriber, heard):
+    def use_other_clients(_):
+        with Subscriber(fake.ws) as other, connect(fake.http) as app:
+            app.update(insert(1))
+            other.unsubscribe(other.subscribe(SELECT, on_first_results=heard.other))
+
+    subscriber.subscribe(SELECT, on_first_results=use_other_clients, on_error=heard.on_error)
+
+    assert heard.next() == ("other", ns(1))
+    assert heard.nothing_more
+
+
+def test_callback_can_unsubscribe_while_disconnected(fake, subscriber, heard):
+    """`on_unsubscribe` is then called from within the callback."""
+    live = subscriber.subscribe(
+        SELECT, on_disconnect=lambda _: subscriber.unsubscribe(live), on_unsubscribe=heard.on_unsubscribe
+    )
+    fake.drop()
+
+    assert [heard.next()[0] for _ in range(3)] == ["on_disconnect", "on_unsubscribe", "on_reconnect"]
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
+def test_sys_exit_in_a_callback_ends_only_its_own_connection(fake, subscriber):
+    live = subscriber.subscribe(SELECT, on_added=sys.exit)
+    fake.update(insert(1))
+    fake.until(lambda: live.state is State.ENDED)
+
+    with Subscriber(fake.ws) as other:
+        assert other.subscribe(SELECT).answer == ns(1)
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_close_in_a_forked_child_leaves_the_parent_connected(fake, subscriber, heard):
+    subscriber.subscribe(SELECT, on_added=heard.on_added)
+    child = multiprocessing.get_context("fork").Process(target=subscriber.close)
+    child.start()
+    child.join(30)
+    fake.update(insert(1))
+
+    assert child.exitcode == 0
+    assert heard.next() == ("on_added", ns(1))
+
+
+def test_thread_can_subscribe_after_the_main_thread_has_ended(fake):
+    """Python shuts its thread pools down at that point, and asyncio needs one to resolve a host name."""
+    program = f"""
+import threading
+from triplewire.clients import Subscriber
+
+def work():
+    threading.main_thread().join()
+    with Subscriber({fake.ws.replace("127.0.0.1", "localhost")!r}) as subscriber:
+        print(subscriber.subscribe({SELECT!r}).answer)
+
+threading.Thread(target=work).start()
+"""
+    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
+
+    assert result.stdout == "[]\n", result.stderr

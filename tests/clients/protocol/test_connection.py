@@ -1,6 +1,8 @@
 """The connection's life, driven by hand: no socket, no clock, no thread."""
 
+import types
 from collections import Counter
+from dataclasses import dataclass
 from random import Random
 
 import pytest
@@ -12,34 +14,64 @@ from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.wire.subscribe import Renewed, RenewMessage, decode_client, encode_broker
 from triplewire.clients.callbacks import Callbacks
 from triplewire.clients.protocol.authorization import RENEW, Authorize, Token
-from triplewire.clients.protocol.connection import (
-    Close,
-    Connect,
-    Invoke,
-    Pause,
-    Receive,
-    Send,
-    Watcher,
-    connection,
-)
+from triplewire.clients.protocol.connection import SessionRunner
 from triplewire.clients.protocol.session import Session
 
 ONE, TWO = (Literal(1),), (Literal(2),)
 LOST = ConnectionLost("gone")
 
 
-class Driver:
-    """Calls callbacks, keeps what is said, and stops at each step that is for a test to decide."""
+@dataclass
+class Connect:
+    """The runner waits for a new socket."""
 
-    def __init__(self, **options):
+
+@dataclass
+class Receive:
+    """The runner waits for a message."""
+
+    within_s: float | None
+
+
+@dataclass
+class Pause:
+    """The runner sleeps."""
+
+    seconds: float
+
+
+@types.coroutine
+def suspend(step):
+    """Suspend the runner until the test sends the result of `step`, or throws an error."""
+    return (yield step)
+
+
+class Driver:
+    """A fake socket and event loop for a `SessionRunner`. `send` and `throw` return what the runner awaits next."""
+
+    def __init__(self, *, is_connected=True, on_connection_change=None, **options):
         self.session = Session(**options)
         self.heard, self.said, self.now = [], [], 0.0
-        watcher = Watcher(
-            lambda error: self.heard.append(("disconnect", error)),
-            lambda _: self.heard.append(("reconnect", None)),
+        socket = types.SimpleNamespace(
+            send=self._record_message, receive=lambda within_s: suspend(Receive(within_s)), close=self._close
         )
-        backoff = Backoff(rng=Random(1))
-        self.steps = connection(self.session, backoff, watcher, lambda: self.now)
+
+        async def open_socket():
+            await suspend(Connect())
+            return socket
+
+        runner = SessionRunner(
+            self.session,
+            Backoff(rng=Random(1)),
+            open_socket=open_socket,
+            call=self._call,
+            on_disconnect=on_connection_change or (lambda error: self.heard.append(("disconnect", error))),
+            on_reconnect=on_connection_change or (lambda _: self.heard.append(("reconnect", None))),
+            sleep=lambda seconds: suspend(Pause(seconds)),
+            now=lambda: self.now,
+        )
+        runner.socket = socket if is_connected else None
+        self._coroutine = runner.run()
 
     def subscribe(self, **callbacks):
         return self.session.subscribe(Query("SELECT"), "mine", Callbacks(**callbacks))
@@ -48,23 +80,19 @@ class Driver:
         return self.send(None)
 
     def send(self, value):
-        return self._settle(self.steps.send(value))
+        return self._coroutine.send(value)
 
     def throw(self, error):
-        return self._settle(self.steps.throw(error))
+        return self._coroutine.throw(error)
 
-    def _settle(self, step):
-        while isinstance(step, Send | Close | Invoke):
-            if isinstance(step, Send):
-                self.said.append(decode_client(step.text))
-            if isinstance(step, Invoke):
-                try:
-                    step.function(step.argument)
-                except (ZeroDivisionError, ConnectionLost) as error:
-                    step = self.steps.throw(error)
-                    continue
-            step = self.steps.send(None)
-        return step
+    async def _record_message(self, text):
+        self.said.append(decode_client(text))
+
+    async def _close(self):
+        pass
+
+    async def _call(self, callback, argument):
+        callback(argument)
 
 
 def first(spuid="spuid:1", *rows):
@@ -157,13 +185,13 @@ def test_only_the_difference_is_called_after_it():
 
 def test_a_broker_that_is_away_at_first_is_waited_for(caplog):
     """Where the driver has made no connection yet; that is told once."""
-    steps = connection(Session(), Backoff(rng=Random(1)), Watcher(), lambda: 0.0, is_open=False)
-    assert next(steps) == Connect()
-    assert isinstance(steps.throw(LOST), Pause)
-    assert steps.send(None) == Connect()
-    assert isinstance(steps.throw(LOST), Pause)
-    assert steps.send(None) == Connect()
-    assert steps.send(None) == Receive(None)
+    driver = Driver(is_connected=False)
+    assert driver.start() == Connect()
+    assert isinstance(driver.throw(LOST), Pause)
+    assert driver.send(None) == Connect()
+    assert isinstance(driver.throw(LOST), Pause)
+    assert driver.send(None) == Connect()
+    assert driver.send(None) == Receive(None)
     assert caplog.text.count("trying again") == 1
 
 
@@ -265,14 +293,7 @@ def test_an_error_of_ours_in_a_callback_does_not_end_the_connection():
 
 def test_an_exception_in_a_watcher_goes_no_further():
     """The connection is opened again all the same."""
-    driver = Driver()
-    steps = connection(
-        driver.session,
-        Backoff(rng=Random(1)),
-        Watcher(lambda _: 1 / 0, lambda _: 1 / 0),
-        lambda: 0.0,
-    )
-    driver.steps = steps
+    driver = Driver(on_connection_change=lambda _: 1 / 0)
     driver.start()
 
     assert isinstance(driver.throw(LOST), Pause)
@@ -324,6 +345,9 @@ class Tokens:
 
     def known(self, refused=None):
         return self.held if self.held is not None and self.held.text != refused else None
+
+    async def token_async(self, refused=None):
+        return await suspend(Authorize(self, refused))
 
     def bring(self, text, renew_at=100.0):
         self.held = Token(text, renew_at, renew_at + 5)
@@ -553,4 +577,4 @@ def test_no_log_has_a_token(driver, tokens, caplog):
     driver.send(tokens.bring("t0ken"))
 
     assert "renew" in caplog.text
-    assert "t0ken" not in caplog.text + repr(Send("t0ken"))
+    assert "t0ken" not in caplog.text
