@@ -1,11 +1,20 @@
-"""Clients of a SPARQL event broker: query it, change it, and subscribe to the results of queries; and the command line.
+"""The Python client library: query a broker, update it, and subscribe to queries.
 
-`connect` is the way in: rows with Python values, changes to iterate over, updates that wait for their broker.
+Start with `connect`. It offers rows with Python values, changes to iterate over, and updates that wait in an outbox
+while the broker is unavailable. The other clients each have an asyncio version, with `Async` before the name:
 
-The other classes have a twin for asyncio each.  With a profile (JSAP): `Producer`, `Consumer`, `Aggregator`, `GenericClient`.
-With URLs and SPARQL only: `SparqlClient` and `Subscriber`.
+- `SparqlClient` and `Subscriber` take URLs and SPARQL text.
+- `Producer`, `Consumer`, `Aggregator` and `GenericClient` wrap those two for an application profile (JSAP).
 
-A name is imported when it is first used, so that a program loads what it needs and no more.
+The library consists of the modules in this folder and of `connections` (behind `connect`), `protocol`, `auth` and
+`streams`. Its optional parts are `notebook`, `rdflib` and `testing`. The rest of the folder is not part of the library:
+
+- `cli` and `commands` are the `triplewire` command.
+- `historic` imports and archives observations with Spark.
+- `mcp` is a server that gives language models access to a broker.
+- `mqtt` and `kafka` are connections to those systems, for the broker's connectors, its replicas and the archive.
+
+Each name is imported on first use, so that a program loads only what it needs.
 """
 
 from importlib import import_module
@@ -68,13 +77,6 @@ __all__ = [
 ]
 
 _MODULES = {
-    "triplewire.broker.errors": (
-        "BrokerMisbehaved",
-        "BrokerRefused",
-        "ClientError",
-        "ConnectionLost",
-        "OutboxFull",
-    ),
     "triplewire.jsap.values": ("Iri",),
     ".aggregator": ("Aggregator", "AsyncAggregator"),
     ".connections.asynchronous": ("AsyncConnection",),

@@ -31,9 +31,7 @@ class Aggregator(Consumer):
         super().__init__(
             profile, query_id, settings=settings, authorization=authorization, identity=identity, **named
         )
-        self._producer = Producer(
-            self._application.profile, update_id, settings=self._settings, authorization=self._authorization
-        )
+        self._producer = Producer(self._application.profile, update_id, **self._client_options)
 
     def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """As `Producer.update`."""
@@ -62,9 +60,7 @@ class AsyncAggregator(AsyncConsumer):
         super().__init__(
             profile, query_id, settings=settings, authorization=authorization, identity=identity, **named
         )
-        self._producer = AsyncProducer(
-            self._application.profile, update_id, settings=self._settings, authorization=self._authorization
-        )
+        self._producer = AsyncProducer(self._application.profile, update_id, **self._client_options)
 
     async def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """As `Producer.update`."""

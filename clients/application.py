@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from os import PathLike
 from pathlib import Path
-from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar
+from typing import Generic, TypeAlias, TypedDict, TypeVar
 
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.model import Query, Update
@@ -23,8 +23,7 @@ from triplewire.jsap.profile import Profile
 from .client_credentials import ClientCredentials
 from .settings import ClientSettings
 
-if TYPE_CHECKING:
-    Values: TypeAlias = Mapping[str, object]
+Values: TypeAlias = Mapping[str, object]
 
 logger = logging.getLogger("triplewire.clients")
 
@@ -38,6 +37,13 @@ class Addressed(Generic[Operation]):
     operation: Operation
     url: str
     method: Method = Method.POST
+
+
+class ClientOptions(TypedDict):
+    """The keyword arguments that `SparqlClient`, `Subscriber` and `Producer` have in common."""
+
+    settings: ClientSettings
+    authorization: Authorization | None
 
 
 class Application:
@@ -69,6 +75,13 @@ class Application:
         """The query to follow; raises ProfileError."""
         profile = self._with_query(name, values)
         return Addressed(profile.query(name, values), profile.subscribe_url(name))
+
+    def client_options(
+        self, settings: ClientSettings | None, authorization: Authorization | None, identity: str | None
+    ) -> ClientOptions:
+        """Return a client's settings and token source: those given, or else those that the profile describes."""
+        settings = self.settings(settings)
+        return {"settings": settings, "authorization": self.authorization(authorization, identity, settings)}
 
     def settings(self, given: ClientSettings | None) -> ClientSettings:
         """The settings as given, or the defaults with the profile's own wishes to reconnect and to trust anybody."""

@@ -132,9 +132,3 @@ class Callbacks:
 
 def _rows(variables: tuple[str, ...], bag: Counter[Row]) -> list[Solution]:
     return solutions(variables, bag.elements())
-
-
-def split(named: dict[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Keyword arguments as callbacks and everything else (the values of forced bindings)."""
-    callbacks = {name: value for name, value in named.items() if name in NAMES}
-    return callbacks, {name: value for name, value in named.items() if name not in NAMES}

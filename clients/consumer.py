@@ -38,8 +38,8 @@ class _ConsumerBase(Callbacks, Generic[S]):
         self._application = Application(profile)
         self._query_id = query_id
         self._alias = alias
-        self._settings = self._application.settings(settings)
-        self._authorization = self._application.authorization(authorization, identity, self._settings)
+        self._client_options = self._application.client_options(settings, authorization, identity)
+        self._settings = self._client_options["settings"]  # for subclasses
         self._subscriber: S | None = None
         self.live: LiveQuery | None = None
 
@@ -62,7 +62,7 @@ class Consumer(_ConsumerBase[Subscriber], Closing):
         to = self._application.subscription(self._query_id, {**(values or {}), **bindings})
         self.unsubscribe()
         if self._subscriber is None:
-            self._subscriber = Subscriber(to.url, settings=self._settings, authorization=self._authorization)
+            self._subscriber = Subscriber(to.url, **self._client_options)
         self.live = self._subscriber.follow(to.operation, self._alias or self._query_id, self)
         return self.live
 
@@ -86,9 +86,7 @@ class AsyncConsumer(_ConsumerBase[AsyncSubscriber], AsyncClosing):
         to = self._application.subscription(self._query_id, {**(values or {}), **bindings})
         await self.unsubscribe()
         if self._subscriber is None:
-            self._subscriber = AsyncSubscriber(
-                to.url, settings=self._settings, authorization=self._authorization
-            )
+            self._subscriber = AsyncSubscriber(to.url, **self._client_options)
         self.live = await self._subscriber.follow(to.operation, self._alias or self._query_id, self)
         return self.live
 

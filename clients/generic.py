@@ -1,31 +1,34 @@
-"""A generic client asks, changes and follows anything in a profile, by id or as SPARQL texts."""
+"""`GenericClient`: a client for any query or update of an application profile, given by name or as SPARQL."""
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Mapping
 from os import PathLike
-from typing import Any
+from typing import Any, Generic, TypeVar
 
+from triplewire.broker.model import Query
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
-from triplewire.clients.protocol.exchange import AsyncHttpDriver, HttpDriver
-from triplewire.clients.protocol.flows import Answer, SparqlFlows
+from triplewire.clients.protocol.flows import Answer
 from triplewire.jsap.profile import Profile
 
 from .application import Application
 from .async_subscriber import AsyncSubscriber
-from .callbacks import Callbacks, split
+from .callbacks import NAMES, Callbacks
 from .live_query import LiveQuery
 from .settings import ClientSettings
+from .sparql import AsyncSparqlClient, SparqlClient
 from .subscriber import Subscriber
 
+ClientT = TypeVar("ClientT", SparqlClient, AsyncSparqlClient)
+SubscriberT = TypeVar("SubscriberT", Subscriber, AsyncSubscriber)
 
-class GenericClient(Closing):
-    """Uses any query or update of an application profile.
 
-    Threads can share a client, and subscriptions at one URL share a WebSocket.
-    """
+class _GenericClientBase(Generic[ClientT, SubscriberT]):
+    """The parts of `GenericClient` and `AsyncGenericClient` that do no I/O."""
+
+    _client_class: type[ClientT]
+    _subscriber_class: type[SubscriberT]
 
     def __init__(
         self,
@@ -36,22 +39,66 @@ class GenericClient(Closing):
         identity: str | None = None,
     ) -> None:
         self._application = Application(profile)
-        self._settings = self._application.settings(settings)
-        self._authorization = self._application.authorization(authorization, identity, self._settings)
-        self._flows = SparqlFlows(self._settings, self._authorization)
-        self._driver = HttpDriver(self._settings)
-        self._lock = threading.Lock()
-        self._subscribers: dict[str, Subscriber] = {}
+        self._client_options = self._application.client_options(settings, authorization, identity)
+        self._sparql_client: ClientT = self._client_class(**self._client_options)
+        self._subscribers: dict[str, SubscriberT] = {}  # by URL
+
+    def _prepare_subscription(
+        self, query: str, values: Mapping[str, object] | None, keywords: dict[str, Any]
+    ) -> tuple[SubscriberT, Query, Callbacks]:
+        """Return the subscriber, the bound query and the callbacks for the arguments of `subscribe`."""
+        callbacks = {name: value for name, value in keywords.items() if name in NAMES}
+        bindings = {name: value for name, value in keywords.items() if name not in NAMES}
+        request = self._application.subscription(query, {**(values or {}), **bindings})
+        if request.url not in self._subscribers:
+            # `setdefault` is atomic, so threads agree on one subscriber. The other one never connects.
+            self._subscribers.setdefault(
+                request.url, self._subscriber_class(request.url, **self._client_options)
+            )
+        return self._subscribers[request.url], request.operation, Callbacks(**callbacks)
+
+
+class GenericClient(_GenericClientBase[SparqlClient, Subscriber], Closing):
+    """A blocking client for any query or update of an application profile.
+
+    Threads can share a client. Subscriptions at the same URL share a WebSocket.
+
+    Args:
+        profile: The application profile, or the path of its JSAP file.
+        settings: Timeouts, limits and TLS options. The default takes `reconnect` and `trustall` from the profile.
+        authorization: `ClientCredentials`, or a function that returns a bearer token without blocking.
+        identity: The identity to get tokens for, if `authorization` is not given.
+
+    Raises:
+        ProfileError: The profile is invalid.
+    """
+
+    _client_class = SparqlClient
+    _subscriber_class = Subscriber
 
     def query(self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> Answer:
-        """The results of a query, by its name or as SPARQL; raises ProfileError, BrokerRefused, ConnectionLost."""
-        to = self._application.query(query, {**(values or {}), **bindings})
-        return self._driver.run(self._flows.query(to.url, to.operation, to.method))
+        """Run a query.
+
+        Args:
+            query: The name of a query in the profile, or SPARQL text.
+            values: Values for the query's variables.
+            **bindings: More values, which override those in `values`.
+
+        Returns:
+            `Bindings` for SELECT and ASK, or a list of triples for CONSTRUCT and DESCRIBE.
+
+        Raises:
+            ProfileError: The name is unknown, or a value is missing or invalid.
+            BrokerRefused: The broker refused the query.
+            ConnectionLost: The broker is unreachable, or did not respond in time.
+        """
+        request = self._application.query(query, {**(values or {}), **bindings})
+        return self._sparql_client.query(request.operation, request.method, endpoint=request.url)
 
     def update(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """Make an update, by its name or as SPARQL; raises ProfileError, BrokerRefused, ConnectionLost."""
-        to = self._application.update(update, {**(values or {}), **bindings})
-        self._driver.run(self._flows.update(to.url, to.operation, to.method))
+        """Send an update, given by name or as SPARQL. The values and exceptions are those of `query`."""
+        request = self._application.update(update, {**(values or {}), **bindings})
+        self._sparql_client.update(request.operation, request.method, endpoint=request.url)
 
     def subscribe(
         self,
@@ -61,70 +108,60 @@ class GenericClient(Closing):
         alias: str | None = None,
         **named: Any,
     ) -> LiveQuery:
-        """Subscribe to a query, by its name or as SPARQL; keywords are callbacks, and values of its variables.
+        """Subscribe to a query, and wait until `on_first_results` has been called.
 
-        Returns when `on_first_results` has been called; raises ProfileError, BrokerRefused, ConnectionLost.
+        Args:
+            query: The name of a query in the profile, or SPARQL text.
+            values: Values for the query's variables.
+            alias: A name for the subscription, which its notifications carry.
+            **named: Callbacks, named like the methods of `Callbacks`, and more values.
+
+        Returns:
+            The subscription, to be passed to `unsubscribe`.
+
+        Raises:
+            ProfileError: The name is unknown, or a value is missing or invalid.
+            BrokerRefused: The broker refused the subscription.
+            ConnectionLost: The broker is unreachable, or sent no initial results in time.
         """
-        callbacks, bindings = split(named)
-        to = self._application.subscription(query, {**(values or {}), **bindings})
-        subscriber = self._subscriber(to.url)
-        return subscriber.follow(to.operation, alias, Callbacks(**callbacks))
+        subscriber, bound_query, callbacks = self._prepare_subscription(query, values, named)
+        return subscriber.follow(bound_query, alias, callbacks)
 
     def unsubscribe(self, live: LiveQuery) -> None:
-        """End a subscription; raises ConnectionLost if the broker does not confirm it."""
-        for subscriber in self._all():
-            subscriber.unsubscribe(live)  # whose it is not lets it be
+        """End a subscription.
+
+        Raises:
+            ConnectionLost: The broker did not confirm in time.
+        """
+        for subscriber in self._subscribers.copy().values():
+            subscriber.unsubscribe(live)  # a subscriber ignores the subscriptions of others
 
     def close(self) -> None:
         """Close all connections."""
-        for subscriber in self._all():
+        for subscriber in self._subscribers.copy().values():
             subscriber.close()
-        self._driver.close()
-
-    def _all(self) -> tuple[Subscriber, ...]:
-        with self._lock:
-            return tuple(self._subscribers.values())
-
-    def _subscriber(self, url: str) -> Subscriber:
-        with self._lock:
-            if url not in self._subscribers:
-                self._subscribers[url] = Subscriber(
-                    url, settings=self._settings, authorization=self._authorization
-                )
-            return self._subscribers[url]
+        self._sparql_client.close()
 
 
-class AsyncGenericClient(AsyncClosing):
-    """`GenericClient` for asyncio; the callbacks may be coroutine functions."""
+class AsyncGenericClient(_GenericClientBase[AsyncSparqlClient, AsyncSubscriber], AsyncClosing):
+    """The asyncio version of `GenericClient`. Callbacks may be coroutine functions."""
 
-    def __init__(
-        self,
-        profile: Profile | str | PathLike[str],
-        *,
-        settings: ClientSettings | None = None,
-        authorization: Authorization | None = None,
-        identity: str | None = None,
-    ) -> None:
-        self._application = Application(profile)
-        self._settings = self._application.settings(settings)
-        self._authorization = self._application.authorization(authorization, identity, self._settings)
-        self._flows = SparqlFlows(self._settings, self._authorization)
-        self._driver = AsyncHttpDriver(self._settings)
-        self._subscribers: dict[str, AsyncSubscriber] = {}
+    _client_class = AsyncSparqlClient
+    _subscriber_class = AsyncSubscriber
 
     async def query(
         self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> Answer:
-        """As `GenericClient.query`."""
-        to = self._application.query(query, {**(values or {}), **bindings})
-        return await self._driver.run(self._flows.query(to.url, to.operation, to.method))
+        """Run a query, given by name or as SPARQL. See `GenericClient.query`."""
+        request = self._application.query(query, {**(values or {}), **bindings})
+        return await self._sparql_client.query(request.operation, request.method, endpoint=request.url)
 
     async def update(
         self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> None:
-        """As `GenericClient.update`."""
-        to = self._application.update(update, {**(values or {}), **bindings})
-        await self._driver.run(self._flows.update(to.url, to.operation, to.method))
+        """Send an update, given by name or as SPARQL. See `GenericClient.update`."""
+        request = self._application.update(update, {**(values or {}), **bindings})
+        await self._sparql_client.update(request.operation, request.method, endpoint=request.url)
 
     async def subscribe(
         self,
@@ -134,26 +171,17 @@ class AsyncGenericClient(AsyncClosing):
         alias: str | None = None,
         **named: Any,
     ) -> LiveQuery:
-        """As `GenericClient.subscribe`."""
-        callbacks, bindings = split(named)
-        to = self._application.subscription(query, {**(values or {}), **bindings})
-        subscriber = self._subscriber(to.url)
-        return await subscriber.follow(to.operation, alias, Callbacks(**callbacks))
+        """Subscribe to a query, and wait for the initial results. See `GenericClient.subscribe`."""
+        subscriber, bound_query, callbacks = self._prepare_subscription(query, values, named)
+        return await subscriber.follow(bound_query, alias, callbacks)
 
     async def unsubscribe(self, live: LiveQuery) -> None:
-        """As `GenericClient.unsubscribe`."""
-        for subscriber in tuple(self._subscribers.values()):
-            await subscriber.unsubscribe(live)  # whose it is not lets it be
+        """End a subscription, and wait for the broker's confirmation."""
+        for subscriber in self._subscribers.copy().values():
+            await subscriber.unsubscribe(live)  # a subscriber ignores the subscriptions of others
 
     async def close(self) -> None:
-        """As `GenericClient.close`."""
-        for subscriber in tuple(self._subscribers.values()):
+        """Close all connections."""
+        for subscriber in self._subscribers.copy().values():
             await subscriber.close()
-        await self._driver.close()
-
-    def _subscriber(self, url: str) -> AsyncSubscriber:
-        if url not in self._subscribers:
-            self._subscribers[url] = AsyncSubscriber(
-                url, settings=self._settings, authorization=self._authorization
-            )
-        return self._subscribers[url]
+        await self._sparql_client.close()

@@ -1,22 +1,26 @@
-"""A producer makes one update of a profile, with new values each time."""
+"""`Producer`: a client that sends one update of an application profile, with new values each time."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from os import PathLike
+from typing import Generic, TypeVar
 
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
-from triplewire.clients.protocol.exchange import AsyncHttpDriver, HttpDriver
-from triplewire.clients.protocol.flows import SparqlFlows
 from triplewire.jsap.profile import Profile
 
 from .application import Application
 from .settings import ClientSettings
+from .sparql import AsyncSparqlClient, SparqlClient
+
+ClientT = TypeVar("ClientT", SparqlClient, AsyncSparqlClient)
 
 
-class Producer(Closing):
-    """Makes one update of an application profile.  Blocking; threads may share one."""
+class _ProducerBase(Generic[ClientT]):
+    """The constructor that `Producer` and `AsyncProducer` share."""
+
+    _client_class: type[ClientT]
 
     def __init__(
         self,
@@ -29,61 +33,66 @@ class Producer(Closing):
     ) -> None:
         self._application = Application(profile)
         self._update_id = update_id
-        settings = self._application.settings(settings)
-        authorization = self._application.authorization(authorization, identity, settings)
-        self._flows = SparqlFlows(settings, authorization)
-        self._driver = HttpDriver(settings)
+        options = self._application.client_options(settings, authorization, identity)
+        self._sparql_client: ClientT = self._client_class(**options)
+
+
+class Producer(_ProducerBase[SparqlClient], Closing):
+    """A blocking client that sends one update of an application profile. Threads can share a producer.
+
+    Args:
+        profile: The application profile, or the path of its JSAP file.
+        update_id: The name of the update in the profile.
+        settings: Timeouts, limits and TLS options. The default takes `reconnect` and `trustall` from the profile.
+        authorization: `ClientCredentials`, or a function that returns a bearer token.
+        identity: The identity to get tokens for, if `authorization` is not given.
+
+    Raises:
+        ProfileError: The profile is invalid.
+    """
+
+    _client_class = SparqlClient
 
     def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """Make the update with these values for its forced bindings.
+        """Send the update, and wait until the broker has applied it.
+
+        Args:
+            values: Values for the update's forced bindings.
+            **bindings: More values, which override those in `values`.
 
         Raises:
-            ProfileError: a value is missing or wrong.
-            BrokerRefused: the broker's own error.
-            ConnectionLost: it can't be reached, or did not respond in time.
+            ProfileError: A value is missing or invalid.
+            BrokerRefused: The broker refused the update.
+            ConnectionLost: The broker is unreachable, or did not respond in time.
         """
-        to = self._application.update(self._update_id, {**(values or {}), **bindings})
-        self._driver.run(self._flows.update(to.url, to.operation, to.method))
+        request = self._application.update(self._update_id, {**(values or {}), **bindings})
+        self._sparql_client.update(request.operation, request.method, endpoint=request.url)
 
     def update_many(self, rows: Iterable[Mapping[str, object]]) -> None:
-        """Make the update once for each row of values, all of them or none, in one request; raises as `update`."""
-        to = self._application.updates(self._update_id, rows)
-        self._driver.run(self._flows.update(to.url, to.operation, to.method))
+        """Apply the update once for each row of values, atomically and in one request. Raises like `update`."""
+        request = self._application.updates(self._update_id, rows)
+        self._sparql_client.update(request.operation, request.method, endpoint=request.url)
 
     def close(self) -> None:
-        """Close the connections."""
-        self._driver.close()
+        """Close the HTTP connections."""
+        self._sparql_client.close()
 
 
-class AsyncProducer(AsyncClosing):
-    """`Producer` for asyncio."""
+class AsyncProducer(_ProducerBase[AsyncSparqlClient], AsyncClosing):
+    """The asyncio version of `Producer`."""
 
-    def __init__(
-        self,
-        profile: Profile | str | PathLike[str],
-        update_id: str,
-        *,
-        settings: ClientSettings | None = None,
-        authorization: Authorization | None = None,
-        identity: str | None = None,
-    ) -> None:
-        self._application = Application(profile)
-        self._update_id = update_id
-        settings = self._application.settings(settings)
-        authorization = self._application.authorization(authorization, identity, settings)
-        self._flows = SparqlFlows(settings, authorization)
-        self._driver = AsyncHttpDriver(settings)
+    _client_class = AsyncSparqlClient
 
     async def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """As `Producer.update`."""
-        to = self._application.update(self._update_id, {**(values or {}), **bindings})
-        await self._driver.run(self._flows.update(to.url, to.operation, to.method))
+        """Send the update, and wait until the broker has applied it. See `Producer.update`."""
+        request = self._application.update(self._update_id, {**(values or {}), **bindings})
+        await self._sparql_client.update(request.operation, request.method, endpoint=request.url)
 
     async def update_many(self, rows: Iterable[Mapping[str, object]]) -> None:
-        """As `Producer.update_many`."""
-        to = self._application.updates(self._update_id, rows)
-        await self._driver.run(self._flows.update(to.url, to.operation, to.method))
+        """Apply the update once for each row of values, atomically and in one request."""
+        request = self._application.updates(self._update_id, rows)
+        await self._sparql_client.update(request.operation, request.method, endpoint=request.url)
 
     async def close(self) -> None:
-        """As `Producer.close`."""
-        await self._driver.close()
+        """Close the HTTP connections."""
+        await self._sparql_client.close()

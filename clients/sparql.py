@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 import httpx
 from pyoxigraph import Literal, Triple
@@ -24,8 +24,7 @@ from .rows import Row, rows_of
 from .settings import ClientSettings
 from .solutions import Solution, solutions_of
 
-if TYPE_CHECKING:
-    Values: TypeAlias = Mapping[str, object]
+Values: TypeAlias = Mapping[str, object]
 
 
 class SparqlClient(Closing):
@@ -50,7 +49,12 @@ class SparqlClient(Closing):
         self._driver = HttpDriver(settings, transport=transport)
 
     def query(
-        self, query: str | Query, method: Method = Method.POST, *, values: Values | None = None
+        self,
+        query: str | Query,
+        method: Method = Method.POST,
+        *,
+        values: Values | None = None,
+        endpoint: str | None = None,
     ) -> Answer:
         """The results: Bindings for SELECT and ASK, a list of triples for CONSTRUCT and DESCRIBE.
 
@@ -61,7 +65,9 @@ class SparqlClient(Closing):
             BrokerRefused: the broker's own error.
             ConnectionLost: it can't be reached, or did not respond in time.
         """
-        return self._driver.run(self._flows.query(self._at.query, as_query(query, values), method))
+        return self._driver.run(
+            self._flows.query(endpoint or self._at.query, as_query(query, values), method)
+        )
 
     def rows(self, query: str | Query, values: Values | None = None) -> list[Row]:
         """The results as rows with Python values; raises as `query` does."""
@@ -91,13 +97,18 @@ class SparqlClient(Closing):
             reply.stream.close()
 
     def update(
-        self, update: str | Update, method: Method = Method.POST, *, values: Values | None = None
+        self,
+        update: str | Update,
+        method: Method = Method.POST,
+        *,
+        values: Values | None = None,
+        endpoint: str | None = None,
     ) -> None:
         """Change the dataset; returns when every subscriber's notification is on its way; raises as `query` does.
 
         An update is repeated only if the broker said that it had not begun it (429, 503).
         """
-        self._driver.run(self._flows.update(self._update_url, as_update(update, values), method))
+        self._driver.run(self._flows.update(endpoint or self._update_url, as_update(update, values), method))
 
     def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph or to the default graph (Graph Store Protocol); raises as `query` does."""
@@ -127,10 +138,17 @@ class AsyncSparqlClient(AsyncClosing):
         self._driver = AsyncHttpDriver(settings, transport=transport)
 
     async def query(
-        self, query: str | Query, method: Method = Method.POST, *, values: Values | None = None
+        self,
+        query: str | Query,
+        method: Method = Method.POST,
+        *,
+        values: Values | None = None,
+        endpoint: str | None = None,
     ) -> Answer:
         """As `SparqlClient.query`."""
-        return await self._driver.run(self._flows.query(self._at.query, as_query(query, values), method))
+        return await self._driver.run(
+            self._flows.query(endpoint or self._at.query, as_query(query, values), method)
+        )
 
     async def rows(self, query: str | Query, values: Values | None = None) -> list[Row]:
         """As `SparqlClient.rows`."""
@@ -160,10 +178,17 @@ class AsyncSparqlClient(AsyncClosing):
             await reply.stream.aclose()
 
     async def update(
-        self, update: str | Update, method: Method = Method.POST, *, values: Values | None = None
+        self,
+        update: str | Update,
+        method: Method = Method.POST,
+        *,
+        values: Values | None = None,
+        endpoint: str | None = None,
     ) -> None:
         """As `SparqlClient.update`."""
-        await self._driver.run(self._flows.update(self._update_url, as_update(update, values), method))
+        await self._driver.run(
+            self._flows.update(endpoint or self._update_url, as_update(update, values), method)
+        )
 
     async def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """As `SparqlClient.add_to_graph`."""

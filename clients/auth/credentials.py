@@ -10,6 +10,7 @@ import json
 import os
 import stat
 import sys
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -20,8 +21,6 @@ from triplewire.broker.runtime.files import write_atomically
 
 if sys.platform != "win32":
     import fcntl
-
-from collections.abc import Iterator, Mapping
 
 # Some thousands of identities; beyond that it is no file of ours.
 _LARGEST_BYTES = 4 * 1024 * 1024
@@ -141,7 +140,5 @@ def _locked(folder: Path) -> Iterator[None]:
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
-        # A secret is told only once.
-        os.fsync(lock)
     finally:
         os.close(lock)

@@ -15,7 +15,16 @@ from typing import Any
 from urllib.parse import quote_plus, urlencode, urlsplit
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
-from triplewire.clients.protocol.flows import BUSY, Call, Flow, Reply, Wait, refused, wait_s
+from triplewire.clients.protocol.flows import (
+    BUSY,
+    Call,
+    Flow,
+    Reply,
+    Wait,
+    create_retry_backoff,
+    refused,
+    wait_s,
+)
 from triplewire.clients.settings import ClientSettings
 
 _JSON = {"content-type": "application/json", "accept": "application/json"}
@@ -161,18 +170,18 @@ def _asked(call: Call, settings: ClientSettings, problem: str) -> Flow[dict[str,
 
 def _replied(call: Call, settings: ClientSettings, problem: str) -> Flow[Reply]:
     """The successful reply; where nobody is there, or has time, it is asked for again after a while."""
-    repeats = 0
+    repeats, backoff = 0, create_retry_backoff(settings)
     while True:
         try:
             reply: Reply = yield call
         except ConnectionLost:
             if repeats >= settings.retries:
                 raise
-            yield Wait(min(0.5 * 2**repeats, settings.retry_after_max_s))
+            yield Wait(backoff.next_s())
         else:
             if reply.status not in BUSY or repeats >= settings.retries:
                 break
-            yield Wait(wait_s(reply, repeats, settings))
+            yield Wait(wait_s(reply, backoff.next_s(), settings))
         repeats += 1
     if not 200 <= reply.status < 300:
         told = refused(reply)

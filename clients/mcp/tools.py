@@ -7,27 +7,24 @@ import json
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import jsonschema  # type: ignore[import-untyped]
 from mcp.types import Tool
 
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.model import Query, Update
+from triplewire.clients.application import Addressed
 from triplewire.spu.analysis.analysis import analyse
 from triplewire.spu.explanation import explanation
 
+from .callers import Caller
 from .errors import ToolRefused
 from .limits import Limits
+from .link import Addressing
 from .schemas import ProfileTool, base_tools, profile_tools
 
-if TYPE_CHECKING:
-    from triplewire.clients.application import Addressed
-
-    from .callers import Caller
-    from .link import Addressing
-
-    Work = Callable[[Caller, dict[str, Any]], Awaitable[dict[str, Any]]]
+Work = Callable[[Caller, dict[str, Any]], Awaitable[dict[str, Any]]]
 _LONGEST_MISTAKE = 300
 
 

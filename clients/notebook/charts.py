@@ -6,7 +6,6 @@ import base64
 import logging
 import os
 import sys
-import tempfile
 import threading
 import time
 import uuid
@@ -16,6 +15,8 @@ from pathlib import Path
 from typing import Any, Self
 
 from matplotlib.figure import Figure
+
+from triplewire.broker.runtime.files import write_atomically
 
 from . import pictures
 from .live import Live
@@ -51,15 +52,7 @@ class FileScreen:
 
     def show(self, picture: bytes, words: str) -> None:  # noqa: ARG002 - a PNG has no place for them
         """As `CellScreen.show`; raises OSError where the file can't be written."""
-        number, name = tempfile.mkstemp(prefix=f".{self._path.name}.", dir=self._path.parent)
-        try:
-            with os.fdopen(number, "wb") as file:
-                file.write(picture)
-            Path(name).chmod(0o644)
-            Path(name).replace(self._path)
-        except BaseException:
-            Path(name).unlink(missing_ok=True)
-            raise
+        write_atomically(self._path, picture, sync=False)
 
 
 def in_notebook() -> bool:

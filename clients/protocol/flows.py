@@ -23,6 +23,7 @@ from pyoxigraph import RdfFormat, Triple, parse
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost, ProtocolError
 from triplewire.broker.model import Bindings, Query, Update
+from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.wire.media import JSON, N_TRIPLES, essence
 from triplewire.broker.wire.results import parse_results
 from triplewire.broker.wire.subscribe import decode_failure, refusal
@@ -36,6 +37,7 @@ Answer: TypeAlias = Bindings | list[Triple]
 # One Accept for all four forms: a broker can make only one of the two of any answer.
 ANSWERS = f"{JSON.media_type}, {N_TRIPLES.media_type};q=0.9"
 BUSY = {429, 503}
+_FIRST_RETRY_DELAY_S = 0.5
 _FORM = "application/x-www-form-urlencoded"
 
 
@@ -115,6 +117,7 @@ class Flows:
         token after a 401.
         """
         repeats, refused_token = 0, None
+        backoff = create_retry_backoff(self._settings)
         while True:
             # Asked for at each attempt: it may have run out while we waited.
             token = yield from token_from(self._source, refused_token)
@@ -132,7 +135,7 @@ class Flows:
                 continue
             if reply.status not in BUSY or repeats >= self._settings.retries:
                 break
-            yield Wait(wait_s(reply, repeats, self._settings))
+            yield Wait(wait_s(reply, backoff.next_s(), self._settings))
             repeats += 1
         return reply
 
@@ -169,11 +172,16 @@ class SparqlFlows(Flows):
         yield from self.exchange(call, "application/json")
 
 
-def wait_s(reply: Reply, repeats: int, settings: ClientSettings) -> float:
-    """How long a broker that is too busy is left alone before the next attempt."""
-    asked = reply.headers.get("retry-after", "")
-    # A date instead of seconds is allowed but needs both clocks to agree; our own pace is as good a guess.
-    seconds = float(asked) if asked.isascii() and asked.isdigit() else 0.5 * 2**repeats
+def create_retry_backoff(settings: ClientSettings) -> Backoff:
+    """Return the delays between the attempts of an HTTP request, for responses without Retry-After."""
+    return Backoff(_FIRST_RETRY_DELAY_S, settings.retry_after_max_s, jitter=False)
+
+
+def wait_s(reply: Reply, default_s: float, settings: ClientSettings) -> float:
+    """Return the seconds that a response's Retry-After asks for, or else `default_s`, up to `retry_after_max_s`."""
+    retry_after = reply.headers.get("retry-after", "")
+    # Retry-After may also be a date. That is ignored, because it would need both clocks to agree.
+    seconds = float(retry_after) if retry_after.isascii() and retry_after.isdigit() else default_s
     return min(seconds, settings.retry_after_max_s)
 
 

@@ -5,7 +5,7 @@ from pyoxigraph import Literal
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.broker.model import BindingsDelta, Notification, Query
-from triplewire.clients.callbacks import Callbacks, Changed, Ended, Failed, FirstResults, split
+from triplewire.clients.callbacks import Callbacks, Changed, Ended, Failed, FirstResults
 from triplewire.clients.live_query import LiveQuery
 
 ONE, TWO = Literal(1), Literal(2)
@@ -99,8 +99,3 @@ def test_a_misspelt_callback_is_refused():
     """It would never be called."""
     with pytest.raises(TypeError, match=r"on_add.*on_added"):
         Callbacks(on_add=print)
-
-
-def test_keywords_are_callbacks_or_values():
-    """`GenericClient.subscribe` takes both."""
-    assert split({"on_added": print, "sensor": 7}) == ({"on_added": print}, {"sensor": 7})

@@ -88,7 +88,7 @@ async def test_a_broken_connection_loses_and_doubles_nothing(mosquitto, link_to)
             await publish("a", "the same")
         await until(lambda: link.inbox.qsize() == 10)
         held = await link.inbox.get()
-        link._client._client._sock.shutdown(2)
+        link._client._client.socket().shutdown(2)
         await until(lambda: not link.connected.is_set())
         link.done(held)  # its acknowledgement can't go out
         await until(link.connected.is_set)
