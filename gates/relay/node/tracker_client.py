@@ -6,14 +6,14 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import httpx
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ProtocolError
-from triplewire.gates.relay.protocol.members import Members
+from triplewire.gates.relay.protocol.documents import expect_url, parse_document
 from triplewire.gates.relay.protocol.statuses import (
-    STREAM_SCHEMES,
     Instructions,
     Neighbour,
     Status,
@@ -36,6 +36,13 @@ _SILENT_S: Final = 60.0  # a tracker sends a comment each 15 s where it has noth
 _GOODBYE_S: Final = 1.0
 _MOST_TRACKERS: Final = 16  # of one stream
 _MOST_BYTES: Final = 4 * 1024 * 1024  # of one answer, or of one event
+
+
+@dataclass(frozen=True, slots=True)
+class _RegistryEntry:
+    """The part of a tracker's response to `GET /streams/{stream}` that a node uses."""
+
+    trackers: list[Annotated[str, expect_url("http", "https")]]
 
 
 class TrackerClient:
@@ -250,8 +257,7 @@ class TrackerClient:
         Raises:
             httpx.HTTPError, ClientError, ProtocolError: the tracker does not tell.
         """
-        found = Members.of(await self._get(f"/streams/{stream}"))
-        return found.urls("trackers", _MOST_TRACKERS, STREAM_SCHEMES)
+        return parse_document(_RegistryEntry, await self._get(f"/streams/{stream}")).trackers[:_MOST_TRACKERS]
 
     async def origin(self, node: str, stream: str, chain: str) -> Neighbour:
         """Where a chain begins, and a ticket for a link with that node.

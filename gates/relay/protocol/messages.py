@@ -30,7 +30,7 @@ from typing import Final, NamedTuple, TypeAlias
 from triplewire.broker.config.stream_checks import is_stream_name
 from triplewire.broker.errors import ProtocolError
 
-from .members import Members
+from .documents import parse_document
 from .parcels import CHAIN_BYTES, LIMITS, MARK, MOST, Parcel, ParcelLimits, read_at, read_varint, varint
 
 _PARCEL: Final = MARK[0]
@@ -245,8 +245,8 @@ def _read_certificate(data: bytes, *, begun: bool = False) -> Certified:
 
 
 def _read_join(data: bytes) -> Join:
-    members = Members.of(data)
-    return Join(_name(members.string("stream", _MOST_NAME)), _token(members.string("ticket", _MOST_TOKEN)))
+    join = parse_document(Join, data)
+    return Join(_name(join.stream), _token(join.ticket))
 
 
 def _read_leave(data: bytes) -> Leave:

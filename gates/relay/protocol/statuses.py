@@ -1,4 +1,4 @@
-"""What a node and a tracker tell each other, as JSON: the node its whole status, the tracker its whole instructions.
+"""The JSON messages between a node and a tracker: the node's status, and the tracker's instructions.
 
 ::
 
@@ -8,251 +8,227 @@
     200 {"epoch","heartbeat_s",
          "streams":{S:{"counter","neighbours":[{"node","links_at","ticket"}],"certificate","p99_ms","refused","nodes"}}}
 
-Both are states and not changes, so one that is lost is made good by the next.  `epoch` and `counter` of a stream's status
-are those of the newest instructions that the node has taken ("" and 0 before any).  `neighbours` are the nodes that it
-has a link with now, with the round trip, 0 where that was not measured yet; and those that it was told to have one with
-and can't reach, with null.  Whom it is still about to reach is not there.
+Each message carries the complete state, not a change, so the next message makes up for a lost one. The names of the
+dataclass fields are the JSON keys.
 """
 
 from __future__ import annotations
 
 import json
-import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Annotated, Any
 
-from triplewire.broker.config.stream_checks import is_stream_name
+from pydantic import BeforeValidator, Field, StrictBool, ValidationInfo
+
 from triplewire.broker.errors import MalformedRequest, ProtocolError
 
-from .members import Members, is_node, is_number
+from .documents import (
+    JsonCount,
+    NodeId,
+    ShortName,
+    StreamName,
+    expect,
+    expect_pattern,
+    expect_url,
+    parse_document,
+    require_fields,
+)
 
-LINK_SCHEMES = ("ws", "wss")
-STREAM_SCHEMES = ("http", "https")
-MOST_RTT_MS = 60_000.0
-_MOST_TOKEN_CHARS = 8192
-_STATUS_MEMBERS = ("instance", "number", "region", "links_at", "streams_at", "capacity", "carries", "streams")
-_KEY = re.compile(r"(?:[A-Za-z0-9_-]{43})?")  # 32 bytes, base64url
-_PROOF_CHARS = 86  # 64 bytes
-_PROOF = re.compile(rf"(?:[A-Za-z0-9_-]{{{_PROOF_CHARS}}})?")
+_STATUS_KEYS = ("instance", "number", "region", "links_at", "streams_at", "capacity", "carries", "streams")
 
 
 @dataclass(frozen=True, slots=True)
 class StatusLimits:
-    """How much one message may say: streams, and neighbours in each."""
+    """Maximum number of streams in one message, and of neighbors in one stream."""
 
     streams: int = 1000
     neighbours: int = 64
 
 
+def _limit_length(get_limit: Callable[[StatusLimits], int]) -> BeforeValidator:
+    """Build a validator that checks a collection's length against the `StatusLimits`, before its entries are read."""
+
+    def validate(value: object, info: ValidationInfo) -> object:
+        assert isinstance(info.context, StatusLimits)
+        limit = get_limit(info.context)
+        if isinstance(value, list | dict) and len(value) > limit:
+            raise ValueError(f"expected at most {limit} entries")
+        return value
+
+    return BeforeValidator(validate)
+
+
+_STREAM_LIMIT = _limit_length(lambda limits: limits.streams)
+_NEIGHBOR_LIMIT = _limit_length(lambda limits: limits.neighbours)
+_LinkUrl = Annotated[str, expect_url("ws", "wss")]
+_SignedToken = Annotated[str, Field(max_length=8192)]
+_RoundTripMs = Annotated[float, Field(strict=True, ge=0, le=60_000)]
+_Region = Annotated[
+    str, expect_pattern("[^\x00-\x1f\x7f\ud800-\udfff]{0,64}", "at most 64 printable characters")
+]
+_PublicKey = Annotated[
+    str,
+    expect_pattern(r"([A-Za-z0-9_-]{43})?", "an Ed25519 public key (32 bytes in unpadded base64url) or ''"),
+]
+_Signature = Annotated[
+    str,
+    expect_pattern(r"([A-Za-z0-9_-]{86})?", "an Ed25519 signature (64 bytes in unpadded base64url) or ''"),
+]
+
+
 @dataclass(frozen=True, slots=True)
 class StreamStatus:
-    """What a node says of one stream that it is in: its links, and who follows and publishes there.
+    """A node's report on one stream that it has joined.
 
-    `neighbours` have the round trip in ms, None where one can't be reached.  `key` is the Ed25519 public key of the
-    node's own chain, 32 bytes in base64url, and `proof` a signature by it (see `parcels.prove`), 64 bytes; both are ""
-    where it publishes nothing.
+    Attributes:
+        epoch: Epoch of the newest instructions that the node has applied; empty before the first.
+        counter: Counter of those instructions; 0 before the first.
+        neighbours: Round-trip time in ms to each linked neighbor, or 0 if it is not measured yet. None marks an
+            assigned neighbor that is unreachable. A neighbor that the node is still dialing is left out.
+        consumers: Number of the stream's consumers at the node.
+        publishes: Whether the node publishes in the stream.
+        key: Public key of the node's own chain; empty if the node does not publish.
+        proof: Signature that proves possession of the private key; empty if the node does not publish.
     """
 
-    epoch: str = ""
-    counter: int = 0
-    neighbours: Mapping[str, float | None] = field(default_factory=dict)
-    consumers: int = 0
-    publishes: bool = False
-    key: str = ""
-    proof: str = field(default="", repr=False)
+    epoch: ShortName = ""
+    counter: JsonCount = 0
+    neighbours: Annotated[Mapping[NodeId, _RoundTripMs | None], _NEIGHBOR_LIMIT] = field(default_factory=dict)
+    consumers: JsonCount = 0
+    publishes: StrictBool = False
+    key: _PublicKey = ""
+    proof: _Signature = field(default="", repr=False)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Status:
-    """What a node says of itself.
+    """A node's complete report to its tracker, which also serves as the node's heartbeat.
 
-    `instance` is another one each time that its process starts; `number` counts its statuses from 1, so that one that
-    comes late changes nothing (0 where the node does not count).  `capacity` are the consumers that it wants at most.  `carries` names the streams that it would join once somebody follows
-    there: consumers are sent to such a node where no other is in the stream.  `streams_at` is "" where it serves none.
+    Attributes:
+        node: ID of the node.
+        instance: Random name of the node's process, which changes at every start.
+        region: Label of the node's location.
+        links_at: URL at which the node accepts links.
+        streams_at: Base URL of the node's stream port; empty if the node serves no consumers.
+        capacity: Maximum number of consumers that the node wants.
+        streams: Report on each stream that the node has joined.
+        carries: Streams that the node would join for a consumer. Consumers are sent there if no node has joined.
+        number: Sequence number from 1, so that a late status changes nothing; 0 if the node does not count.
     """
 
-    node: str
-    instance: str
-    region: str
-    links_at: str
-    streams_at: str
-    capacity: int
-    streams: Mapping[str, StreamStatus]
-    carries: tuple[str, ...] = ()
-    number: int = 0
+    node: NodeId
+    instance: Annotated[ShortName, expect(bool, "a name that is different for each process")]
+    region: _Region = ""
+    links_at: _LinkUrl
+    streams_at: Annotated[str, expect_url("http", "https", allow_empty=True)] = ""
+    capacity: JsonCount
+    streams: Annotated[
+        Mapping[StreamName, Annotated[StreamStatus, require_fields("neighbours")]], _STREAM_LIMIT
+    ]
+    carries: Annotated[tuple[StreamName, ...], _STREAM_LIMIT] = ()
+    number: JsonCount = 0
 
     def encode(self) -> bytes:
-        """The body of PUT /nodes/{node}."""
-        return _encoded({name: getattr(self, name) for name in _STATUS_MEMBERS})
+        """Return the body of `PUT /nodes/{node}`."""
+        return _encode_json({name: getattr(self, name) for name in _STATUS_KEYS})
 
     @classmethod
     def read(cls, node: str, body: bytes, limits: StatusLimits) -> Status:
-        """What a node says; `node` is from the path.
+        """Parse the body of `PUT /nodes/{node}`.
 
         Raises:
-            MalformedRequest: something of it is not of its kind; says where and what was expected.
+            MalformedRequest: The status is invalid. The message names the field and what was expected.
         """
-        if not is_node(node):
-            raise MalformedRequest(f"{node!r:.80} is no node's id: 1 to 64 letters, digits, '_', '-', '.'")
         try:
-            return cls._of(node, Members.of(body), limits)
+            status = parse_document(cls, body, context=limits, node=node)
         except ProtocolError as error:
             raise MalformedRequest(str(error)) from error
-
-    @classmethod
-    def _of(cls, node: str, members: Members, limits: StatusLimits) -> Status:
-        instance = members.word("instance")
-        if not instance:
-            raise members.wrong("instance", "a word that is another one for each process")
-        return cls(
-            node=node,
-            instance=instance,
-            number=members.count("number", 0),
-            region=members.text("region", ""),
-            links_at=members.url("links_at", LINK_SCHEMES),
-            streams_at=members.url("streams_at", STREAM_SCHEMES, empty=True),
-            capacity=members.count("capacity"),
-            carries=members.names("carries", limits.streams),
-            streams={
-                _stream(name): _stream_status(node, one, limits)
-                for name, one in members.objects("streams", limits.streams)
-            },
-        )
-
-
-def _stream(name: str) -> str:
-    if not is_stream_name(name):
-        raise ProtocolError(f"streams: {name!r:.80} is no name of a stream: letters, digits, '_', '-', '.'")
-    return name
-
-
-def _stream_status(node: str, members: Members, limits: StatusLimits) -> StreamStatus:
-    key = members.word("key", "")
-    if not _KEY.fullmatch(key):
-        raise members.wrong(
-            "key", "an Ed25519 public key: 32 bytes, base64url without padding, or an empty text"
-        )
-    proof = members.string("proof", _PROOF_CHARS, "")
-    if not _PROOF.fullmatch(proof) or bool(proof) != bool(key):
-        raise members.wrong(
-            "proof", "an Ed25519 signature where there is a key: 64 bytes, base64url without padding"
-        )
-    neighbours = members.table("neighbours", limits.neighbours)
-    for peer, rtt_ms in neighbours.items():
-        if not is_node(peer) or peer == node:
-            raise ProtocolError(f"{members.at('neighbours')}: {peer!r:.80} is no other node's id")
-        if rtt_ms is not None and not is_number(rtt_ms, MOST_RTT_MS):
-            raise ProtocolError(
-                f"{members.at('neighbours')}.{peer}: expected null or a number of ms from 0 to {MOST_RTT_MS:g}"
-            )
-    return StreamStatus(
-        epoch=members.word("epoch", ""),
-        counter=members.count("counter", 0),
-        neighbours=neighbours,
-        consumers=members.count("consumers", 0),
-        publishes=members.flag("publishes", default=False),
-        key=key,
-        proof=proof,
-    )
+        for name, stream in status.streams.items():
+            if node in stream.neighbours:
+                raise MalformedRequest(f"streams.{name}.neighbours.{node}: a node cannot be its own neighbor")
+            if bool(stream.key) != bool(stream.proof):
+                raise MalformedRequest(f"streams.{name}.proof: expected both a key and a proof, or neither")
+        return status
 
 
 @dataclass(frozen=True, slots=True)
 class Neighbour:
-    """Whom to have a link with: where it takes links, and the ticket for the two."""
+    """A node to link with: its ID, its link URL, and the ticket that permits the link."""
 
-    node: str
-    links_at: str
-    ticket: str = field(repr=False)
+    node: NodeId
+    links_at: _LinkUrl
+    ticket: _SignedToken = field(repr=False)
 
     def document(self) -> dict[str, str]:
-        """As JSON has it."""
-        return _members(self)
+        """Return the neighbor as a JSON object."""
+        return _to_json_object(self)
 
     @classmethod
     def read(cls, body: bytes | str) -> Neighbour:
-        """A tracker's answer that names one node.
+        """Parse a tracker's response that names one node.
 
         Raises:
-            ProtocolError: something of it is not of its kind; says where and what was expected.
+            ProtocolError: The response is invalid. The message names the field and what was expected.
         """
-        return cls.of(Members.of(body))
-
-    @classmethod
-    def of(cls, members: Members) -> Neighbour:
-        """Out of a larger document; raises ProtocolError."""
-        return cls(
-            members.node("node"),
-            members.url("links_at", LINK_SCHEMES),
-            members.string("ticket", _MOST_TOKEN_CHARS),
-        )
+        return parse_document(cls, body)
 
 
 @dataclass(frozen=True, slots=True)
 class StreamInstructions:
-    """The whole of what a node shall have in one stream.
+    """A tracker's complete instructions to one node for one stream.
 
-    `certificate` is that of the node's chain ("" where it has none), `p99_ms` an estimate of how long an item takes to
-    nearly all pairs of nodes (0 where nobody knows yet), `refused` why the node may not be in this stream ("" where
-    it may), and `nodes` how many are in it: who has no neighbours may be the only one, or the one that nobody reaches.
+    Attributes:
+        counter: Sequence number of the instructions within the tracker's epoch.
+        neighbours: Nodes to link with.
+        certificate: Certificate of the node's chain; empty if the node has none.
+        p99_ms: Estimated 99th percentile of the delay between two nodes; 0 if it is not known yet.
+        refused: Reason why the node may not join the stream; empty if it may.
+        nodes: Number of nodes in the stream. It tells a node without neighbors whether it is alone or unreachable.
     """
 
-    counter: int
-    neighbours: tuple[Neighbour, ...] = ()
-    certificate: str = field(default="", repr=False)
-    p99_ms: float = 0.0
-    refused: str = ""
-    nodes: int = 0
+    counter: JsonCount
+    neighbours: Annotated[tuple[Neighbour, ...], _NEIGHBOR_LIMIT] = ()
+    certificate: _SignedToken = field(default="", repr=False)
+    p99_ms: Annotated[float, Field(strict=True, ge=0, le=1e6)] = 0.0
+    refused: Annotated[str, Field(max_length=1000)] = ""
+    nodes: JsonCount = 0
+
+
+_CompleteStreamInstructions = Annotated[
+    StreamInstructions, require_fields("neighbours", "certificate", "p99_ms", "refused")
+]
 
 
 @dataclass(frozen=True, slots=True)
 class Instructions:
-    """What a tracker answers: for each stream of the status what the node shall have.
+    """A tracker's response to a status, with instructions for each of the node's streams.
 
-    A stream that the tracker has nothing to say of yet is not there: the node keeps the links that it has in it.
+    A stream on which the tracker has not decided yet is left out, and the node keeps its links in that stream.
     """
 
-    epoch: str
-    heartbeat_s: float
-    streams: Mapping[str, StreamInstructions]
+    epoch: ShortName
+    heartbeat_s: Annotated[float, Field(strict=True, ge=0, le=3600)]
+    streams: Annotated[Mapping[StreamName, _CompleteStreamInstructions], _STREAM_LIMIT]
 
     def encode(self) -> bytes:
-        """The answer's body, and the data of a server-sent event: one line."""
-        return _encoded(self)
+        """Return the instructions as one line of JSON, for a response body or a server-sent event."""
+        return _encode_json(self)
 
     @classmethod
     def read(cls, body: bytes | str, limits: StatusLimits) -> Instructions:
-        """What a tracker says.
+        """Parse a tracker's instructions.
 
         Raises:
-            ProtocolError: something of it is not of its kind; says where and what was expected.
+            ProtocolError: The instructions are invalid. The message names the field and what was expected.
         """
-        members = Members.of(body)
-        return cls(
-            epoch=members.word("epoch"),
-            heartbeat_s=members.number("heartbeat_s", 3600.0),
-            streams={
-                _stream(name): _stream_instructions(one, limits)
-                for name, one in members.objects("streams", limits.streams)
-            },
-        )
+        return parse_document(cls, body, context=limits)
 
 
-def _stream_instructions(members: Members, limits: StatusLimits) -> StreamInstructions:
-    return StreamInstructions(
-        counter=members.count("counter"),
-        neighbours=tuple(Neighbour.of(each) for each in members.listed("neighbours", limits.neighbours)),
-        certificate=members.string("certificate", _MOST_TOKEN_CHARS),
-        p99_ms=members.number("p99_ms", 1e6),
-        refused=members.string("refused", 1000),
-        nodes=members.count("nodes", 0),
-    )
+def _encode_json(document: object) -> bytes:
+    return json.dumps(document, separators=(",", ":"), allow_nan=False, default=_to_json_object).encode()
 
 
-def _encoded(document: object) -> bytes:
-    return json.dumps(document, separators=(",", ":"), allow_nan=False, default=_members).encode()
-
-
-def _members(part: Any) -> dict[str, Any]:
-    """The JSON object of one of the dataclasses here: its fields in their order.  `asdict` would copy all below it."""
-    return {name: getattr(part, name) for name in part.__slots__}
+def _to_json_object(instance: Any) -> dict[str, Any]:
+    """Return the fields of a dataclass in order. Unlike `asdict`, this does not copy nested values."""
+    return {name: getattr(instance, name) for name in instance.__slots__}

@@ -25,7 +25,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Annotated, Any, Generic, TypeVar
 
 import jwt
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
@@ -35,6 +35,7 @@ from cryptography.hazmat.primitives.serialization import (
     PrivateFormat,
     load_pem_private_key,
 )
+from pydantic import Field
 
 from triplewire.broker.config.stream_checks import is_stream_name
 from triplewire.broker.errors import ConfigError, ProtocolError, Unauthorized
@@ -42,7 +43,7 @@ from triplewire.broker.runtime.files import write_atomically
 from triplewire.broker.security.claims import check_times, text
 from triplewire.broker.security.jws import Jws, refused
 
-from .members import Members, is_node
+from .documents import ShortName, is_node_id, parse_document
 from .parcels import chain_name
 
 log = logging.getLogger("triplewire.gates.relay")
@@ -55,7 +56,6 @@ _FILE = "tracker-key.pem"
 
 LEEWAY_S = 30.0  # how far the clocks of a tracker and a node may differ
 _MOST_KEYS = 16  # of one tracker
-_KEY_BYTES = 32
 
 T = TypeVar("T", "Ticket", "Certificate")
 
@@ -209,12 +209,7 @@ class TrackerKeys:
         Raises:
             ProtocolError: it is no JWK Set, or none with a key of ours.
         """
-        members = Members.of(jwks) if isinstance(jwks, bytes | str) else Members(dict(jwks))
-        found = {
-            kid: key
-            for kid, key in (_public_key(each) for each in members.listed("keys", _MOST_KEYS))
-            if key is not None
-        }
+        found = _parse_public_keys(jwks if isinstance(jwks, bytes | str) else json.dumps(jwks))
         if not found:
             raise ProtocolError("keys: there is no Ed25519 key")
         newest, _ = self._kids.get(tracker, (frozenset(), frozenset()))
@@ -257,7 +252,9 @@ class TrackerKeys:
     def _ticket(self, token: str, now: float) -> Ticket:
         claims, expires = self._verified(token, TICKET, now)
         nodes = claims.get("nodes")
-        if not isinstance(nodes, list) or not all(isinstance(node, str) and is_node(node) for node in nodes):
+        if not isinstance(nodes, list) or not all(
+            isinstance(node, str) and is_node_id(node) for node in nodes
+        ):
             raise refused("the token's claim nodes must be two nodes' ids")
         both = frozenset(nodes)
         if len(nodes) != 2 or len(both) != 2:
@@ -273,7 +270,7 @@ class TrackerKeys:
             key = Ed25519PublicKey.from_public_bytes(decoded(text(claims, "key")))
         except ValueError as error:
             raise refused("the token's claim key must be an Ed25519 public key, base64url") from error
-        if not is_node(node := text(claims, "node")):
+        if not is_node_id(node := text(claims, "node")):
             raise refused("the token's claim node must be a node's id")
         links_at = text(claims, "links_at")
         stream = _stream(claims)
@@ -336,17 +333,35 @@ def _stream(claims: Mapping[str, Any]) -> str:
     return stream
 
 
-def _public_key(members: Members) -> tuple[str, Ed25519PublicKey | None]:
-    """A JWK's kid and key; None where it is a key of another kind (RFC 7517, 5: those are passed over)."""
-    if (members.word("kty"), members.word("crv", "")) != ("OKP", "Ed25519"):
-        return "", None
-    x = members.word("x")
-    try:
-        data = decoded(x)
-    except ValueError as error:
-        raise members.wrong("x", "32 bytes, base64url") from error
-    if len(data) != _KEY_BYTES:
-        raise members.wrong("x", "32 bytes, base64url")
-    if members.word("kid") != thumbprint(encoded(data)):  # or one tracker could take another's kid
-        raise members.wrong("kid", "the key's thumbprint")
-    return members.word("kid"), Ed25519PublicKey.from_public_bytes(data)
+@dataclass(frozen=True, slots=True)
+class _Jwk:
+    """The fields of a JSON Web Key that an Ed25519 key uses. Keys of other types may lack them."""
+
+    kty: ShortName
+    crv: ShortName = ""
+    x: Any = None
+    kid: Any = None
+
+
+@dataclass(frozen=True, slots=True)
+class _JwkSet:
+    """The response to a tracker's `GET /keys`."""
+
+    keys: Annotated[list[_Jwk], Field(max_length=_MOST_KEYS)]
+
+
+def _parse_public_keys(jwks: bytes | str) -> dict[str, Ed25519PublicKey]:
+    """Return the Ed25519 keys of a JWK Set by key ID. Keys of other types are ignored (RFC 7517, section 5)."""
+    keys = {}
+    for index, jwk in enumerate(parse_document(_JwkSet, jwks).keys):
+        if (jwk.kty, jwk.crv) != ("OKP", "Ed25519"):
+            continue
+        try:
+            key = Ed25519PublicKey.from_public_bytes(decoded(jwk.x))
+        except (TypeError, ValueError) as error:
+            raise ProtocolError(f"keys[{index}].x: expected 32 bytes in base64url") from error
+        # Otherwise one tracker could take the key ID of another.
+        if jwk.kid != thumbprint(encoded(key.public_bytes_raw())):
+            raise ProtocolError(f"keys[{index}].kid: expected the key's thumbprint")
+        keys[jwk.kid] = key
+    return keys

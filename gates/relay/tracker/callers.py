@@ -17,7 +17,7 @@ from triplewire.broker.security.sites import site_of
 from triplewire.gates.http.bodies import whole_body
 from triplewire.gates.http.response import JSON_TYPE, NO_SNIFFING
 from triplewire.gates.quotas import Quotas
-from triplewire.gates.relay.protocol.members import is_node
+from triplewire.gates.relay.protocol.documents import is_node_id
 from triplewire.gates.relay.protocol.statuses import Status, StatusLimits
 
 if TYPE_CHECKING:
@@ -100,7 +100,7 @@ class Callers:
 
     async def _speaker(self, request: Request, name: str) -> Access:
         who = await self.anybody(request)
-        if not is_node(name):
+        if not is_node_id(name):
             raise MalformedRequest(f"{name!r:.80} is no node's id: 1 to 64 letters, digits, '_', '-', '.'")
         self._check(name, who)
         return who

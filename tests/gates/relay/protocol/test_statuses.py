@@ -127,14 +127,14 @@ def changed(path, value):
 @pytest.mark.parametrize(
     ("path", "value", "said"),
     [
-        (["instance"], ..., "instance: expected"),
+        (["instance"], ..., "instance: is required"),
         (["instance"], "", "instance: expected"),
-        (["instance"], 7, "instance: expected"),
+        (["instance"], 7, "instance: input should be a valid string, not 7"),
         (["instance"], "a b", "instance: expected"),
-        (["number"], -1, "number: expected a whole number"),
-        (["number"], 1.5, "number: expected a whole number"),
-        (["number"], True, "number: expected a whole number"),
-        (["number"], 2**53, "number: expected a whole number"),
+        (["number"], -1, "number: input should be"),
+        (["number"], 1.5, "number: input should be"),
+        (["number"], True, "number: input should be"),
+        (["number"], 2**53, "number: input should be"),
         (["region"], "a\nb", "region: expected"),
         (["region"], "x" * 65, "region: expected"),
         (["region"], "\ud800", "region: expected"),
@@ -146,39 +146,39 @@ def changed(path, value):
         (["links_at"], "ws://h:0", "links_at: expected a URL"),
         (["links_at"], "ws://[::1", "links_at: expected a URL"),
         (["links_at"], "ws://h/" + "x" * 300, "links_at: expected a URL"),
-        (
-            ["links_at"],
-            ...,
-            "links_at: expected a URL (ws, wss) with a host, and no user, query or fragment, not nothing",
-        ),
+        (["links_at"], ..., "links_at: is required"),
+        (["links_at"], "", "links_at: expected a URL"),
+        (["capacity"], ..., "capacity: is required"),
+        (["capacity"], "1", "capacity: input should be a valid integer"),
+        (["streams"], ..., "streams: is required"),
+        (["streams", "S", "neighbours"], ..., "streams.S.neighbours: is required"),
+        (["carries"], {}, "carries: expected a JSON array"),
+        (["carries"], "S", "carries: expected a JSON array"),
         (["streams_at"], "ftp://h", "streams_at: expected a URL (http, https)"),
         (["streams_at"], "http://h\r\nX: y", "streams_at: expected a URL"),
-        (["capacity"], "many", "capacity: expected a whole number"),
-        (["carries"], ["S", ".."], "carries[1]: '..' is no name of a stream"),
-        (["carries"], ["S"] * 9, "carries: expected a list of at most 8"),
-        (["streams"], [], "streams: expected an object"),
-        (["streams", "a/b"], {}, "streams: 'a/b' is no name of a stream"),
+        (["capacity"], "many", "capacity: input should be a valid integer"),
+        (["carries"], ["S", ".."], "carries[1]: expected a stream name"),
+        (["carries"], ["S"] * 9, "carries: expected at most 8"),
+        (["streams"], [], "streams: expected a JSON object"),
+        (["streams", "a/b"], {}, "streams.a/b: expected a stream name"),
         (["streams", "S"], 1, "streams.S: expected a JSON object"),
-        (["streams", "S", "counter"], None, "streams.S.counter: expected"),
+        (["streams", "S", "counter"], None, "streams.S.counter: input should be"),
         (["streams", "S", "key"], "A" * 42, "streams.S.key: expected an Ed25519 public key"),
-        (["streams", "S", "key"], "A" * 43, "streams.S.proof: expected an Ed25519 signature"),
-        (["streams", "S", "proof"], "A" * 86, "streams.S.proof: expected an Ed25519 signature"),
+        (["streams", "S", "key"], "A" * 43, "streams.S.proof: expected both"),
+        (["streams", "S", "proof"], "A" * 86, "streams.S.proof: expected both"),
         (["streams", "S", "proof"], "A" * 85, "streams.S.proof: expected an Ed25519 signature"),
-        (["streams", "S", "publishes"], 1, "streams.S.publishes: expected true or false"),
-        (["streams", "S", "consumers"], -1, "streams.S.consumers: expected"),
-        (["streams", "S", "neighbours"], ["m"], "streams.S.neighbours: expected an object"),
-        (["streams", "S", "neighbours", "n"], 1, "streams.S.neighbours: 'n' is no other node's id"),
-        (["streams", "S", "neighbours", "a b"], 1, "streams.S.neighbours: 'a b' is no other node's id"),
-        (
-            ["streams", "S", "neighbours", "m"],
-            -0.1,
-            "streams.S.neighbours.m: expected null or a number of ms",
-        ),
-        (["streams", "S", "neighbours", "m"], 60_001, "streams.S.neighbours.m: expected"),
-        (["streams", "S", "neighbours", "m"], float("nan"), "streams.S.neighbours.m: expected"),
-        (["streams", "S", "neighbours", "m"], float("inf"), "streams.S.neighbours.m: expected"),
-        (["streams", "S", "neighbours", "m"], False, "streams.S.neighbours.m: expected"),
-        (["streams", "S", "neighbours", "m"], 10**400, "streams.S.neighbours.m: expected"),
+        (["streams", "S", "publishes"], 1, "streams.S.publishes: input should be a valid boolean"),
+        (["streams", "S", "consumers"], -1, "streams.S.consumers: input should be"),
+        (["streams", "S", "neighbours"], ["m"], "streams.S.neighbours: expected a JSON object"),
+        (["streams", "S", "neighbours", "n"], 1, "streams.S.neighbours.n: a node cannot"),
+        (["streams", "S", "neighbours", "a b"], 1, "streams.S.neighbours.a b: expected a node ID"),
+        (["streams", "S", "neighbours", "m"], -0.1, "streams.S.neighbours.m: input should be"),
+        (["streams", "S", "neighbours", "m"], "1", "streams.S.neighbours.m: input should be"),
+        (["streams", "S", "neighbours", "m"], 60_001, "streams.S.neighbours.m: input should be"),
+        (["streams", "S", "neighbours", "m"], float("nan"), "streams.S.neighbours.m: input should be"),
+        (["streams", "S", "neighbours", "m"], float("inf"), "streams.S.neighbours.m: input should be"),
+        (["streams", "S", "neighbours", "m"], False, "streams.S.neighbours.m: input should be"),
+        (["streams", "S", "neighbours", "m"], 10**400, "streams.S.neighbours.m: input should be"),
     ],
 )
 def test_what_is_wrong_is_said_with_its_place(path, value, said):
@@ -192,7 +192,7 @@ def test_what_is_wrong_is_said_with_its_place(path, value, said):
     [
         (b"", "the body is not JSON"),
         (b"\xff", "the body is not JSON"),
-        (b"[]", "the body: expected a JSON object, not list"),
+        (b"[]", "the body: expected a JSON object, not an array"),
         (b'"\\ud800"', "the body: expected a JSON object"),
         (b"[" * 100_000, "the JSON is nested too deeply"),
         (b"[" + b"[]," * 60_000 + b"1]", "the JSON has more than"),
@@ -207,18 +207,39 @@ def test_what_is_no_object_is_said_so(body, said):
 def test_more_than_a_status_may_say():
     """Streams, and neighbours in each."""
     many = {f"s{number}": StreamStatus() for number in range(9)}
-    with pytest.raises(MalformedRequest, match=r"^streams: expected an object of at most 8"):
+    with pytest.raises(MalformedRequest, match=r"^streams: expected at most 8"):
         Status.read("n", a_status("n", streams=many).encode(), LIMITS)
     crowd = {"S": StreamStatus(neighbours={f"m{number}": 1.0 for number in range(9)})}
-    with pytest.raises(MalformedRequest, match=r"^streams\.S\.neighbours: expected an object of at most 8"):
+    with pytest.raises(MalformedRequest, match=r"^streams\.S\.neighbours: expected at most 8"):
         Status.read("n", a_status("n", streams=crowd).encode(), LIMITS)
 
 
 @pytest.mark.parametrize("node", ["", ".", "..", "a/b", "a b", "x" * 65, "é"])
 def test_a_nodes_id_is_part_of_urls(node):
     """So it has to be one."""
-    with pytest.raises(MalformedRequest, match="is no node's id"):
+    with pytest.raises(MalformedRequest, match=r"^node: expected a node ID"):
         Status.read(node, a_status("n").encode(), LIMITS)
+
+
+@pytest.mark.parametrize("name", ["counter", "neighbours", "certificate", "p99_ms", "refused"])
+def test_stream_instructions_without_a_required_field_are_refused(name):
+    document = json.loads(Instructions("e", 3.0, {"S": StreamInstructions(1)}).encode())
+    del document["streams"]["S"][name]
+    with pytest.raises(ProtocolError, match=rf"^streams\.S\.{name}: is required"):
+        Instructions.read(json.dumps(document), LIMITS)
+
+
+def test_optional_fields_get_defaults_and_unknown_fields_are_ignored():
+    """Older and newer nodes send such statuses. The node ID comes from the URL, never from the body."""
+    body = b'{"node":"x","instance":"i","links_at":"ws://h/","capacity":1,"streams":{"S":{"neighbours":{},"new":1}}}'
+    expected = Status(node="n", instance="i", links_at="ws://h", capacity=1, streams={"S": StreamStatus()})
+    assert Status.read("n", body, LIMITS) == expected
+
+
+def test_error_for_a_key_with_a_lone_surrogate_can_be_encoded():
+    with pytest.raises(MalformedRequest) as raised:
+        Status.read("n", changed(["streams", "\ud800"], {}), LIMITS)
+    assert str(raised.value).encode().startswith(b"streams.")
 
 
 anything = any_json(words)
