@@ -7,13 +7,16 @@ import contextlib
 import itertools
 import random
 import time
+from collections import deque
 from dataclasses import dataclass, field
+from functools import partial
 
 from support.aws_delays import REGIONS, one_way_ms
 from triplewire.broker.config import Config
 from triplewire.broker.config.overlay import RelayConfig, TrackerConfig
 from triplewire.broker.server.tracker import running
 from triplewire.broker.wire.items import Item
+from triplewire.gates.relay.node.link import Link
 from triplewire.gates.relay.node.node import Node
 
 STREAM = "news"
@@ -76,6 +79,40 @@ class Network:
         return peer in self.silent or (self.lost > 0 and self.rng.random() < self.lost)
 
 
+class ImpairedLink(Link):
+    """A link that delays its messages and loses batches as `network` decides. Messages stay in order."""
+
+    def __init__(self, network, *arguments):
+        super().__init__(*arguments)
+        self._network = network
+        self._delayed_messages = deque()
+        self._delayed_until = 0.0
+
+    @property
+    def rtt_ms(self):
+        measured_ms = super().rtt_ms
+        return measured_ms and measured_ms + 2000 * self._network.hold_s(self.peer)
+
+    @property
+    def _is_drained(self):
+        return super()._is_drained and not self._delayed_messages
+
+    def send_parcel(self, message):
+        if not self._network.loses(self.peer):
+            super().send_parcel(message)
+
+    def _enqueue(self, message, **options):
+        enqueue = partial(super()._enqueue, message, **options)
+        delay_s = self._network.hold_s(self.peer)
+        if delay_s <= 0 and not self._delayed_messages:
+            enqueue()
+            return
+        loop = asyncio.get_running_loop()
+        self._delayed_until = max(self._delayed_until, loop.time() + delay_s)
+        self._delayed_messages.append(enqueue)
+        loop.call_at(self._delayed_until, lambda: self._delayed_messages.popleft()())
+
+
 @contextlib.asynccontextmanager
 async def tracker(**settings):
     """A tracker on this event loop; its URL."""
@@ -119,7 +156,7 @@ class Overlay:
                 **settings,
             }
         )
-        node = Node(config, impairment=network)
+        node = Node(config, create_link=partial(ImpairedLink, network))
         sink = Recorder()
         node.carry(STREAM, sink)
         await node.start("http://127.0.0.1:1")

@@ -15,13 +15,14 @@ import time
 import traceback
 from contextlib import AsyncExitStack
 from dataclasses import asdict
+from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import urlsplit
 
 import httpx
 
 from support.aws_delays import REGIONS
-from support.overlay import STREAM, Network, Recorder, neighbours_of, until
+from support.overlay import STREAM, ImpairedLink, Network, Recorder, neighbours_of, until
 from triplewire.broker.config import Config, StreamConfig, StreamGateConfig
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.server import relay as relaying
@@ -122,7 +123,7 @@ class Hosting:
         place = regions[name]
         network = Network(place, dict(regions), delayed=delayed, rng=random.Random(name))
         relay = {"trackers": (tracker,), "node": name, "port": 0, "region": REGIONS[place], **settings}
-        node, sink = Node(RelayConfig(**relay), impairment=network), Recorder()
+        node, sink = Node(RelayConfig(**relay), create_link=partial(ImpairedLink, network)), Recorder()
         node.carry(STREAM, sink)
         await node.start("http://127.0.0.1:1")
         node.follow(STREAM, 1)

@@ -15,7 +15,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 from websockets.asyncio.client import ClientConnection
 from websockets.asyncio.connection import Connection
@@ -37,16 +37,6 @@ GOODBYE_S: Final = 5.0  # for what waits when a link is ended
 _EARLY_BYTES: Final = 4 * LINK_LIMITS.joined_bytes  # that come before the link is there, the handshake too
 _UNREAD_BYTES: Final = 2 * LINK_LIMITS.frame_bytes
 _ROUND_TRIPS: Final = 5  # the shortest of the last so many is told: a queue on the way is not distance
-
-
-class FaultInjection(Protocol):
-    """A bad network, for tests: each link of a node asks it what becomes of what is sent."""
-
-    def hold_s(self, peer: str) -> float:
-        """How long a message to that peer is held before it is written; their order is kept."""
-
-    def loses(self, peer: str) -> bool:
-        """Whether this parcel to that peer is lost."""
 
 
 class Direct(Connection):
@@ -129,14 +119,13 @@ class LetIn(Direct, ServerConnection):
 class Link:
     """A link to `peer`; `dialled` from here.  `receive` is called with each message, and may raise ProtocolError."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - all that it depends on
+    def __init__(
         self,
         peer: str,
         connection: Dialled | LetIn,
         config: RelayConfig,
         counted: NodeCounts,
         receive: Callable[[Link, bytes], None],
-        impairment: FaultInjection | None = None,
     ) -> None:
         self.peer = peer
         self.dialled = isinstance(connection, Dialled)
@@ -144,13 +133,10 @@ class Link:
         self._config = config
         self._counted = counted
         self._receive = receive
-        self._impairment = impairment
         self._waiting: deque[tuple[bytes, bool]] = deque()  # whether it is a parcel
         self.waiting_bytes = 0
         self._flushing = False
         self._drained = asyncio.Event()  # nothing waits, and that is of interest
-        self._held: deque[tuple[bytes, bool]] = deque()
-        self._held_until = 0.0
         self._round_trips: deque[float] = deque(maxlen=_ROUND_TRIPS)
         self._is_cut = False
         self._closing: asyncio.Task[None] | None = None
@@ -158,40 +144,21 @@ class Link:
     @property
     def rtt_ms(self) -> float:
         """A round trip, 0 where none was measured yet."""
-        if not self._round_trips:
-            return 0.0
-        held = 2 * self._impairment.hold_s(self.peer) if self._impairment is not None else 0.0
-        return 1000 * (min(self._round_trips) + held)
+        return 1000 * min(self._round_trips, default=0.0)
 
     def send(self, message: bytes) -> None:
         """Send what must arrive."""
         self._counted.control_out += 1
         self._counted.control_out_bytes += len(message)
-        self._hold_or_put(message, parcel=False)
+        self._enqueue(message, parcel=False)
 
     def send_parcel(self, message: bytes) -> None:
         """Send a parcel, which may be let go where the peer reads too slowly."""
-        if self._impairment is not None and self._impairment.loses(self.peer):
-            return
         self._counted.data_out += 1
         self._counted.data_out_bytes += len(message)
-        self._hold_or_put(message, parcel=True)
+        self._enqueue(message, parcel=True)
 
-    def _hold_or_put(self, message: bytes, *, parcel: bool) -> None:
-        hold_s = self._impairment.hold_s(self.peer) if self._impairment is not None else 0.0
-        if hold_s <= 0 and not self._held:
-            self._put(message, parcel=parcel)
-            return
-        loop = self._connection.loop
-        self._held_until = max(self._held_until, loop.time() + hold_s)
-        self._held.append((message, parcel))
-        loop.call_at(self._held_until, self._let_go)
-
-    def _let_go(self) -> None:
-        message, parcel = self._held.popleft()
-        self._put(message, parcel=parcel)
-
-    def _put(self, message: bytes, *, parcel: bool) -> None:
+    def _enqueue(self, message: bytes, *, parcel: bool) -> None:
         if self._is_cut:
             return
         self._waiting.append((message, parcel))
@@ -238,7 +205,7 @@ class Link:
 
     @property
     def _is_drained(self) -> bool:
-        return not self._waiting and not self._held
+        return not self._waiting
 
     def _next(self) -> Iterator[bytes]:
         """As much of what waits as is put together."""

@@ -29,7 +29,7 @@ from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.protocol.messages import LINK_LIMITS
 from triplewire.gates.relay.protocol.statuses import Neighbour
 
-from .link import GOODBYE_S, Dialled, FaultInjection, LetIn, Link
+from .link import GOODBYE_S, Dialled, LetIn, Link
 
 if TYPE_CHECKING:
     from .node import Node
@@ -66,7 +66,7 @@ class Links:
         tls: ssl.SSLContext | None = None,
         trust: ssl.SSLContext | None = None,
         pages: Pages | None = None,
-        impairment: FaultInjection | None = None,
+        create_link: Callable[..., Link] = Link,
     ) -> None:
         """`tls` is this port's own certificate, `trust` says which others' are believed."""
         self._node = node
@@ -76,7 +76,7 @@ class Links:
         self._tls = tls
         self._trust = trust
         self._pages = pages or {}
-        self._impairment = impairment
+        self._create_link = create_link
         self._links: dict[str, Link] = {}
         self._dialling: dict[str, asyncio.Task[None]] = {}
         self._server: Server | None = None
@@ -237,7 +237,7 @@ class Links:
         return connection
 
     async def _serve(self, peer: str, connection: Dialled | LetIn) -> None:
-        link = Link(peer, connection, self._config, self._counted, self._user.received, self._impairment)
+        link = self._create_link(peer, connection, self._config, self._counted, self._user.received)
         before = self._links.get(peer)
         # Where both have dialled at a time, both keep the one that the smaller id has dialled
         if self._closed or (before is not None and self._is_right(before) and not self._is_right(link)):

@@ -11,7 +11,7 @@ import logging
 import secrets
 import ssl
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from typing import Any, Final
@@ -50,7 +50,7 @@ from triplewire.gates.relay.protocol.tickets import Forged
 from triplewire.gates.relay.replication import Sink
 
 from .announced_chains import AnnouncedChains
-from .link import FaultInjection, Link
+from .link import Link
 from .links import Links, Pages
 from .membership import Membership
 from .origins import Origins
@@ -74,7 +74,7 @@ class Node:
         tls: ssl.SSLContext | None = None,
         tokens: TokenSource | None = None,
         pages: Pages | None = None,
-        impairment: FaultInjection | None = None,
+        create_link: Callable[..., Link] = Link,
     ) -> None:
         """`tls` is the certificate of the links' port, `tokens` say who this is to the trackers.
 
@@ -99,7 +99,7 @@ class Node:
             tls=tls,
             trust=self._tracked.trust,
             pages=pages,
-            impairment=impairment,
+            create_link=create_link,
         )
         self._idle: dict[str, float] = {}
         self._origins = Origins(self.node, config.dial_s, self._tracked, self._links, self.counted)

@@ -10,7 +10,7 @@ from functools import partial
 import httpx
 import pytest
 from support.certificates import LocalAuthority
-from support.overlay import until
+from support.overlay import ImpairedLink, until
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
@@ -438,7 +438,7 @@ async def test_a_held_message_keeps_its_order():
         def loses(self, _peer):
             return self.sent % 7 == 0
 
-    async with Pair(impairment=Bad()) as pair:
+    async with Pair(create_link=partial(ImpairedLink, Bad())) as pair:
         for number in range(50):
             pair.a.links.get("b").send(b"%02d" % number)
         await until(lambda: b"".join(data for _, data in pair.b.got).endswith(b"49"))
