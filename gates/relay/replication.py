@@ -21,10 +21,12 @@ from typing import Any, Protocol
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import BrokerError, EngineError, Overloaded, ShuttingDown
+from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.wire.gap_items import Missing, gap_item
 from triplewire.broker.wire.item_bodies import check_body
 from triplewire.broker.wire.items import TEST_CONNECTION, Item, ItemError
 from triplewire.gates.relay.chains.checkpoints import Checkpoints
+from triplewire.gates.relay.chains.gaps import Sink
 from triplewire.gates.stream.entry import Batch, Entry
 from triplewire.gates.stream.feed import Feed, FeedWrapper, Receipt
 from triplewire.gates.stream.sources.joined import publish_with_retry
@@ -36,16 +38,6 @@ _AGAIN_FIRST_S = 0.2
 _AGAIN_LONGEST_S = 5.0
 _LAST_S = 5.0  # for what is still to leave at the end
 _TAKEN_IN_S = 5.0  # how long what comes may wait
-
-
-class Sink(Protocol):
-    """Where a stream's items from others go.  Both calls return when that is taken, which may last: one at a time."""
-
-    async def take(self, items: Sequence[Item], publisher: str) -> None:
-        """These are next of their chain."""
-
-    async def missing(self, chain: str, publisher: str, first: int, last: int) -> None:
-        """Items `first` to `last` of a chain could not be had."""
 
 
 class Replicator(Protocol):
@@ -267,10 +259,9 @@ class OverlayFeed(FeedWrapper):
         return None
 
     async def _mend(self) -> None:
-        wait_s = self._again_s
+        backoff = Backoff(self._again_s, _AGAIN_LONGEST_S, jitter=False)
         while self._behind:
-            await asyncio.sleep(wait_s)
-            wait_s = min(2 * wait_s, _AGAIN_LONGEST_S)
+            await asyncio.sleep(backoff.next_s())
             items = self._behind[:]
             if await self._trouble(items, again=True) is None:
                 del self._behind[: len(items)]

@@ -110,7 +110,10 @@ class ImpairedLink(Link):
         loop = asyncio.get_running_loop()
         self._delayed_until = max(self._delayed_until, loop.time() + delay_s)
         self._delayed_messages.append(enqueue)
-        loop.call_at(self._delayed_until, lambda: self._delayed_messages.popleft()())
+        loop.call_at(self._delayed_until, self._release_next)
+
+    def _release_next(self):
+        self._delayed_messages.popleft()()
 
 
 @contextlib.asynccontextmanager

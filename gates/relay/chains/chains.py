@@ -18,15 +18,12 @@ from collections import OrderedDict
 from dataclasses import dataclass
 from itertools import pairwise
 from random import Random
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+from triplewire.gates.relay.protocol.parcels import Parcel
 
 from .counts import NodeCounts
 from .gaps import Chain, Delivery, Gap, GapMarker, Piece, Schedule, Want
-
-if TYPE_CHECKING:
-    from triplewire.gates.relay.protocol.parcels import Parcel
-
-__all__ = ["Delivery", "GapMarker", "Piece", "Sequencer", "SequencerLimits", "Want"]
 
 _MOST_PEERS: Final = 32  # whose words about one chain are kept
 _UNASKED_S: Final = 10.0  # how long words count of somebody who can't be asked (yet)

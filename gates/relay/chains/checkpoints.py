@@ -23,6 +23,7 @@ from random import shuffle
 from typing import Final, NamedTuple
 
 from triplewire.broker.errors import StoreError
+from triplewire.broker.runtime.files import write_atomically
 from triplewire.gates.relay.protocol.parcels import CHAIN_BYTES
 
 from .gaps import GapMarker
@@ -163,10 +164,8 @@ class Checkpoints:
         parts = [_HEAD.pack(magic, self._number, there, len(self._places))]
         parts += [_PLACE.pack(chain, *place) for chain, place in self._places.items()]
         data = b"".join(parts)
-        draft = self._path.with_name(f"{self._path.name}.draft")
         try:
-            draft.write_bytes(data + _CHECK.pack(self._sum(data)))
-            draft.replace(self._path)
+            write_atomically(self._path, data + _CHECK.pack(self._sum(data)), sync=False)
         except OSError as error:
             if not self._failing:
                 _log.warning("! the places of a stream can't be kept: %s (%s)", error.strerror, self._path)

@@ -16,10 +16,9 @@ from typing import Final
 from triplewire.broker.errors import BrokerError, ProtocolError
 from triplewire.broker.wire.gap_items import ANY_CHAIN
 from triplewire.gates.relay.protocol.parcels import unpack
-from triplewire.gates.relay.replication import Sink
 
 from .counts import NodeCounts
-from .gaps import Delivery, GapMarker, Piece
+from .gaps import Delivery, GapMarker, Piece, Sink
 
 log = logging.getLogger("triplewire.gates.relay")
 

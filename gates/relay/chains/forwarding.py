@@ -17,27 +17,22 @@ import random
 import time
 from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import ProtocolError
 from triplewire.gates.relay.protocol.messages import MOST_NEEDED, Absent, Head, Heads, Wanted, encode
 from triplewire.gates.relay.protocol.parcels import Parcel, verify
 from triplewire.gates.relay.protocol.tickets import LEEWAY_S, Certificate
-from triplewire.gates.relay.replication import Sink
 
 from .chains import Sequencer, SequencerLimits
 from .checkpoints import Checkpoints, Returning
 from .counts import NodeCounts
 from .delivery import DeliveryQueue
 from .duplicates import Duplicates
-from .gaps import Want
+from .gaps import Sink, Want
 from .kept import Kept, Unreplicated
-from .neighbours import Announcements, Answers, CertifiedChain
-
-if TYPE_CHECKING:
-    from triplewire.gates.relay.node.link import Link
-
+from .neighbours import Announcements, Answers, CertifiedChain, PeerLink
 
 log = logging.getLogger("triplewire.gates.relay")
 
@@ -52,7 +47,7 @@ _OWN_IDLE: Final = 0.75  # a publisher begins a new chain before others forget i
 class _Neighbour:
     """A link that shares the stream; `claims` are what it says it has, by chain."""
 
-    link: Link
+    link: PeerLink
     claims: dict[bytes, Head] = field(default_factory=dict)
     asked: dict[tuple[bytes, int, int], None] = field(default_factory=dict)
 
@@ -114,7 +109,7 @@ class Forwarding:
         return len(self._neighbours)
 
     @property
-    def neighbours(self) -> dict[str, Link]:
+    def neighbours(self) -> dict[str, PeerLink]:
         """The links that share the stream, by the node at the other end."""
         return {peer: one.link for peer, one in self._neighbours.items()}
 
@@ -134,7 +129,7 @@ class Forwarding:
         """So long takes what takes long on its way here."""
         self._sequencer.p99_ms = p99_ms
 
-    def share(self, link: Link) -> None:
+    def share(self, link: PeerLink) -> None:
         """The stream is shared over a link from now on: say what is here."""
         now = self._loop.time()
         if self._since is None:
@@ -188,7 +183,7 @@ class Forwarding:
         source: str = "",
         *,
         begun: bool = False,
-        told: Mapping[Link, Head] | None = None,
+        told: Mapping[PeerLink, Head] | None = None,
     ) -> bool:
         """Whose a chain is; passed on where that is news.  False where there are too many chains.
 
@@ -268,7 +263,7 @@ class Forwarding:
         """Whether its certificate has ended or ends soon, and this node may have missed the next one."""
         return time.time() > self._chains[name].certificate.expires - LEEWAY_S
 
-    def needed(self, name: bytes, link: Link) -> None:
+    def needed(self, name: bytes, link: PeerLink) -> None:
         """A neighbour has no good certificate of this chain."""
         chain = self._chains[name]
         if link.peer in self._neighbours:
@@ -277,7 +272,7 @@ class Forwarding:
         elif chain.own:
             self._answers.needed(chain, link)
 
-    def came(self, parcel: Parcel, link: Link) -> bool:
+    def came(self, parcel: Parcel, link: PeerLink) -> bool:
         """A parcel of a chain that is certified; whether its certificate still counts.
 
         Raises:
@@ -295,7 +290,7 @@ class Forwarding:
         self._order(parcel)
         return True
 
-    def resent(self, parcel: Parcel, link: Link) -> None:
+    def resent(self, parcel: Parcel, link: PeerLink) -> None:
         """A parcel that was asked for, or so it says; raises ProtocolError where it is forged.
 
         One that is ahead of all that came is news: it goes on to those who have not said that they have it.
@@ -351,7 +346,7 @@ class Forwarding:
             self._begin(parcel.chain, parcel.first - 1, now)
             self._say(parcel.chain, now)
 
-    def _pass_on(self, parcel: Parcel, source: Link | None) -> None:
+    def _pass_on(self, parcel: Parcel, source: PeerLink | None) -> None:
         for one in self._neighbours.values():
             if one.link is not source:
                 one.link.send_parcel(parcel.data)
@@ -394,7 +389,7 @@ class Forwarding:
                     self._hear(name, one.claims[name], peer, now)
         self._chase()
 
-    def heads(self, heads: Heads, link: Link) -> None:
+    def heads(self, heads: Heads, link: PeerLink) -> None:
         """What a neighbour has of chains of this stream."""
         now = self._loop.time()
         one = self._neighbours.get(link.peer)
@@ -420,7 +415,7 @@ class Forwarding:
     def _hear(self, name: bytes, head: Head, peer: str, now: float) -> None:
         self._sequencer.heads(name, head.oldest, head.newest, peer, now, head.recent)
 
-    def wanted(self, want: Wanted, link: Link) -> None:
+    def wanted(self, want: Wanted, link: PeerLink) -> None:
         """Somebody misses something: give what is kept, then say what is not, and what is kept of the chain at all.
 
         Who is no neighbour is given only of what begins here.
@@ -432,7 +427,7 @@ class Forwarding:
             for message in self._telling.messages({want.chain: chain}, self._loop.time(), waited=False):
                 link.send(message)
 
-    def absent(self, absent: Absent, link: Link) -> None:
+    def absent(self, absent: Absent, link: PeerLink) -> None:
         """A neighbour has not what it was asked for."""
         self._counted.absent += 1
         self._sequencer.absent(absent.chain, absent.first, absent.last, link.peer, self._loop.time())

@@ -7,16 +7,15 @@ from __future__ import annotations
 
 import heapq
 from bisect import bisect_left, insort
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from itertools import count
 from operator import attrgetter
 from random import Random
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from triplewire.broker.wire.items import Item
-
-if TYPE_CHECKING:
-    from triplewire.gates.relay.protocol.parcels import Parcel
+from triplewire.gates.relay.protocol.parcels import Parcel
 
 _first = attrgetter("first")
 _last = attrgetter("last")
@@ -59,6 +58,16 @@ class GapMarker:
 
 
 Delivery: TypeAlias = Piece | GapMarker
+
+
+class Sink(Protocol):
+    """Where a stream's items from others go.  Both calls return when that is taken, which may last: one at a time."""
+
+    async def take(self, items: Sequence[Item], publisher: str) -> None:
+        """These are next of their chain."""
+
+    async def missing(self, chain: str, publisher: str, first: int, last: int) -> None:
+        """Items `first` to `last` of a chain could not be had."""
 
 
 @dataclass(slots=True, eq=False)

@@ -10,10 +10,8 @@ from bisect import bisect_left, bisect_right
 from collections import deque
 from dataclasses import dataclass
 from operator import attrgetter
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from triplewire.gates.relay.protocol.parcels import Parcel
+from triplewire.gates.relay.protocol.parcels import Parcel
 
 _first = attrgetter("parcel.first")
 _last = attrgetter("parcel.last")

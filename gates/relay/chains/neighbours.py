@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.gates.relay.protocol.messages import (
@@ -18,21 +18,34 @@ from triplewire.gates.relay.protocol.messages import (
     encode,
     heads_of,
 )
+from triplewire.gates.relay.protocol.tickets import Certificate
 
 from .chains import SEQUENCER_LIMITS, Sequencer
 from .counts import NodeCounts
 from .kept import Kept
-
-if TYPE_CHECKING:
-    from triplewire.gates.relay.node.link import Link
-    from triplewire.gates.relay.protocol.tickets import Certificate
-
 
 _QUIET_S: Final = 0.5
 _NODES: Final = 1_000  # of which Allowances knows how much they were given
 _HOLES: Final = 10  # ranges that one answer names as absent
 _WANT_COST: Final = 4096  # bytes, to look for what somebody misses
 _BUSY: Final = 2  # a link with more than this part of its queue in use is asked for nothing
+
+
+class PeerLink(Protocol):
+    """The sending side of a link to the node `peer`; `waiting_bytes` is the size of its send queue."""
+
+    peer: str
+    waiting_bytes: int
+
+    @property
+    def rtt_ms(self) -> float:
+        """Round-trip time in ms, or 0 if it has not been measured yet."""
+
+    def send(self, message: bytes) -> None:
+        """Queue a control message, which is never dropped."""
+
+    def send_parcel(self, message: bytes) -> None:
+        """Queue a signed batch, which may be dropped if the peer reads too slowly."""
 
 
 @dataclass(slots=True, eq=False)
@@ -167,7 +180,7 @@ class Answers:
         self._allowances = Allowances(config.link_bytes)
         self._loop = asyncio.get_running_loop()
 
-    def wanted(self, want: Wanted, link: Link) -> bool:
+    def wanted(self, want: Wanted, link: PeerLink) -> bool:
         """Give what is kept of it, then say what is not; whether there is such a thing.
 
         Only the first so many items are looked for, as nobody who misses more asks for more at a time.
@@ -190,18 +203,18 @@ class Answers:
             link.send(encode(Absent(want.chain, *hole)))
         return bool(holes)
 
-    def needed(self, chain: CertifiedChain, link: Link, heads: Iterable[bytes] = ()) -> None:
+    def needed(self, chain: CertifiedChain, link: PeerLink, heads: Iterable[bytes] = ()) -> None:
         """Give a chain's certificate, and what is to be told of it then, unless it has ended."""
         messages = [chain.message, *heads]
         if not chain.has_ended and self._may_have(link, sum(map(len, messages))):
             for message in messages:
                 link.send(message)
 
-    def is_busy(self, link: Link) -> bool:
+    def is_busy(self, link: PeerLink) -> bool:
         """Whether more waits for it than should."""
         return link.waiting_bytes > self._most_bytes // _BUSY
 
-    def _may_have(self, link: Link, size: int) -> bool:
+    def _may_have(self, link: PeerLink, size: int) -> bool:
         """Whatever links the same node has had."""
         may = not self.is_busy(link) and self._allowances.take(link.peer, size, self._loop.time())
         self._counted.resent_refused += not may

@@ -10,10 +10,11 @@ import time
 from collections.abc import Mapping, MutableMapping
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from triplewire.broker.errors import Unauthorized
 from triplewire.gates.relay.chains.counts import NodeCounts
+from triplewire.gates.relay.chains.neighbours import PeerLink
 from triplewire.gates.relay.protocol.messages import (
     MOST_NEEDED,
     Absent,
@@ -24,14 +25,9 @@ from triplewire.gates.relay.protocol.messages import (
     Wanted,
     encode,
 )
+from triplewire.gates.relay.protocol.tickets import TrackerKeys
 
 from .membership import Membership
-
-if TYPE_CHECKING:
-    from triplewire.gates.relay.protocol.tickets import TrackerKeys
-
-    from .link import Link
-
 
 _ANSWER_S: Final = 1.0
 _TRIES: Final = 3  # who says that there is a chain may have made it up
@@ -62,7 +58,7 @@ class AnnouncedChains:
         """How many wait for their certificates."""
         return len(self._needs)
 
-    def certified(self, message: Certified, link: Link) -> None:
+    def certified(self, message: Certified, link: PeerLink) -> None:
         """A certificate; what was said of its chain counts now.
 
         Raises:
@@ -81,7 +77,7 @@ class AnnouncedChains:
             raise Unauthorized("there are too many chains")
         self._chains[chain] = member
 
-    def heads(self, message: Heads, link: Link) -> None:
+    def heads(self, message: Heads, link: PeerLink) -> None:
         """What a neighbour has."""
         by_member: dict[str, dict[bytes, tuple[int, int]]] = {}
         shares = self._shares(link)
@@ -95,12 +91,12 @@ class AnnouncedChains:
             self._members[stream].forwarding.heads(Heads(some, message.recent), link)
         self._needs.ask(self._loop.time())
 
-    def lacks(self, chain: bytes, link: Link) -> None:
+    def lacks(self, chain: bytes, link: PeerLink) -> None:
         """A parcel came whose chain has no good certificate here."""
         if self._shares(link):
             self._needs.parcel(chain, link, self._loop.time())
 
-    def asked(self, message: Wanted | Need, link: Link) -> None:
+    def asked(self, message: Wanted | Need, link: PeerLink) -> None:
         """Who shares the stream is given what it misses."""
         for chain in (message.chain,) if isinstance(message, Wanted) else message.chains:
             member = self._chains.get(chain)
@@ -111,7 +107,7 @@ class AnnouncedChains:
             else:
                 member.forwarding.needed(chain, link)
 
-    def absent(self, message: Absent, link: Link) -> None:
+    def absent(self, message: Absent, link: PeerLink) -> None:
         """A neighbour has not what it was asked for."""
         member = self._chains.get(message.chain)
         if member is not None:
@@ -121,11 +117,11 @@ class AnnouncedChains:
         """Now and then: who has not answered is not waited for."""
         self._needs.ask(self._loop.time())
 
-    def closed(self, link: Link) -> None:
+    def closed(self, link: PeerLink) -> None:
         """What was said over it is forgotten, but of certified chains."""
         self._needs.closed(link)
 
-    def _shares(self, link: Link) -> bool:
+    def _shares(self, link: PeerLink) -> bool:
         return any(member.joined and member.may_ask(link) for member in self._members.values())
 
 
@@ -133,7 +129,7 @@ class AnnouncedChains:
 class _Missing:
     """A chain; `told` is who spoke of it, and what."""
 
-    told: dict[Link, Head | None] = field(default_factory=dict)
+    told: dict[PeerLink, Head | None] = field(default_factory=dict)
     is_asked: bool = False
 
 
@@ -166,12 +162,12 @@ class CertificateRequests:
     def __init__(self, most: int) -> None:
         self._most = most
         self._chains: dict[bytes, _Missing] = {}
-        self._links: dict[Link, _Asking] = {}
+        self._links: dict[PeerLink, _Asking] = {}
 
     def __len__(self) -> int:
         return len(self._chains)
 
-    def told(self, chain: bytes, link: Link, head: Head | None = None) -> None:
+    def told(self, chain: bytes, link: PeerLink, head: Head | None = None) -> None:
         """A neighbour speaks of a chain whose certificate is missing; it is asked with the next `ask`."""
         missing = self._chains.get(chain)
         if missing is not None and link in missing.told:
@@ -183,7 +179,7 @@ class CertificateRequests:
             self._chains.setdefault(chain, _Missing()).told[link] = head
             asking.waiting[chain] = 0
 
-    def parcel(self, chain: bytes, link: Link, now: float) -> None:
+    def parcel(self, chain: bytes, link: PeerLink, now: float) -> None:
         """The same by a parcel, of which one in a second counts, as anybody can make up chains."""
         asking = self._asking(link)
         if now - asking.parcel_at >= _PARCEL_S:
@@ -191,7 +187,7 @@ class CertificateRequests:
             self.told(chain, link)
             self.ask(now)
 
-    def came(self, chain: bytes, now: float) -> dict[Link, Head | None]:
+    def came(self, chain: bytes, now: float) -> dict[PeerLink, Head | None]:
         """The certificate is here: who spoke of the chain, and what they said."""
         missing = self._chains.pop(chain, None)
         if missing is None:
@@ -221,7 +217,7 @@ class CertificateRequests:
                         self._chains[chain].is_asked = True
                     link.send(encode(Need(some)))
 
-    def closed(self, link: Link) -> None:
+    def closed(self, link: PeerLink) -> None:
         """It can't be asked any more, and what it said is forgotten."""
         asking = self._links.pop(link, None)
         if asking is not None:
@@ -230,7 +226,7 @@ class CertificateRequests:
             for chain in (*asking.asked, *asking.waiting):
                 self._unsay(chain, link)
 
-    def _ask_later(self, link: Link, asking: _Asking) -> None:
+    def _ask_later(self, link: PeerLink, asking: _Asking) -> None:
         asked, asking.asked = asking.asked, {}
         for chain, tries in asked.items():
             self._chains[chain].is_asked = False
@@ -239,11 +235,11 @@ class CertificateRequests:
             else:
                 self._unsay(chain, link)
 
-    def _unsay(self, chain: bytes, link: Link) -> None:
+    def _unsay(self, chain: bytes, link: PeerLink) -> None:
         told = self._chains[chain].told
         del told[link]
         if not told:
             del self._chains[chain]
 
-    def _asking(self, link: Link) -> _Asking:
+    def _asking(self, link: PeerLink) -> _Asking:
         return self._links.setdefault(link, _Asking())

@@ -13,7 +13,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
 from websockets.asyncio.client import connect
 from websockets.asyncio.server import Server, ServerConnection, serve
@@ -24,15 +24,13 @@ from websockets.typing import Subprotocol
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import BrokerError, NotFound, Overloaded, TooManyRequests, Unauthorized
 from triplewire.broker.model import Failure
+from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.wire.subscribe import encode_failure
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.protocol.messages import LINK_LIMITS
 from triplewire.gates.relay.protocol.statuses import Neighbour
 
 from .link import GOODBYE_S, Dialled, LetIn, Link
-
-if TYPE_CHECKING:
-    from .node import Node
 
 log = logging.getLogger("triplewire.gates.relay")
 
@@ -53,6 +51,28 @@ _QUIET.setLevel(logging.CRITICAL)  # a stranger's broken handshake is not our er
 Pages: TypeAlias = "Mapping[str, Callable[[str | None], Awaitable[tuple[str, bytes]]]]"
 
 
+class LinkHandler(Protocol):
+    """The owner of a node's links, which decides whom to link with and processes the messages."""
+
+    async def admit(self, peer: str, ticket: str) -> None:
+        """Raise Unauthorized unless `ticket` permits an incoming link from `peer`."""
+
+    def wanted(self, peer: str) -> Neighbour | None:
+        """Return the URL and ticket for dialing `peer`, or None if this node should not dial it."""
+
+    def opened(self, link: Link) -> None:
+        """Handle a new link."""
+
+    def closed(self, link: Link) -> None:
+        """Handle the end of a link."""
+
+    def failed(self, peer: str) -> None:
+        """Handle a failed attempt to dial `peer`, which is retried as long as the link is wanted."""
+
+    def received(self, link: Link, frame: bytes) -> None:
+        """Process a WebSocket message from a link. Raise ProtocolError to close the link."""
+
+
 class Links:
     """The links of `node`; `pages` are what its port answers to a GET."""
 
@@ -60,7 +80,7 @@ class Links:
         self,
         node: str,
         config: RelayConfig,
-        user: Node,
+        user: LinkHandler,
         counted: NodeCounts,
         *,
         tls: ssl.SSLContext | None = None,
@@ -195,7 +215,7 @@ class Links:
             del self._dialling[peer]
 
     async def _dial(self, peer: str) -> None:
-        wait_s = _AGAIN_S
+        backoff = Backoff(_AGAIN_S, self._config.dial_s, jitter=False)
         while not self._closed and peer not in self._links:
             target = self._user.wanted(peer)
             if target is None:
@@ -208,15 +228,15 @@ class Links:
                 self._counted.dials_failed += 1
                 log.info("! %s can't be reached at %s: %.200s", peer, target.links_at, error)
                 self._user.failed(peer)
-                await asyncio.sleep(wait_s)
-                wait_s = min(2 * wait_s, self._config.dial_s)
+                await asyncio.sleep(backoff.next_s())
             else:
                 began = connection.loop.time()
                 await self._serve(peer, connection)
                 # One that lived is dialled again at once
                 has_lived = connection.loop.time() - began > _LIVED_S
-                wait_s = _AGAIN_S if has_lived else min(2 * wait_s, self._config.dial_s)
-                await asyncio.sleep(0 if wait_s == _AGAIN_S else wait_s)
+                if has_lived:
+                    backoff.reset()
+                await asyncio.sleep(0 if has_lived else backoff.next_s())
 
     async def _opened(self, target: Neighbour) -> Dialled:
         connection = await connect(

@@ -10,16 +10,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from triplewire.gates.relay.chains.forwarding import Forwarding
+from triplewire.gates.relay.chains.neighbours import PeerLink
+from triplewire.gates.relay.chains.publishing import PublishingChain
 from triplewire.gates.relay.protocol.messages import Join, Leave, encode
 from triplewire.gates.relay.protocol.statuses import Neighbour, StreamInstructions, StreamStatus
-
-if TYPE_CHECKING:
-    from triplewire.gates.relay.chains.forwarding import Forwarding
-    from triplewire.gates.relay.chains.publishing import PublishingChain
-
-    from .link import Link
 
 _HELD_S: Final = 2.0  # how long somebody who wants to share the stream waits for our own instructions
 _AGAIN_S: Final = 1.0  # between two JOINs to the same node: what follows each is all certificates
@@ -36,7 +33,7 @@ class Membership:
         """`dial_s`: see `relay.dial_s`."""
         self._dial_s = dial_s
         self._offered_at: dict[str, float] = {}  # of late
-        self._later: dict[str, Link] = {}  # to whom it is offered again soon
+        self._later: dict[str, PeerLink] = {}  # to whom it is offered again soon
         self._lacking: dict[str, float] = {}  # of those wanted, who is not there, and since when
         self.stream = stream
         self.forwarding = forwarding
@@ -51,8 +48,8 @@ class Membership:
         self.missed: set[str] = set()  # of those wanted, who could not be reached
         self._changed = changed
         self._loop = asyncio.get_running_loop()
-        self._ours: dict[str, Link] = {}  # whom we told
-        self._theirs: dict[str, tuple[Link, float]] = {}  # who told us, and when
+        self._ours: dict[str, PeerLink] = {}  # whom we told
+        self._theirs: dict[str, tuple[PeerLink, float]] = {}  # who told us, and when
         self._epoch = ""
         self._counter = 0
         self._instructed_at = 0.0
@@ -125,7 +122,7 @@ class Membership:
             self.forwarding.expect(instructions.p99_ms)
         return True
 
-    def offer(self, link: Link) -> None:
+    def offer(self, link: PeerLink) -> None:
         """There is a link to somebody who is wanted."""
         if link.peer not in self._ours:
             now = self._loop.time()
@@ -137,17 +134,17 @@ class Membership:
             link.send(encode(Join(self.stream, self.wanted[link.peer].ticket)))
         self._share(link)
 
-    def asked(self, link: Link) -> None:
+    def asked(self, link: PeerLink) -> None:
         """The other end wants to share, and may."""
         self._theirs[link.peer] = (link, self._loop.time())
         if self.joined and link.peer in self.wanted:
             self.offer(link)
 
-    def may_ask(self, link: Link) -> bool:
+    def may_ask(self, link: PeerLink) -> bool:
         """Whether the other end has shown a ticket for this stream."""
         return link.peer in self._theirs
 
-    def _share(self, link: Link) -> None:
+    def _share(self, link: PeerLink) -> None:
         if link.peer in self._theirs and link.peer not in self.forwarding:
             self.missed.discard(link.peer)
             self.forwarding.share(link)
@@ -192,11 +189,11 @@ class Membership:
         for peer in surplus:
             self._leave(self._ours[peer])
 
-    def _leave(self, link: Link) -> None:
+    def _leave(self, link: PeerLink) -> None:
         link.send(encode(Leave(self.stream)))
         self.left(link)
 
-    def left(self, link: Link) -> None:
+    def left(self, link: PeerLink) -> None:
         """The stream is not shared over that link any more, or the link has ended."""
         self._ours.pop(link.peer, None)
         self._theirs.pop(link.peer, None)

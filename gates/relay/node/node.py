@@ -30,6 +30,7 @@ from triplewire.clients.protocol.authorization import TokenSource
 from triplewire.gates.relay.chains.checkpoints import Checkpoints
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.chains.forwarding import Forwarding
+from triplewire.gates.relay.chains.gaps import Sink
 from triplewire.gates.relay.chains.publishing import PublishingChain, all_left
 from triplewire.gates.relay.protocol.messages import (
     Absent,
@@ -47,7 +48,6 @@ from triplewire.gates.relay.protocol.messages import (
 from triplewire.gates.relay.protocol.parcels import Parcel
 from triplewire.gates.relay.protocol.statuses import Neighbour, Status, StreamInstructions, StreamStatus
 from triplewire.gates.relay.protocol.tickets import Forged
-from triplewire.gates.relay.replication import Sink
 
 from .announced_chains import AnnouncedChains
 from .link import Link

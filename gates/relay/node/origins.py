@@ -7,18 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from triplewire.gates.relay.chains.counts import NodeCounts
 from triplewire.gates.relay.chains.gaps import Want
 from triplewire.gates.relay.protocol.messages import Join, Wanted, encode
 from triplewire.gates.relay.protocol.statuses import Neighbour
+from triplewire.gates.relay.protocol.tickets import Certificate
 
-if TYPE_CHECKING:
-    from triplewire.gates.relay.protocol.tickets import Certificate
-
-    from .links import Links
-    from .trackers import Trackers
+from .links import Links
+from .trackers import Trackers
 
 log = logging.getLogger("triplewire.gates.relay")
 

@@ -7,11 +7,12 @@ import logging
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final, Protocol
 
 import httpx
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ProtocolError
+from triplewire.broker.runtime.backoff import Backoff
 from triplewire.gates.relay.protocol.documents import expect_url, parse_document
 from triplewire.gates.relay.protocol.statuses import (
     Instructions,
@@ -19,9 +20,6 @@ from triplewire.gates.relay.protocol.statuses import (
     Status,
     StatusLimits,
 )
-
-if TYPE_CHECKING:
-    from .trackers import Trackers
 
 log = logging.getLogger("triplewire.gates.relay")
 
@@ -45,10 +43,26 @@ class _RegistryEntry:
     trackers: list[Annotated[str, expect_url("http", "https")]]
 
 
+class TrackerHandler(Protocol):
+    """The owner of a node's tracker clients. Each call names the tracker by its URL."""
+
+    def status_for(self, url: str) -> Status | None:
+        """Build the status to send, or return None if the same tracker is served under another URL."""
+
+    def instructed(self, url: str, instructions: Instructions, status: Status | None) -> None:
+        """Apply a tracker's instructions; `status` is the report that they answer, if any."""
+
+    def has_keys(self, url: str, jwks: bytes) -> None:
+        """Store a tracker's public keys. Raise ProtocolError if `jwks` is invalid."""
+
+    def unanswered(self, url: str) -> None:
+        """Handle a status that the tracker did not answer, or refused."""
+
+
 class TrackerClient:
     """The talk with the tracker at `url`; begins by `start`."""
 
-    def __init__(self, url: str, http: httpx.AsyncClient, user: Trackers, limits: StatusLimits) -> None:
+    def __init__(self, url: str, http: httpx.AsyncClient, user: TrackerHandler, limits: StatusLimits) -> None:
         self.url = url.rstrip("/")
         self.trouble = ""  # of the last try; "" where it was answered
         self.refused = False  # whether the trouble is the tracker's word, and not its silence
@@ -103,15 +117,15 @@ class TrackerClient:
                 await self._http.delete(url, params={"instance": instance}, timeout=_GOODBYE_S)
 
     async def _tell(self) -> None:
-        wait_s = _AGAIN_S
+        backoff = Backoff(_AGAIN_S, _AGAIN_LONGEST_S, jitter=False)
         while not self._stopping:
             self._poke.clear()
             if await self._told():
-                wait_s = _AGAIN_S
+                backoff.reset()
                 longest_s = self._heartbeat_s
             else:
                 self._user.unanswered(self.url)
-                longest_s, wait_s = wait_s, min(2 * wait_s, _AGAIN_LONGEST_S)
+                longest_s = backoff.next_s()
             with suppress(TimeoutError):
                 async with asyncio.timeout(longest_s - _APART_S):
                     await self._poke.wait()

@@ -14,24 +14,29 @@ import functools
 import logging
 import ssl
 import time
-from collections.abc import Coroutine
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Coroutine, Iterable
+from typing import Any, Final, Protocol
 
 import httpx
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import BrokerError, ClientError, ProtocolError
+from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.tls import client_context
 from triplewire.clients.protocol.authorization import TokenSource
 from triplewire.gates.bearer_auth import BearerAuth
 from triplewire.gates.relay.chains.counts import NodeCounts
-from triplewire.gates.relay.protocol.statuses import Instructions, Neighbour, Status, StatusLimits
+from triplewire.gates.relay.protocol.statuses import (
+    Instructions,
+    Neighbour,
+    Status,
+    StatusLimits,
+    StreamInstructions,
+    StreamStatus,
+)
 from triplewire.gates.relay.protocol.tickets import Ticket, TrackerKeys
 
 from .tracker_client import TrackerClient
-
-if TYPE_CHECKING:
-    from .node import Node
 
 log = logging.getLogger("triplewire.gates.relay")
 
@@ -67,6 +72,18 @@ class _Epochs:
         return True
 
 
+class TrackedNode(Protocol):
+    """The node that reports its status to the trackers and applies their instructions."""
+
+    def status(self, streams: Iterable[str]) -> Status:
+        """Build the node's next status, reporting on `streams` only."""
+
+    def instructed(
+        self, stream: str, epoch: str, instructions: StreamInstructions, status: StreamStatus | None
+    ) -> None:
+        """Apply the instructions of a stream's current tracker; `status` is the report that they answer, if any."""
+
+
 class Trackers:
     """The talks with all trackers of `node`."""
 
@@ -74,7 +91,7 @@ class Trackers:
         self,
         node: str,
         config: RelayConfig,
-        user: Node,
+        user: TrackedNode,
         counted: NodeCounts,
         tokens: TokenSource | None = None,
     ) -> None:
@@ -129,10 +146,9 @@ class Trackers:
 
         Whoever stays with another tracker is in another overlay, so that is asked until it is known.
         """
-        wait_s = _FIND_FIRST_S
-        while not await self._find_order(stream):
-            await asyncio.sleep(wait_s)
-            wait_s = min(2 * wait_s, _BACK_S)
+        backoff = Backoff(_FIND_FIRST_S, _BACK_S, jitter=False)
+        while not await self._find_order(stream):  # noqa: ASYNC110 - a retry loop
+            await asyncio.sleep(backoff.next_s())
         first, *_ = self._order_of(stream)
         if self._orders.get(stream) and self._at[stream] != first:
             self._move(stream, first)

@@ -10,12 +10,11 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:
-    from triplewire.gates.relay.protocol.messages import Message
+from triplewire.gates.relay.protocol.messages import Message
 
-    from .link import Link
+from .link import Link
 
 log = logging.getLogger("triplewire.gates.relay")
 

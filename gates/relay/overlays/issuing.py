@@ -7,13 +7,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from triplewire.gates.relay.protocol.parcels import chain_name, is_proven
 from triplewire.gates.relay.protocol.tickets import LEEWAY_S, TrackerKey, decoded
 
-if TYPE_CHECKING:
-    from triplewire.gates.relay.tracker.metrics import Counts
+from .counts import Counts
 
 _MOST_CHAINS = 64  # of one node, whose certificates have not expired: one that restarts all the time has many
 _MOST_CHAINS_OF_ALL = 100_000  # who is there has its own anew with each status

@@ -17,21 +17,18 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.gates.relay.protocol.rate_limits import RateLimits
 from triplewire.gates.relay.protocol.statuses import StreamStatus
 
+from .counts import Counts
 from .delays import Delays
 from .exchanges import Improved, Most
+from .issuing import Issuing
 from .topology import Topology
 from .unlinked import Unlinked
-
-if TYPE_CHECKING:
-    from triplewire.gates.relay.tracker.metrics import Counts
-
-    from .issuing import Issuing
 
 # How often it is looked whether all are there, and who is forgiven; how long those who come over are waited for at least
 _LOOK_S = 0.5

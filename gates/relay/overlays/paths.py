@@ -11,11 +11,10 @@ import random
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from heapq import heappop, heappush
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-if TYPE_CHECKING:
-    Neighbours = Callable[[str], Iterable[str]]
-    Weight = Callable[[str, str], float]
+Neighbours = Callable[[str], Iterable[str]]
+Weight = Callable[[str, str], float]
 
 
 class Route(NamedTuple):

@@ -19,7 +19,6 @@ import hashlib
 import itertools
 import json
 import logging
-import os
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
@@ -86,11 +85,6 @@ class TrackerKey:
             private = Ed25519PrivateKey.generate()
             pem = private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
             write_atomically(path, pem, private=True)
-            folder = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-            try:
-                os.fsync(folder)
-            finally:
-                os.close(folder)
         except OSError as error:
             raise ConfigError(f"tracker.data: the key can't be kept: {error}") from error
         return cls(private, now)

@@ -29,7 +29,7 @@ from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.provider import Provider
 from triplewire.gates.bearer import bearer_of
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # A relay uses this module too, and has no use for the registry's WebSocket client.
     from .registry import Registry
 
 

@@ -23,7 +23,7 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable
 from importlib.metadata import version
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from fastapi import APIRouter, FastAPI, Request, Response
 from starlette.exceptions import HTTPException
@@ -34,19 +34,16 @@ from triplewire.broker.config import Config
 from triplewire.broker.errors import BrokerError, EngineError, Unauthorized
 from triplewire.gates.oauth.answers import refusal, refused
 from triplewire.gates.quotas import Quotas
+from triplewire.gates.relay.protocol.tickets import TrackerKey
 
+from .access import TrackerAccess
 from .callers import Callers, answer
 from .estimates import Estimates
 from .listeners import Listeners
 from .metrics import TrackerMetrics
+from .registry import Registry
 from .routes import NODE, OverlayRoutes, node_routes
-
-if TYPE_CHECKING:
-    from triplewire.gates.relay.protocol.tickets import TrackerKey
-
-    from .access import TrackerAccess
-    from .registry import Registry
-    from .tracking import Tracking
+from .tracking import Tracking
 
 log = logging.getLogger("triplewire.gates.relay")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from fastapi import Request
 from fastapi.responses import Response
@@ -20,9 +20,8 @@ from triplewire.gates.quotas import Quotas
 from triplewire.gates.relay.protocol.documents import is_node_id
 from triplewire.gates.relay.protocol.statuses import Status, StatusLimits
 
-if TYPE_CHECKING:
-    from .access import TrackerAccess
-    from .tracking import Tracking
+from .access import TrackerAccess
+from .tracking import Tracking
 
 # For the rate limit, each of these counts as one more status
 _NAMED = 100  # streams listed in a status

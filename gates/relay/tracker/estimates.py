@@ -11,14 +11,12 @@ import contextlib
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import NotFound, Overloaded
+from triplewire.gates.relay.overlays.overlays import Overlays
 from triplewire.gates.relay.overlays.paths import Figures, Route, fastest, figures
-
-if TYPE_CHECKING:
-    from triplewire.gates.relay.overlays.overlays import Overlays
 
 _MOST_ROUTES: Final = 16  # sources whose ways are kept, of all streams
 _MOST_COPIES: Final = 4  # streams whose links are kept for the next source

@@ -8,16 +8,15 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from triplewire.broker.errors import ShuttingDown
 
-if TYPE_CHECKING:
-    from .nodes import Node
-    from .tracking import Tracking
+from .nodes import Node
+from .tracking import Tracking
 
 log = logging.getLogger("triplewire.gates.relay")
 

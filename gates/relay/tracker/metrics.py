@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from typing import Any
 
 from prometheus_client import Metric
@@ -39,27 +38,6 @@ _FIGURES = (
     ("sent", "redirects_total", "Consumers that were sent to a node"),
     ("not_sent", "redirects_failed_total", "Consumers for whom there was no node"),
 )
-
-
-@dataclass(slots=True)
-class Counts:
-    """What has happened at a tracker since its start; each only grows, and `_FIGURES` says what it is."""
-
-    statuses: int = 0
-    late: int = 0
-    joins: int = 0
-    leaves: int = 0
-    put_off: int = 0
-    gone: int = 0
-    changes: int = 0
-    instructed: int = 0
-    signed: int = 0
-    proofs: int = 0
-    unproven: int = 0
-    refused_pairs: int = 0
-    improvements: int = 0
-    sent: int = 0
-    not_sent: int = 0
 
 
 class TrackerMetrics:

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections import Counter, OrderedDict
 from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import Conflict, NotFound, TooManyRequests
@@ -19,8 +18,7 @@ from triplewire.gates.relay.protocol.statuses import Status
 
 from .access import Everybody, Judge
 
-if TYPE_CHECKING:
-    Owner = tuple[str, str]
+Owner = tuple[str, str]
 
 _BURST_S = 1.0  # what may come in so much time may come at once
 _CARRIED = 10  # tracker.streams: different ones that are remembered

@@ -12,14 +12,12 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from triplewire.gates.relay.overlays.overlays import Overlays
+from triplewire.gates.relay.overlays.counts import Counts
+from triplewire.gates.relay.overlays.overlays import Overlays
 
-    from .access import Judge
-    from .metrics import Counts
-    from .nodes import Node, Nodes
+from .access import Judge
+from .nodes import Node, Nodes
 
 _LOOKED_AT = 256  # nodes, of more: the best of so many is about as good as the best of all
 # A node that is half full is as good as one that is empty and so much farther off

@@ -21,15 +21,14 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 from urllib.parse import urlsplit
 
 from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.model import Term
 
-if TYPE_CHECKING:
-    Triples: TypeAlias = list[tuple[NamedNode | BlankNode, NamedNode, Term]]
+Triples: TypeAlias = list[tuple[NamedNode | BlankNode, NamedNode, Term]]
 
 TW = "urn:triplewire:"
 _DCT = "http://purl.org/dc/terms/"

@@ -18,7 +18,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pyoxigraph
 from pyoxigraph import NamedNode, RdfFormat, Triple
@@ -27,6 +27,7 @@ from triplewire.broker.config import PathsConfig
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import ClientError, ConfigError
 from triplewire.broker.model import Query
+from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.files import write_atomically
 from triplewire.broker.security.audience import Audience
 from triplewire.clients.async_subscriber import AsyncSubscriber
@@ -34,10 +35,7 @@ from triplewire.clients.protocol.addresses import Addresses
 from triplewire.clients.settings import ClientSettings
 from triplewire.gates.identity import tokens_at
 
-from .registered import PREDICATES, read, triples_of
-
-if TYPE_CHECKING:
-    from .registered import Registered, Triples
+from .registered import PREDICATES, Registered, Triples, read, triples_of
 
 log = logging.getLogger("triplewire.gates.relay")
 
@@ -176,7 +174,7 @@ class Registry:
             await asyncio.gather(task, return_exceptions=True)
 
     async def _run(self) -> None:
-        wait_s = _AGAIN_FIRST_S
+        backoff = Backoff(_AGAIN_FIRST_S, _AGAIN_LONGEST_S, jitter=False)
         while True:
             before = self.readings
             try:
@@ -187,8 +185,9 @@ class Registry:
             except Exception as error:  # an error of ours must not end the following without a word
                 self.trouble = repr(error)
                 log.exception("! the registry at %s can't be followed", self._config.registry)
-            wait_s = _AGAIN_FIRST_S if self.readings > before else min(2 * wait_s, _AGAIN_LONGEST_S)
-            await asyncio.sleep(wait_s)
+            if self.readings > before:
+                backoff.reset()
+            await asyncio.sleep(backoff.next_s())
 
     async def _follow(self) -> None:
         """Until the subscription has ended; lost connections it survives by itself."""

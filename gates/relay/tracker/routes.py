@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import asdict
 from functools import cache
 from importlib.resources import files
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import quote, urlencode
 
 from fastapi import APIRouter, Request, Response
@@ -25,14 +25,12 @@ from triplewire.gates.relay.protocol.rate_limits import RateLimits
 from triplewire.gates.web.assets import Assets, borrowed
 from triplewire.gates.web.frame import policy_of, serve_page
 
+from .access import TrackerAccess
 from .callers import Callers, answer, parameter, site
 from .estimates import Estimates
 from .listeners import Listeners
-
-if TYPE_CHECKING:
-    from .access import TrackerAccess
-    from .registry import Registry
-    from .tracking import Tracking
+from .registry import Registry
+from .tracking import Tracking
 
 NODE: Final = "Triplewire-Node"  # the node that a consumer is sent to, which it may want to avoid later
 WAYS: Final = ("stream", "compressed", "priority", "long-polling")

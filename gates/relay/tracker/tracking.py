@@ -19,6 +19,7 @@ from typing import Any
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import Forbidden, NotFound
 from triplewire.broker.rights import Access
+from triplewire.gates.relay.overlays.counts import Counts
 from triplewire.gates.relay.overlays.overlay import Overlay
 from triplewire.gates.relay.overlays.overlays import Overlays
 from triplewire.gates.relay.protocol.rate_limits import RateLimits
@@ -32,7 +33,6 @@ from triplewire.gates.relay.protocol.statuses import (
 from triplewire.gates.relay.protocol.tickets import TrackerKey
 
 from .access import Everybody, Judge
-from .metrics import Counts
 from .nodes import Holders, Node, Nodes, owner_of
 from .redirects import Redirects
 

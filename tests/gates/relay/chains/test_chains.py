@@ -7,7 +7,8 @@ from random import Random
 import pytest
 from support.chained import CHAIN, chain_of, items, sealed, unsigned
 
-from triplewire.gates.relay.chains.chains import GapMarker, Piece, Sequencer, SequencerLimits
+from triplewire.gates.relay.chains.chains import Sequencer, SequencerLimits
+from triplewire.gates.relay.chains.gaps import GapMarker, Piece
 from triplewire.gates.relay.protocol.parcels import unpack
 
 PATIENCE_S = 0.6  # three times the p99 below

@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 from support.chained import chain_of, unsigned
 from support.examples import examples
 
-from triplewire.gates.relay.chains.chains import GapMarker, Sequencer, SequencerLimits
+from triplewire.gates.relay.chains.chains import Sequencer, SequencerLimits
+from triplewire.gates.relay.chains.gaps import GapMarker
 
 P99_MS = 100.0
 ROUNDING_S = 1e-6

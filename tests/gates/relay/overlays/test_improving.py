@@ -6,8 +6,9 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 from triplewire.broker.config.overlay import TrackerConfig
-from triplewire.gates.relay.overlays.exchanges import Improved, Improving
+from triplewire.gates.relay.overlays.exchanges import Improved
 from triplewire.gates.relay.overlays.overlay import SearchBackoff
+from triplewire.gates.relay.overlays.overlays import Improving
 
 CONFIG = TrackerConfig(improve_s=2.0, improve_nodes=100)
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from triplewire.gates.relay.overlays.counts import Counts
 from triplewire.gates.relay.overlays.issuing import Issuing
 from triplewire.gates.relay.protocol.parcels import chain_name, prove
 from triplewire.gates.relay.protocol.tickets import LEEWAY_S, TrackerKey, TrackerKeys, decoded, encoded
-from triplewire.gates.relay.tracker.metrics import Counts
 
 LIFE_S = 300.0
 PRIVATE = [Ed25519PrivateKey.generate() for _ in range(70)]
