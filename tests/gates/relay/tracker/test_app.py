@@ -143,7 +143,7 @@ async def test_a_status_is_answered_by_what_the_node_shall_have():
     [
         ("n", b"", "the body is not JSON"),
         ("n", b"{", "the body is not JSON"),
-        ("n", b"{}", "instance: expected"),
+        ("n", b"{}", "instance: is required"),
         ("n", b"[1]", "the body: expected a JSON object"),
         ("a b", b"{}", "is no node's id"),
     ],
