@@ -1,9 +1,11 @@
-"""The dataset of the embedded store: an Oxigraph store, and what keeps it safe, fast and small.
+"""The dataset of the embedded store: an Oxigraph store, its journal, and its maintenance.
 
-- `Dataset` writes exact changes into the store, into the journal first where there is one (dataset.py).
-- `open_dataset` makes it what it was when the last process ended (opening.py); `disk.py` says how far the files
-  of the disk engine are.
-- `Churn` counts what is dead in the store (churn.py), so that it is built anew in time (copying.py).
+- `Dataset` (dataset.py) applies deltas, and is the entry point for other packages. `open_dataset` (opening.py) creates it.
+- `CurrentStore` (current_store.py) holds the Oxigraph store and its locks, for the parts below.
+- `Persistence` (persistence.py) writes the journal and the snapshots. `DiskEngine` (disk_engine.py) flushes the files of an
+  on-disk store, and reopens them after a failure.
+- `Compactor` (compaction.py) frees deleted quads when `Churn` (churn.py) finds that worthwhile.
+- `Maintenance` (maintenance.py) decides when the slow tasks run.
 
-The core thread writes.  Everything slow (syncing, snapshots, renewal) happens in `Dataset.keep`, on another thread.
+Only the core thread writes. Syncs, snapshots and compactions run on other threads.
 """

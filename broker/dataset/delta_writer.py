@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import Any, TypeAlias
 
 import pyoxigraph
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
@@ -18,8 +18,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.quad_lines import graphs_of
 from triplewire.broker.model import QuadDelta
 
-if TYPE_CHECKING:
-    Functions = dict[NamedNode, Callable[..., Any]]
+Functions: TypeAlias = dict[NamedNode, Callable[..., Any]]
 
 _TERM = NamedNode("urn:x-triplewire:term")
 _POSITIONS = ("subject", "predicate", "object", "graph_name")

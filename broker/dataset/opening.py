@@ -23,10 +23,11 @@ from triplewire.broker.journal.snapshot_writer import checkpoint, write_draft
 
 from .churn import Churn
 from .copying import copy_of
-from .dataset import Dataset, Kept
+from .dataset import Dataset
 from .disk import catch_up, open_store, read_position, remove_position, write_position
 from .epochs import Epochs
 from .outgoing import Outgoing
+from .persistence import Kept
 
 log = logging.getLogger("triplewire.broker.dataset")
 

@@ -19,15 +19,14 @@ import threading
 import time
 import warnings
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, NoReturn, Protocol
+from typing import NoReturn, Protocol
 
 from triplewire.broker.errors import StoreError
+from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.threads import FairLock
 
+from .question import Check
 from .wire import END, ERROR, POLL_S, Channel, ChannelClosed
-
-if TYPE_CHECKING:
-    from .question import Check
 
 _PR_SET_PDEATHSIG = 1
 _IGNORED = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -90,10 +89,9 @@ class Copy:
 def ended(process: Process, wait_s: float = _STATUS_WAIT_S) -> int | None:
     """How a process ended that is about to; None where it takes longer than `wait_s`, as with much memory it can."""
     until = time.monotonic() + wait_s
-    pause = 0.0002
+    backoff = Backoff(0.0002, 0.01, jitter=False)
     while (status := process.poll()) is None and time.monotonic() < until:
-        time.sleep(pause)
-        pause = min(2 * pause, 0.01)
+        time.sleep(backoff.next_s())
     return status
 
 

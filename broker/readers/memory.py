@@ -14,12 +14,10 @@ import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import Overloaded
 
-if TYPE_CHECKING:
-    from .question import Check
+from .question import Check
 
 _PAGE_BYTES = resource.getpagesize()
 _FIRST_S, _AGAIN_S = 0.1, 0.1

@@ -11,19 +11,15 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import BrokerError, ShuttingDown, StoreError
 from triplewire.broker.model import QuadDelta
 
 from .memory import Usage
 from .process import NoRoom, ReaderProcess, StoreCopy, Unsorted
-from .question import Boolean
+from .question import Boolean, Check, Choose, Question, Sink
 from .sources import Source
 from .wire import POLL_S, Frame
-
-if TYPE_CHECKING:
-    from .question import Check, Choose, Question, Sink
 
 _REAP_S = 0.1
 _CLOSE_S = 2.0

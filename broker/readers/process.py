@@ -10,7 +10,6 @@ import time
 from collections import deque
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import EngineError, MalformedRequest, OverBudget, RequestError, StoreError
 from triplewire.broker.model import QuadDelta, QueryForm
@@ -22,11 +21,8 @@ from . import wire
 from .backlog import Backlog, encode_change
 from .child import FAILURES, format_name
 from .forking import Process, ended, how
-from .question import Boolean, Question
+from .question import Boolean, Check, Choose, Question, Sink
 from .wire import Frame
-
-if TYPE_CHECKING:
-    from .question import Check, Choose, Sink
 
 _FAILURES = {failure.__name__: failure for failure in FAILURES}
 # Forms of texts whose sorting has ended a process.  For all pools: a subscription sorts as the same query does.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
+from typing import Any, Protocol, TypeAlias
 
 from pyoxigraph import DefaultGraph, NamedNode
 
@@ -13,10 +13,9 @@ from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.sparql.translation import TranslatedQuery
 from triplewire.broker.wire.media import CSV, AnswerFormat
 
-if TYPE_CHECKING:
-    Choose: TypeAlias = Callable[[QueryForm], AnswerFormat]
-    # Raises where the answer is not wanted any more, or takes too long.
-    Check: TypeAlias = Callable[[], None]
+Choose: TypeAlias = Callable[[QueryForm], AnswerFormat]
+# Raises where the answer is not wanted any more, or takes too long.
+Check: TypeAlias = Callable[[], None]
 
 
 class Sink(Protocol):

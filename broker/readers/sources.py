@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 import pyoxigraph
 from pyoxigraph import Literal
@@ -27,10 +27,8 @@ from .child import Child
 from .forking import fork, held
 from .memory import MemoryLimit
 from .process import ReaderProcess
+from .question import Check
 from .wire import CHANGES, REOPEN, Channel, Frame
-
-if TYPE_CHECKING:
-    from .question import Check
 
 # Measured: what a change and a quad of it cost, on both sides together.
 _DELTA_S = 3e-6

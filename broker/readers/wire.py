@@ -26,10 +26,9 @@ from __future__ import annotations
 
 import socket
 import struct
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
-if TYPE_CHECKING:
-    from .question import Check
+from .question import Check
 
 Frame: TypeAlias = tuple[int, bytes]
 

@@ -12,8 +12,8 @@ from pyoxigraph import Literal, QueryBoolean, QueryResultsFormat, RdfFormat
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import BrokerError, EndpointAway, EndpointError, ProtocolError, RequestTooLarge
 from triplewire.broker.model import Bindings, QueryForm
-from triplewire.broker.store.embedded import CheckedSink
 from triplewire.broker.store.evaluation import bindings
+from triplewire.broker.store.protocol import CheckedSink
 from triplewire.broker.wire.media import JSON, N_TRIPLES, RESULTS, XML, AnswerFormat, essence, rdf_format
 from triplewire.broker.wire.results import parse_results
 

@@ -11,7 +11,6 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from functools import partial
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import DeadlineExceeded, EndpointAway, OverBudget, StillWriting
 from triplewire.broker.model import (
@@ -24,11 +23,10 @@ from triplewire.broker.model import (
     QuadDelta,
     Query,
 )
+from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.threads import Workers
+from triplewire.broker.store.protocol import Before
 from triplewire.spu.units.naive import NaiveSpu
-
-if TYPE_CHECKING:
-    from triplewire.broker.store.embedded import Before
 
 _FIRST_S, _MOST_S = 0.25, 30.0  # between two tries; twice as long each time
 _TRIES = 8  # of one that answers that it can't: that may be due to the query
@@ -68,7 +66,7 @@ class PatientDataset:
     ) -> Bindings:
         """See `Store`.  Raises RequestError, EndpointError, and what `check` raises."""
         assert given is None, "nothing can be given to an endpoint"
-        pause_s, refusals = _FIRST_S, 0
+        backoff, refusals = Backoff(_FIRST_S, _MOST_S, jitter=False), 0
         while True:
             try:
                 return self._ask(query)
@@ -77,10 +75,9 @@ class PatientDataset:
                 if refusals == _TRIES:
                     raise
                 try:
-                    self._wait(max(pause_s, error.retry_after_s or 0.0))
+                    self._wait(max(backoff.next_s(), error.retry_after_s or 0.0))
                 except DeadlineExceeded:
                     raise error from None  # which says why it took so long
-            pause_s = min(2 * pause_s, _MOST_S)
 
     def close(self) -> None:
         """There is nothing to let go of."""

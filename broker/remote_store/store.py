@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable, Sequence, Sized
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pyoxigraph
 from pyoxigraph import DefaultGraph, RdfFormat
@@ -30,6 +30,7 @@ from triplewire.broker.errors import (
     MalformedRequest,
     OverBudget,
     RequestError,
+    SparqlSyntaxError,
     UnsupportedOperation,
 )
 from triplewire.broker.model import (
@@ -45,23 +46,23 @@ from triplewire.broker.model import (
     Replay,
     Update,
 )
+from triplewire.broker.readers.question import Check, Choose
 from triplewire.broker.rights import ALL, Rights
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.sparql.guard import check_query, check_update
+from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.network_access import allow_remote
+from triplewire.broker.sparql.parser import parse_query, parse_update
 from triplewire.broker.sparql.prologue import declarations
-from triplewire.broker.sparql.texts import is_update, query_form
-from triplewire.broker.store.embedded import named_node, nobody, unbounded
+from triplewire.broker.sparql.texts import iris_of, is_update, query_form
+from triplewire.broker.sparql.tree import Constant, ModifyUpdate
+from triplewire.broker.store.protocol import Before, CheckedSink, ignore_change, no_deadline
 from triplewire.broker.update.possible_changes import NOTHING, CandidateReader, Foreseen
+from triplewire.broker.update.validation import parse_absolute_iri
 
 from .answers import accepted, is_true, read, write, write_truth
 from .connection import Connection
-from .default_graph import default_dataset
 from .patience import PatientDataset, Writes
-
-if TYPE_CHECKING:
-    from triplewire.broker.readers.question import Check, Choose
-    from triplewire.broker.store.embedded import Before, CheckedSink
 
 log = logging.getLogger("triplewire.broker.endpoint")
 
@@ -177,12 +178,14 @@ class EndpointStore:
         finally:
             response.close()
 
-    def apply(self, update: Update, before: Before = nobody) -> None:
+    def apply(self, update: Update, before: Before = ignore_change) -> None:
         """See `Store`.  Raises RequestError or EndpointError; all or nothing as far as the endpoint is."""
         _need_all(update.rights)
         check_update(update.sparql, self._limits)
-        graphs = [("using-graph-uri", named_node(graph).value) for graph in update.using_graphs]
-        graphs += [("using-named-graph-uri", named_node(graph).value) for graph in update.using_named_graphs]
+        graphs = [("using-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_graphs]
+        graphs += [
+            ("using-named-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_named_graphs
+        ]
         text = allow_remote(update.sparql, self._sparql)
         if not is_update(text):
             raise MalformedRequest("an update is expected here", code="parsing failed")
@@ -190,11 +193,11 @@ class EndpointStore:
         candidates = self._foreseen(text, update) if self._config.endpoint_routing else None
         self._write(candidates, before, partial(self._update, text, graphs))
 
-    def write_graph(self, write: GraphWrite, before: Before = nobody) -> bool:
+    def write_graph(self, write: GraphWrite, before: Before = ignore_change) -> bool:
         """See `Store`.  Raises GraphNotFound, RequestError or EndpointError."""
         _need_all(write.rights)
         if write.graph is not None:
-            named_node(write.graph)  # or it is refused
+            parse_absolute_iri(write.graph)  # or it is refused
         is_known = self._config.endpoint_routing and not write.whole
         candidates = self._candidates.graph(write) if is_known else None
         return self._write(candidates, before, partial(self._update_graph, write))
@@ -246,9 +249,9 @@ class EndpointStore:
         few = both is not None and len(both.patterns) <= self._config.endpoint_unsettled
         self._unsettled = both if few else None
 
-    def has_graph(self, graph: str, check: Check = unbounded) -> bool:  # noqa: ARG002 - HTTP has a limit of its own
+    def has_graph(self, graph: str, check: Check = no_deadline) -> bool:  # noqa: ARG002 - HTTP has a limit of its own
         """See `Store`; an empty graph counts where the endpoint keeps empty graphs."""
-        name = named_node(graph).value
+        name = parse_absolute_iri(graph).value
         kept = f"GRAPH <{name}> {{}} FILTER NOT EXISTS {{ GRAPH <{_NO_GRAPH}> {{}} }}"
         filled = f"GRAPH <{name}> {{ ?s ?p ?o }}"
         try:
@@ -263,7 +266,7 @@ class EndpointStore:
         """The endpoint does not tell."""
         return None
 
-    def replay(self, change: Replay, before: Before = nobody) -> None:  # noqa: ARG002 - as the others
+    def replay(self, change: Replay, before: Before = ignore_change) -> None:  # noqa: ARG002 - as the others
         """Nothing follows into an endpoint."""
         raise UnsupportedOperation(f"record {change.sequence} can't be replayed into an endpoint")
 
@@ -316,8 +319,8 @@ class EndpointStore:
         """The text and the dataset, as the endpoint is told them."""
         if query.readable is not None:
             raise _unknown_dataset()
-        graphs = [("default-graph-uri", named_node(graph).value) for graph in query.default_graphs]
-        graphs += [("named-graph-uri", named_node(graph).value) for graph in query.named_graphs]
+        graphs = [("default-graph-uri", parse_absolute_iri(graph).value) for graph in query.default_graphs]
+        graphs += [("named-graph-uri", parse_absolute_iri(graph).value) for graph in query.named_graphs]
         text = allow_remote(query.sparql, self._sparql)
         return self._prologue + text, graphs or self._default_dataset(text)
 
@@ -350,7 +353,7 @@ def graph_update(write: GraphWrite, *, there: bool) -> str:
     elif write.graph is None:
         drop, create, data = "DROP SILENT DEFAULT", "", f"INSERT DATA {{ {write.triples} }}"
     else:
-        name = f"GRAPH <{named_node(write.graph).value}>"
+        name = f"GRAPH <{parse_absolute_iri(write.graph).value}>"
         drop, create = f"DROP SILENT {name}", f"CREATE SILENT {name} ;"
         data = f"INSERT DATA {{ {name} {{ {write.triples} }} }}"
     if write.edit is GraphEdit.DROP:
@@ -369,3 +372,28 @@ def _in_graphs(quads: str) -> str:
     return " ".join(
         f"{graph} {{ {' '.join(some)} }}" if graph else " ".join(some) for graph, some in found.items()
     )
+
+
+def default_dataset(sparql: str, default_graph: str) -> list[tuple[str, str]]:
+    """Build the protocol parameters that make `default_graph` the default graph of a query or an update.
+
+    Once a dataset is given, Virtuoso finds no named graph outside it, so the graphs that the text names are listed too. There
+    are no parameters if the text has its own dataset, or if it uses both `GRAPH <iri>` and `GRAPH ?variable`.
+    """
+    try:
+        has_dataset, names = _dataset_and_graphs(sparql)
+    except SparqlSyntaxError:  # perhaps the endpoint's own dialect
+        has_dataset, names = any(token.is_word("FROM", "USING", "GRAPH") for token in tokens(sparql)), []
+    graphs = iris_of(name for name in names if isinstance(name, Constant))
+    if has_dataset or (graphs and any(isinstance(name, str) for name in names)):
+        return []
+    return [("default-graph-uri", default_graph), *(("named-graph-uri", graph) for graph in graphs)]
+
+
+def _dataset_and_graphs(sparql: str) -> tuple[bool, list[str | Constant]]:
+    if is_update(sparql):
+        update = parse_update(sparql)
+        modifying = [operation for operation in update.root if isinstance(operation, ModifyUpdate)]
+        return any(operation.using or operation.using_named for operation in modifying), update.graph_names
+    query = parse_query(sparql)
+    return bool(query.root.default_graphs or query.root.named_graphs), query.graph_names

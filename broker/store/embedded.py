@@ -12,22 +12,20 @@ any thread, on a snapshot; writes come from the core thread only (concurrent upd
 from __future__ import annotations
 
 import contextlib
-import re
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import asdict, replace
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
+from typing import Any
 
 from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.config import IdempotencyConfig, LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import with_implied
-from triplewire.broker.errors import MalformedRequest, StoreError
+from triplewire.broker.errors import StoreError
 from triplewire.broker.model import (
     Bindings,
-    Candidates,
     Given,
     GraphWrite,
     Match,
@@ -37,114 +35,31 @@ from triplewire.broker.model import (
     Update,
 )
 from triplewire.broker.readers.child import form_of_result
+from triplewire.broker.readers.engine_errors import engine_errors_of
 from triplewire.broker.readers.pool import ReaderProcesses
-from triplewire.broker.readers.question import Question, Sink
+from triplewire.broker.readers.question import Check, Choose, Question
 from triplewire.broker.rights import DEFAULT, visible
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.sparql.budget import form_of
-from triplewire.broker.sparql.guard import check_jena, check_query, check_update
-from triplewire.broker.sparql.long_values import without_rows
+from triplewire.broker.sparql.guard import check_jena, check_query
 from triplewire.broker.sparql.network_access import allow_remote
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.texts import own_dataset
 from triplewire.broker.sparql.translation import translate_query
-from triplewire.broker.update.loading import load_document
-from triplewire.broker.update.planner import Planner
-from triplewire.broker.update.prepared import PreparedQueries
-from triplewire.broker.update.short_data import ShortData
+from triplewire.broker.update.graph_writes import plan_graph_write
+from triplewire.broker.update.planners import build_planners
+from triplewire.broker.update.validation import parse_absolute_iri
 
-from .engine_errors import engine_errors, engine_errors_of
 from .evaluation import bindings, evaluated
 from .evaluators import CopiedDataset, Evaluators
+from .prepared_queries import PreparedQueries
+from .protocol import Before, CheckedSink, Store, ignore_change, no_deadline
 from .repeats import Repeats
 
-if TYPE_CHECKING:
-    from triplewire.broker.readers.question import Check, Choose
+__all__ = ["Before", "EmbeddedStore", "Store"]
 
-    # Told what is about to be written, or could be, None where nothing is known; not called where the request fails before.
-    Before: TypeAlias = Callable[[QuadDelta | Candidates | None], None]
-
-_IRI = re.compile(r'[A-Za-z][A-Za-z0-9+.-]*:[^<>"{}|^`\\\x00-\x20]*')
 _REMEMBERED_CHARS = 4096
 _MANY = 20_000  # quads: they take long to write
-
-
-class CheckedSink(Sink, Protocol):
-    """Where a reader thread writes an answer for a client."""
-
-    def check(self) -> None:
-        """Raises where nobody wants the answer any more, or it takes too long."""
-
-
-def unbounded() -> None:
-    """There is no limit."""
-
-
-def nobody(_: QuadDelta | Candidates | None) -> None:
-    """Nobody wants to know what is about to be written."""
-
-
-class Store(Protocol):
-    """What the core and the readers need of a dataset; `EmbeddedStore` and `EndpointStore` are two."""
-
-    now: int  # see `model.Dataset`
-
-    @property
-    def match(self) -> Match:
-        """See `model.Dataset`."""
-
-    def evaluate(
-        self, query: Query, given: Sequence[Given] | None = None, as_values: bool = False
-    ) -> Bindings:
-        """See `model.Dataset`."""
-
-    def answer(self, query: Query, choose: Choose, sink: CheckedSink) -> None:
-        """Write the answer into `sink` in the format that `choose` picks for its form."""
-
-    def look_up(self, query: Query) -> Bindings | None:
-        """The answer to a query that takes one look; None where it takes more, or the core is at something."""
-
-    def apply(self, update: Update, before: Before = nobody) -> QuadDelta | None:
-        """Carry out an update, all or nothing; None where the exact change is not known."""
-
-    def write_graph(self, write: GraphWrite, before: Before = nobody) -> bool:
-        """Carry out a Graph Store operation, all or nothing; whether the graph is new."""
-
-    def replay(self, change: Replay, before: Before = nobody) -> None:
-        """Carry out a change that was made elsewhere."""
-
-    @property
-    def sequence(self) -> int | None:
-        """The number of the journal's last record; None where there is no journal."""
-
-    def has_graph(self, graph: str, check: Check = unbounded) -> bool:
-        """Whether the named graph is there; for reader threads, `check` as that of a `CheckedSink`."""
-
-    @property
-    def quiet(self) -> FairLock:
-        """Held by the core thread while it handles a request."""
-
-    def hurry(self, *, hurried: bool) -> bool:
-        """Begin nothing any more that is not surely short, but raise NotAtOnce; False where nothing here is."""
-
-    @property
-    def answers_when_synced(self) -> bool:
-        """Whether what was written must be made safe from a loss of power (`sync`) before it is answered."""
-
-    def sync(self) -> None:
-        """Make what was written safe from a loss of power; on any thread."""
-
-    def is_sync_due(self) -> bool:
-        """Whether `sync` has anything to do; at once, on any thread."""
-
-    def keep(self) -> None:
-        """Do what is due in the background; on one thread that is not the core's."""
-
-    def is_keep_due(self) -> bool:
-        """Whether `keep` may have anything to do; at once, on any thread."""
-
-    def close(self) -> None:
-        """Flush, and let go of files and connections."""
 
 
 class EmbeddedStore:
@@ -173,10 +88,8 @@ class EmbeddedStore:
         self._defaults = Prologue.shared(sparql.base_iri, sparql.prefixes)
         self._remembered = lru_cache(maxsize=1024)(self._checked_question)
         self._queries = PreparedQueries(sparql)
-        self._short_data = ShortData(sparql, limits.nesting)
         self.repeats = Repeats(dataset, idempotency or IdempotencyConfig())
-        load = partial(load_document, limits=limits)
-        self._planner = Planner(sparql.base_iri, sparql.prefixes, load, evaluators)
+        self._planners = build_planners(sparql, limits, evaluators)
 
     @property
     def quiet(self) -> FairLock:
@@ -187,7 +100,7 @@ class EmbeddedStore:
         """See `Store`.  What is kept may have to wait for the disk."""
         if self.evaluators is None or self.dataset.kept is not None or self.dataset.outgoing is not None:
             return False
-        self.evaluators.hurried = hurried
+        self.evaluators.is_inline = hurried
         return True
 
     def evaluate(
@@ -255,7 +168,7 @@ class EmbeddedStore:
         finally:
             self.quiet.release()
 
-    def apply(self, update: Update, before: Before = nobody) -> QuadDelta:
+    def apply(self, update: Update, before: Before = ignore_change) -> QuadDelta:
         """Apply an update and return its exact change.
 
         Raises:
@@ -264,30 +177,19 @@ class EmbeddedStore:
         self.dataset.recover()
         if update.key:
             self.repeats.check(update)
-        delta = self._planned(update)
+        delta = self._plan_update(update)
         self._write(delta, before, update)
         return delta
 
-    def _planned(self, update: Update) -> QuadDelta:
-        if (short := self._short_data.delta(self.dataset.store, update)) is not None:
-            return short
-        if (prepared := self._planner.prepared(self.dataset.store, update)) is not None:
-            return prepared
-        text, rows = without_rows(update.sparql) or (update.sparql, None)
-        check_update(text, self._limits)
-        for graph in (*update.using_graphs, *update.using_named_graphs):
-            named_node(graph)
-        check_jena(text)
-        with engine_errors(text, self._sparql.base_iri, self._sparql.prefixes, update=True):
-            # Data reaches out to nobody, however often it says "payload" or "service"
-            if rows is None and (plain := self._planner.plain(self.dataset.store, update)) is not None:
-                return plain
-            text = allow_remote(text, self._sparql)
-            if text is not update.sparql:
-                update = replace(update, sparql=text)
-            return self._planner.update(self.dataset.store, update, rows)
+    def _plan_update(self, update: Update) -> QuadDelta:
+        store = self.dataset.store
+        for planner in self._planners:
+            delta = planner.plan(store, update)
+            if delta is not None:
+                return delta
+        raise AssertionError("the last planner handles every update")
 
-    def write_graph(self, write: GraphWrite, before: Before = nobody) -> bool:
+    def write_graph(self, write: GraphWrite, before: Before = ignore_change) -> bool:
         """Apply a Graph Store write and return whether it created its graph.
 
         Raises:
@@ -303,11 +205,12 @@ class EmbeddedStore:
             and write.rights.may_read(write.graph)
             and not self._contains(write.graph)
         )
-        delta = self._planner.graph(self.dataset.store, write)
+        pause = None if self.evaluators is None else self.evaluators.pause
+        delta = plan_graph_write(self.dataset.store, write, self._sparql.base_iri, pause)
         self._write(delta, before, write, write.graph if is_new else None)
         return is_new
 
-    def replay(self, change: Replay, before: Before = nobody) -> None:
+    def replay(self, change: Replay, before: Before = ignore_change) -> None:
         """See `Store`.  Raises StoreError."""
         # A record does not tell which graphs began with their first quad
         delta = with_implied(self.dataset.store, change.delta)
@@ -342,14 +245,14 @@ class EmbeddedStore:
         elif delta:
             self.dataset.write(delta)
 
-    def has_graph(self, graph: str, check: Check = unbounded) -> bool:
+    def has_graph(self, graph: str, check: Check = no_deadline) -> bool:
         """See `Store`."""
         if self.readers is None:
             return self._contains(graph)
-        return self.readers.ask(Question(f"ASK {{ GRAPH {named_node(graph)} {{}} }}"), check)
+        return self.readers.ask(Question(f"ASK {{ GRAPH {parse_absolute_iri(graph)} {{}} }}"), check)
 
     def _contains(self, graph: str) -> bool:
-        return self.dataset.store.contains_named_graph(named_node(graph))
+        return self.dataset.store.contains_named_graph(parse_absolute_iri(graph))
 
     @property
     def _pools(self) -> list[ReaderProcesses]:
@@ -428,7 +331,7 @@ class EmbeddedStore:
     ) -> tuple[tuple[NamedNode | DefaultGraph, ...] | None, tuple[NamedNode, ...] | None]:
         """The graphs of the query's dataset; None where it is the store's own, and FROM's."""
         given = [
-            [named_node(graph).value for graph in graphs]
+            [parse_absolute_iri(graph).value for graph in graphs]
             for graphs in (query.default_graphs, query.named_graphs)
         ]
         if query.readable is not None:
@@ -443,17 +346,3 @@ class EmbeddedStore:
 
 def _graph(name: str) -> NamedNode | DefaultGraph:
     return DefaultGraph() if name == DEFAULT else NamedNode(name)
-
-
-def named_node(iri: str) -> NamedNode:
-    """An IRI of the request as a term.
-
-    Raises:
-        MalformedRequest: it is not an absolute IRI.
-    """
-    if _IRI.fullmatch(iri) is None:
-        raise MalformedRequest(f"{iri!r:.200} is not an absolute IRI")
-    try:
-        return NamedNode(iri)
-    except ValueError as error:
-        raise MalformedRequest(f"{iri!r:.200} is not an absolute IRI: {error}") from error

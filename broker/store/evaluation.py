@@ -6,7 +6,7 @@ import pickle
 import time
 from collections.abc import Callable, Iterable, Sequence
 from itertools import chain
-from typing import TYPE_CHECKING, TypeAlias, TypeVar
+from typing import TypeAlias, TypeVar
 
 import pyoxigraph
 from pyoxigraph import (
@@ -26,8 +26,7 @@ from triplewire.broker.model import Bindings, Given, QueryForm, Row
 from triplewire.broker.readers.question import Question
 from triplewire.broker.wire.media import JSON, N_TRIPLES, AnswerFormat
 
-if TYPE_CHECKING:
-    Ask: TypeAlias = Callable[[Question], Bindings]
+Ask: TypeAlias = Callable[[Question], Bindings]
 
 _T = TypeVar("_T")
 _SAID_AT_ONCE = 1000

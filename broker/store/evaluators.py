@@ -8,24 +8,21 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.errors import DeadlineExceeded, NotAtOnce, OverBudget, RequestTooLarge
 from triplewire.broker.model import Bindings, Given, Match, Query, Term
+from triplewire.broker.readers.engine_errors import engine_errors_of
 from triplewire.broker.readers.pool import ReaderProcesses
 from triplewire.broker.readers.process import StoreCopy
-from triplewire.broker.readers.question import Question
+from triplewire.broker.readers.question import Check, Question
 from triplewire.broker.readers.rehearsal import rehearsed
 from triplewire.broker.sparql.budget import Budget, form_of
 from triplewire.broker.update.plan import solved
 
-from .engine_errors import engine_errors_of
 from .evaluation import Rows, bindings, evaluated, in_time
-
-if TYPE_CHECKING:
-    from triplewire.broker.readers.question import Check
 
 _FEW_BYTES = 1024 * 1024  # of an answer that the core waits for
 # On a busy machine a process comes to its turn later: it is waited for so many times as long as it may work.
@@ -47,7 +44,7 @@ class Evaluators:
         # of how long others take
         self.finds = True
         # Set while an update is carried out that must be short: what is not known to be is not begun
-        self.hurried = False
+        self.is_inline = False
         dataset.listen(lambda delta: self._budget.wrote(len(delta.inserted)))
 
     def evaluate(self, question: Question, given: Sequence[Given] | None, as_values: bool) -> Bindings:
@@ -62,7 +59,7 @@ class Evaluators:
         keys = None if given is None else len(given)
         form = question.form if given is None else (question.form, self.finds)
         is_short = budget.allows(form, question.text, keys, live)
-        if self.hurried and not is_short:
+        if self.is_inline and not is_short:
             raise NotAtOnce
         clock = budget.clock(form) if is_short else time.perf_counter
         began = clock()
@@ -77,7 +74,7 @@ class Evaluators:
             budget.saw(form, keys, live, clock() - began, certain=certain)
 
     @contextlib.contextmanager
-    def away(self) -> Iterator[None]:
+    def release_store_lock(self) -> Iterator[None]:
         """The core is at something long, and not inside the store: others may copy it."""
         self._dataset.quiet.release()
         try:
@@ -87,10 +84,10 @@ class Evaluators:
 
     def pause(self) -> None:
         """Let others copy the store now."""
-        with self.away():
+        with self.release_store_lock():
             pass
 
-    def solver(self, update: str) -> Callable[..., Iterable[Iterable[Term | None]]]:
+    def make_solver(self, update: str) -> Callable[..., Iterable[Iterable[Term | None]]]:
         """What solves the patterns of an update: all of them together within limits.update_s, from now."""
         return partial(self._solve, update, time.perf_counter() + self._limits.update_s)
 
@@ -101,7 +98,7 @@ class Evaluators:
         sparql: str,
         options: Mapping[str, Any],
         *,
-        is_rehearsal: bool = False,
+        is_dry_run: bool = False,
     ) -> Iterable[Iterable[Term | None]]:
         """The solutions of one pattern, or of a rehearsal.  Others can ask meanwhile; other updates wait.
 
@@ -110,19 +107,19 @@ class Evaluators:
             DeadlineExceeded: it takes longer than limits.update_s.
             RequestTooLarge: they have more bytes than limits.answer_bytes.
         """
-        if self.hurried:
+        if self.is_inline:
             raise NotAtOnce
-        budget, live, form = self._budget, self._dataset.churn.live, (form_of(update), is_rehearsal)
+        budget, live, form = self._budget, self._dataset.churn.live, (form_of(update), is_dry_run)
         began = time.perf_counter()
         try:
             # A rehearsal goes through what it has written itself, too: a quad takes two characters at least
-            if budget.allows(form, sparql, None, live + len(update) // 2 if is_rehearsal else live):
-                if is_rehearsal:
+            if budget.allows(form, sparql, None, live + len(update) // 2 if is_dry_run else live):
+                if is_dry_run:
                     return rehearsed(self._dataset.store, sparql, options)
                 return list(in_time(solved(self._dataset.store, sparql, options), until - began))
             rows = Rows(self._limits.answer_bytes, "limits.answer_bytes")
-            self._ask(Question(sparql, dataset=options, is_rehearsal=is_rehearsal), rows, until)
-            return rows.noted() if is_rehearsal else rows.bindings(sys.maxsize).rows
+            self._ask(Question(sparql, dataset=options, is_rehearsal=is_dry_run), rows, until)
+            return rows.noted() if is_dry_run else rows.bindings(sys.maxsize).rows
         except OverBudget as error:
             raise DeadlineExceeded(
                 f"the update's WHERE took longer than {self._limits.update_s:g} s (limits.update_s): nothing has changed"
@@ -151,7 +148,7 @@ class Evaluators:
             if time.perf_counter() > until:
                 raise OverBudget("the answer takes too long")
 
-        with self.away():
+        with self.release_store_lock():
             self.pool.answer(question, rows.choose, rows, check)
 
 

@@ -13,7 +13,8 @@ import time
 from collections.abc import Iterable
 
 from triplewire.broker.config import IdempotencyConfig
-from triplewire.broker.dataset.dataset import Dataset, Kept
+from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.dataset.persistence import Kept
 from triplewire.broker.errors import AlreadyApplied, JournalDamaged, StoreError
 from triplewire.broker.journal.receipts import (
     CHECKPOINT_NAME,

@@ -7,17 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from pyoxigraph import DefaultGraph, Literal, NamedNode
 
 from triplewire.broker.model import GraphName, Term
 from triplewire.broker.sparql.tree import Group, Optional
 
+from .staged import StagedChanges
 from .templates import Constant, Template, Variable
-
-if TYPE_CHECKING:
-    from .staged import StagedChanges
 
 _MOST = 1000  # quads that the solutions make; what has more is for who can be ended
 

@@ -23,9 +23,7 @@ from triplewire.broker.sparql.texts import named_node_of
 
 from .lookups import Lookup
 from .prepared import PreparedUpdate
-from .templates import Template, constant_node
-
-GraphRef: TypeAlias = NamedNode | DefaultGraph
+from .templates import GraphRef, Template, constant_node
 
 
 class All(Enum):
@@ -252,7 +250,7 @@ def _prepared(operation: Data | Modify) -> PreparedUpdate | None:
     """None for data, too: to have that parsed takes less time."""
     if isinstance(operation, Data) or operation.lookup is None or operation.using or operation.using_named:
         return None
-    return PreparedUpdate.of(operation.lookup, operation.delete, operation.insert, operation.with_graph)
+    return PreparedUpdate.compile(operation.lookup, operation.delete, operation.insert, operation.with_graph)
 
 
 def _bound(operation: Data | Modify, where: placeholders.TextParts, constants: Sequence[str]) -> Operation:

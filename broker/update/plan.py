@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple, TypeAlias
 
 import pyoxigraph
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, QuerySolutions
@@ -32,14 +32,13 @@ from triplewire.broker.sparql.long_values import LongValues
 from triplewire.broker.sparql.translation import translate_pattern
 
 from .canonical import check_lengths
-from .operations import All, Clear, Create, Data, GraphRef, Load, Modify, Operation, Transfer
+from .operations import All, Clear, Create, Data, Load, Modify, Operation, Transfer
 from .restriction import NOWHERE, only_named
 from .staged import StagedChanges
-from .templates import without_placeholders
+from .templates import GraphRef, without_placeholders
 
-if TYPE_CHECKING:
-    Solution = Mapping[str, Term | None]
-    Solve = Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]
+Solution: TypeAlias = Mapping[str, Term | None]
+Solve: TypeAlias = Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]
 
 _UNBOUND = NamedNode(f"{placeholders.NAMESPACE}unbound")
 _BLANK_VARIABLE = "triplewire_blank_"

@@ -40,7 +40,7 @@ from triplewire.broker.sparql.tree import VOLATILE_FUNCTIONS, Call, Group, Selec
 
 from .canonical import canonical
 from .operations import All, Clear, Create, Data, Load, Modify, Operation, OperationReader, Transfer
-from .planner import plain_data_quads
+from .plain_data import plain_data_quads
 
 NOTHING = Candidates(frozenset())
 _ANY = NamedNode("urn:x-triplewire:any")

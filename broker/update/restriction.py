@@ -20,7 +20,8 @@ from triplewire.broker.sparql.parser import Rewriter, parse_pattern
 from triplewire.broker.sparql.texts import named_node_of
 from triplewire.broker.sparql.tree import InGraph, walk
 
-from .operations import All, Clear, Create, GraphRef, Load, Modify, Operation, Seen, Transfer
+from .operations import All, Clear, Create, Load, Modify, Operation, Seen, Transfer
+from .templates import GraphRef
 
 # Stands for a graph that the client may not read. It is always empty, because no client can know its random name.
 NOWHERE = NamedNode(f"{placeholders.NAMESPACE}nowhere")

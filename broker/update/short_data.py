@@ -19,7 +19,7 @@ from triplewire.broker.sparql.guard import JENA_MARKS
 from triplewire.broker.sparql.prologue import DECLARATIONS, declarations
 
 from .canonical import are_canonical, canonical
-from .templates import GRAPH
+from .plain_data import GRAPH_BLOCK_START
 
 # Characters; they are read in some milliseconds at most, without a pause.
 _SHORT = 32 * 1024
@@ -27,7 +27,7 @@ _SPACE = r"[ \t\r\n]*+"
 _BLOCK = r"[^{}]*+\}"
 _INSERT = re.compile(
     rf"({DECLARATIONS})INSERT[ \t\r\n]++DATA{_SPACE}"
-    rf"(?:(\{{{_BLOCK})|\{{{_SPACE}({GRAPH}{_BLOCK}){_SPACE}\.?{_SPACE}\}}){_SPACE};?{_SPACE}",
+    rf"(?:(\{{{_BLOCK})|\{{{_SPACE}({GRAPH_BLOCK_START}{_BLOCK}){_SPACE}\.?{_SPACE}\}}){_SPACE};?{_SPACE}",
     re.IGNORECASE | re.ASCII,
 )
 _BRACKETS, _BRACES = ("(", "[", "<<"), 2
@@ -35,7 +35,7 @@ _TRIG = RdfFormat.TRIG
 _NOTHING: frozenset[pyoxigraph.Quad] = frozenset()
 
 
-class ShortData:
+class ShortDataPlanner:
     """Finds the exact change of such updates."""
 
     def __init__(self, config: SparqlConfig, nesting: int) -> None:
@@ -45,7 +45,7 @@ class ShortData:
         self._names = tuple(f"{name}:" for name in config.prefixes)
         self._brackets = nesting - _BRACES
 
-    def delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
+    def plan(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
         """What an update will change; None where it is not such a one."""
         text = update.sparql
         found = _INSERT.fullmatch(text) if len(text) <= _SHORT else None

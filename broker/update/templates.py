@@ -21,7 +21,7 @@ from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNod
 from triplewire.broker.errors import EngineError
 from triplewire.broker.model import GraphName, Term
 from triplewire.broker.sparql import placeholders, tree
-from triplewire.broker.sparql.long_texts import PIECE, Encoded, joined, mentions, occurrences, pieces
+from triplewire.broker.sparql.long_texts import PIECE, Encoded
 from triplewire.broker.sparql.prologue import has_scheme
 
 _NUMBERS = (
@@ -31,8 +31,6 @@ _NUMBERS = (
 _DOUBLE = NamedNode("http://www.w3.org/2001/XMLSchema#double")
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 _ESCAPED = {"t": "\t", "b": "\b", "n": "\n", "r": "\r", "f": "\f", '"': '"', "'": "'", "\\": "\\"}
-_DECLARING = ("PREFIX", "BASE", "VERSION")
-_DIRECTIVE = re.compile(r"\b(?:PREFIX|BASE|VERSION)\b|@(?:prefix|base|version)\b", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +81,7 @@ def constant_node(node: NamedNode) -> NamedNode | Constant:
 _SUBJECTS = (NamedNode, BlankNode)
 _OBJECTS = (NamedNode, BlankNode, Literal, Triple)
 
+GraphRef: TypeAlias = NamedNode | DefaultGraph
 Place: TypeAlias = "Term | Variable | Constant | _Composed | DefaultGraph"
 
 
@@ -227,38 +226,6 @@ def parsed_quads(texts: Sequence[str], base_iri: str) -> Generator[Quad]:
         rename_blank_nodes=True,
     ):
         yield quad
-
-
-def plain_data(body: str) -> str | None:
-    """The body of a DATA block as TriG, where that can be told without looking at its terms; else None.
-
-    Plain is: no directive, and either no brace at all or one GRAPH block around everything.
-    """
-    if mentions(body, *_DECLARING) and any(_DIRECTIVE.search(piece) for piece in pieces(body)):
-        return None
-    braces = occurrences(body, "{"), occurrences(body, "}")
-    if braces == (0, 0):
-        return _with_dot(body)
-    if braces == (1, 1) and _ONE_GRAPH.match(body) is not None and _last(body) == "}":
-        return body
-    return None
-
-
-# The beginning of a graph in a data block, in any case.
-GRAPH = r"GRAPH\s*(?:<[^<>\s]*>|(?!_)[^\s<>{}\"'#:]*:[^\s<>{}\"'#]*)\s*\{"
-_ONE_GRAPH = re.compile(rf"\s*{GRAPH}", re.IGNORECASE)
-
-
-def _with_dot(body: str) -> str:
-    # After a comment, a dot needs a line of its own.
-    if _last(body) in {".", ""}:
-        return body
-    return f"{body}\n." if len(body) <= PIECE else joined((body, "\n."))
-
-
-def _last(body: str) -> str:
-    """The last character that is no space."""
-    return (body[-PIECE:].rstrip() or body.rstrip())[-1:]
 
 
 def _place(term: Term | DefaultGraph, names: dict[str, str], variables: dict[str, None]) -> Place:

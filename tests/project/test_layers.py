@@ -34,8 +34,8 @@ PICTURE: dict[str, tuple[str, ...]] = {
     "broker.readers": ("broker.journal",),
     "broker.dataset": ("broker.journal", "broker.readers"),
     # From a text to its answer or its change
-    "broker.update": ("broker.journal", "broker.readers", "broker.store", "spu"),
-    "broker.store": ("broker.dataset", "broker.journal", "broker.readers", "broker.update", "spu"),
+    "broker.update": ("broker.journal", "broker.readers"),
+    "broker.store": ("broker.dataset", "broker.journal", "broker.readers", "broker.update"),
     "broker.remote_store": ("broker.readers", "broker.store", "broker.update", "spu"),
     "broker.engine": ("broker.readers", "broker.store", "spu"),
     # Ways in and out

@@ -15,7 +15,7 @@ from support.deltas import EX, World, examples, histories, replacement
 from support.faults import fill
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.dataset import dataset as module
+from triplewire.broker.dataset import compaction, current_store, disk
 from triplewire.broker.dataset.churn import Churn
 from triplewire.broker.dataset.copying import copy_of
 from triplewire.broker.dataset.dataset import Dataset
@@ -133,11 +133,11 @@ def test_the_old_store_goes_at_a_quiet_moment(monkeypatch):
     dataset.renew()
     dataset.write(replacement(2))
     dataset.keep()
-    assert dataset._retired is not None
+    assert dataset._compactor.old_store is not None
     assert dataset.is_keep_due()
-    monkeypatch.setattr(module, "_QUIET_WITHIN_S", 0.0)
+    monkeypatch.setattr(compaction, "_MAX_RELEASE_WAIT_S", 0.0)
     dataset.keep()
-    assert dataset._retired is None
+    assert dataset._compactor.old_store is None
     assert not dataset.is_keep_due()
 
 
@@ -151,7 +151,7 @@ def test_a_failed_renewal_leaves_the_store(monkeypatch):
         raise StoreError("no")
 
     with monkeypatch.context() as broken:
-        broken.setattr(module, "copy_of", fail)
+        broken.setattr(current_store, "copy_of", fail)
         dataset.keep()
     assert dataset.upkeep.failures == 1
     assert dataset.upkeep.renewals == 0
@@ -169,7 +169,7 @@ def test_a_change_that_the_store_refuses_is_not_in_the_journal(tmp_path, monkeyp
         raise StoreError("full")
 
     with monkeypatch.context() as broken:
-        broken.setattr(module, "write_delta", fail)
+        broken.setattr(current_store, "write_delta", fail)
         with pytest.raises(StoreError, match="full"):
             dataset.write(replacement(2))
     assert frozenset(dataset.store) == replacement(1).inserted
@@ -182,8 +182,8 @@ def test_a_change_that_the_store_refuses_is_not_in_the_journal(tmp_path, monkeyp
 def test_what_the_disk_engine_refused_and_kept_is_taken_back(tmp_path, monkeypatch, is_ended):
     """RocksDB may have a change in its log when it says that the disk is full; nobody was told of it."""
 
-    def refused(dataset, delta):
-        write_delta(dataset.store, delta)
+    def refused(current, delta):
+        write_delta(current.store, delta)
         raise StoreError("No space left on device")
 
     def full(_):
@@ -193,8 +193,8 @@ def test_what_the_disk_engine_refused_and_kept_is_taken_back(tmp_path, monkeypat
     dataset.write(replacement(1))
     dataset.flush()
     with monkeypatch.context() as broken:
-        broken.setattr(module.Dataset, "_put", refused)
-        broken.setattr(module.disk, "check_room", full)
+        broken.setattr(current_store.CurrentStore, "apply_delta", refused)
+        broken.setattr(disk, "check_room", full)
         with pytest.raises(StoreError, match="full"):
             dataset.write(replacement(2))
         with pytest.raises(StoreError, match="not open"):  # what it has must not be read
@@ -204,7 +204,7 @@ def test_what_the_disk_engine_refused_and_kept_is_taken_back(tmp_path, monkeypat
     if is_ended:
         dataset = opened(tmp_path, engine="disk")
     else:
-        dataset.mend()
+        dataset.keep()
     assert frozenset(dataset.store) == replacement(1).inserted
     dataset.write(replacement(2))
     dataset.close()

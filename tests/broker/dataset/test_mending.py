@@ -9,8 +9,8 @@ import pytest
 from support.deltas import replacement
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.dataset import dataset as module
-from triplewire.broker.dataset import keeping
+from triplewire.broker.dataset import current_store, disk, maintenance
+from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import StoreError
 
@@ -18,8 +18,8 @@ from triplewire.broker.errors import StoreError
 @pytest.fixture
 def opened(tmp_path, monkeypatch):
     """Opens the directory; it is looked at once more at once."""
-    monkeypatch.setattr(keeping, "_MEND_S", 0.0)
-    monkeypatch.setattr(keeping, "_REST", 0)
+    monkeypatch.setattr(maintenance, "_WRITE_RECOVERY_RETRY_S", 0.0)
+    monkeypatch.setattr(maintenance, "_COOLDOWN_FACTOR", 0)
     found = []
 
     def again(engine="memory"):
@@ -83,7 +83,7 @@ def test_a_record_that_could_not_be_taken_back(opened):
         raise StoreError("no")
 
     with pytest.MonkeyPatch.context() as failure:
-        failure.setattr(module, "write_delta", refuse)
+        failure.setattr(current_store, "write_delta", refuse)
         failing(failure, "ftruncate")
         with pytest.raises(StoreError):
             dataset.write(replacement(2))
@@ -121,7 +121,7 @@ def test_the_disk_engine_is_opened_again_behind_a_short_journal(tmp_path, monkey
         raise StoreError("full")
 
     with monkeypatch.context() as failure:
-        failure.setattr(module.Dataset, "_put", refuse)
+        failure.setattr(current_store.CurrentStore, "apply_delta", refuse)
         dataset.write(replacement(100))
     assert frozenset(dataset.store) == replacement(100).inserted
     dataset.close()
@@ -137,17 +137,17 @@ def test_an_old_state_is_not_read(tmp_path, monkeypatch):
         raise StoreError("full")
 
     def begun(store, records):
-        module.write_delta(store, next(iter(records)).delta())
+        write_delta(store, next(iter(records)).delta())
         raise StoreError("full")
 
     with monkeypatch.context() as failure:
-        failure.setattr(module.Dataset, "_put", refuse)
-        failure.setattr(module.disk, "catch_up", begun)
+        failure.setattr(current_store.CurrentStore, "apply_delta", refuse)
+        failure.setattr(disk, "catch_up", begun)
         with pytest.raises(StoreError, match="full"):
             dataset.write(replacement(6))
         with pytest.raises(StoreError, match="not open"):
             _ = dataset.store
-    dataset._revive_at = 0.0  # it waits for a moment before it tries again
+    dataset._persistence.disk_engine._next_reopen_at = 0.0  # it waits for a moment before it tries again
     dataset.recover()
     assert frozenset(dataset.store) == replacement(5).inserted
     dataset.close()

@@ -19,7 +19,7 @@ from triplewire.broker.errors import (
     UnsupportedOperation,
 )
 from triplewire.broker.model import Bindings, GraphEdit, GraphWrite, Query, Update
-from triplewire.broker.store.embedded import named_node
+from triplewire.broker.update.validation import parse_absolute_iri
 from triplewire.broker.wire.media import JSON
 from triplewire.broker.wire.results import parse_results
 
@@ -158,7 +158,7 @@ def test_a_graph_that_is_no_absolute_iri_is_refused(any_store, graph):
         lambda: any_store.apply(Update("INSERT {} WHERE {}", (), (graph,))),
         lambda: any_store.has_graph(graph),
         lambda: any_store.write_graph(GraphWrite(GraphEdit.MERGE, graph)),
-        lambda: named_node(graph),
+        lambda: parse_absolute_iri(graph),
     ]
     for request in requests:
         with pytest.raises(MalformedRequest, match="not an absolute IRI"):
@@ -276,7 +276,7 @@ def test_terms_are_given_as_values_where_there_is_a_place_for_them():
                 assert sorted(map(str, found.rows)) == expected
     asked = []
     query = store.dataset.store.query
-    store.dataset._store = SimpleNamespace(
+    store.dataset._current.store = SimpleNamespace(
         query=lambda text, **options: asked.append((text, options)) or query(text)
     )
     for term in (NamedNode(f"{EX}a"), BlankNode("n")):

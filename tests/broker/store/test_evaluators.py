@@ -34,7 +34,7 @@ def store():
 
 def test_the_patterns_of_an_update_share_its_time(store):
     """A pattern with very many rows is solved in parts: they must not have the limit each."""
-    solve = store.evaluators.solver("form")
+    solve = store.evaluators.make_solver("form")
     assert len(list(solve(ROWS, {}))) == 100
     later = time.perf_counter() + Config().limits.update_s + 1
     with patch.object(time, "perf_counter", lambda: later), pytest.raises(DeadlineExceeded, match="update_s"):

@@ -31,7 +31,7 @@ def apply(store, key="", sender="", text="INSERT DATA { [] <urn:p> 1 }"):
 def kill(store):
     """Leave the directory as the death of the process would."""
     store.dataset.kept.journal.close()
-    store.dataset._store = None  # releases the files of the disk engine
+    store.dataset._current.store = None  # releases the files of the disk engine
 
 
 @pytest.fixture(params=["memory", "disk"])

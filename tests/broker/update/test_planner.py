@@ -6,11 +6,14 @@ import pyoxigraph
 import pytest
 from pyoxigraph import Store
 
+from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.errors import MalformedRequest, SparqlSyntaxError
 from triplewire.broker.model import Update
+from triplewire.broker.update.plain_data import PlainDataPlanner
 from triplewire.broker.update.planner import Planner
 
+PLAIN_DATA = PlainDataPlanner(SparqlConfig(base_iri="http://localhost/", prefixes={}), LimitsConfig())
 PROLOGUE = "PREFIX : <http://example.org/> "
 
 DATA = f"""{PROLOGUE} INSERT DATA {{
@@ -36,7 +39,7 @@ def changed_by_planner(planner, text, update=None):
     store = pyoxigraph.Store()
     store.update(DATA)
     update = update or Update(text)
-    plain = planner.plain(store, update)
+    plain = PLAIN_DATA.plan(store, update)
     write_delta(store, planner.update(store, update) if plain is None else plain)
     return set(store)
 

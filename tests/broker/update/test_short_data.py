@@ -14,10 +14,10 @@ from triplewire.broker.config import SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.model import Update
 from triplewire.broker.rights import Rights
-from triplewire.broker.update.short_data import ShortData
+from triplewire.broker.update.short_data import ShortDataPlanner
 
 CONFIG = SparqlConfig()
-SHORT = ShortData(CONFIG, nesting=10)
+SHORT = ShortDataPlanner(CONFIG, nesting=10)
 THERE = "INSERT DATA { <urn:a> <urn:p> 1, 'x' GRAPH <urn:g> { <urn:a> <urn:p> 1 } }"
 
 nodes = st.sampled_from(["<urn:a>", "<urn:b>", "<relative>", ":a", "rdf:type", "_:b", "[]", "[ <urn:p> 2 ]"])
@@ -86,7 +86,7 @@ def content(store):
 def test_it_changes_what_oxigraph_would(text):
     """And nothing that Oxigraph refuses."""
     ours, theirs = filled(), filled()
-    delta = SHORT.delta(ours, Update(text))
+    delta = SHORT.plan(ours, Update(text))
     if delta is None:
         return
     before, graphs_before = set(ours), set(ours.named_graphs())
@@ -106,7 +106,7 @@ def test_it_changes_what_oxigraph_would(text):
     ],
 )
 def test_what_sensors_send_takes_it(text):
-    assert SHORT.delta(filled(), Update(text))
+    assert SHORT.plan(filled(), Update(text))
 
 
 @pytest.mark.parametrize(
@@ -120,19 +120,19 @@ def test_what_sensors_send_takes_it(text):
     ],
 )
 def test_what_may_be_refused_or_long_is_left_to_the_longer_way(update):
-    assert SHORT.delta(filled(), update) is None
+    assert SHORT.plan(filled(), update) is None
 
 
 def test_a_client_with_rights_adds_to_its_own_graph_only():
     rights = Rights(frozenset(), frozenset({"urn:g"}), frozenset())
     text = "INSERT DATA {{ GRAPH <{}> {{ <urn:a> <urn:p> 2 }} }}".format
-    (quad,) = SHORT.delta(filled(), Update(text("urn:g"), rights=rights)).inserted
+    (quad,) = SHORT.plan(filled(), Update(text("urn:g"), rights=rights)).inserted
     assert quad.graph_name == NamedNode("urn:g")
-    assert SHORT.delta(filled(), Update(text("urn:other"), rights=rights)) is None
+    assert SHORT.plan(filled(), Update(text("urn:other"), rights=rights)) is None
 
 
 @pytest.mark.parametrize("words", ["INSERT DATA", "insert data", "Insert\n\tData"])
 def test_the_store_takes_the_short_way_however_it_is_spelled(words):
     store = embedded()
-    store._planner = None
+    store._planners = store._planners[:1]
     assert len(store.apply(Update(f"{words} {{ <urn:a> <urn:p> 1, 2 }}")).inserted) == 2

@@ -15,7 +15,8 @@ from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.parser import parse_update
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import shape
-from triplewire.broker.update.templates import Constant, Template, parsed_quads, plain_data
+from triplewire.broker.update.plain_data import convert_body_to_trig
+from triplewire.broker.update.templates import Constant, Template, parsed_quads
 
 BASE = "http://localhost/"
 A, B, G = (NamedNode(f"{EX}{name}") for name in "abg")
@@ -230,7 +231,7 @@ def test_its_blank_nodes_may_be_written_as_variables():
 )
 def test_what_is_plain(body, plain):
     """It can be told without reading terms; where in doubt, it is not."""
-    assert plain_data(body) == plain
+    assert convert_body_to_trig(body) == plain
 
 
 def test_syntax_error_is_short():

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNode, Quad, Triple
 from support.subscriber import Folded, Subscriber, bag
 
-from triplewire.broker.update.staged import PackedQuads, ShardedQuads
+from triplewire.broker.update.quad_sets import PackedQuads, ShardedQuads
 
 A, B = NamedNode("urn:é"), BlankNode("b")
 ODD = [

@@ -6,9 +6,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 
 from triplewire.broker.errors import RequestError, StoreError, TermTooLong
-from triplewire.broker.readers.question import Question
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import explain_refusal
+
+from .question import Question
 
 _MESSAGE_CHARS = 300
 

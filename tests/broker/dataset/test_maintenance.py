@@ -19,7 +19,7 @@ def test_only_faults_of_ours_have_a_traceback(error, is_ours, caplog):
         raise error
 
     dataset = Dataset(pyoxigraph.Store(), Churn(0))
-    dataset.churn.dead, dataset.renew = 1_000_000, renew
+    dataset.churn.dead, dataset._maintenance.compact = 1_000_000, renew
     dataset.keep()
     assert str(error) in dataset.problems()["renewals"]
     assert ("Traceback" in caplog.text) is is_ours

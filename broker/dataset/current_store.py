@@ -1,0 +1,118 @@
+"""The Oxigraph store that currently holds the dataset, and the locks that guard it.
+
+A compaction, or the reopening of an on-disk store, replaces the store with another object that has the same content.
+Readers therefore fetch the store once per query. A replaced store lives as long as a reader refers to it.
+"""
+
+from __future__ import annotations
+
+import os
+import pickle
+import tempfile
+import threading
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+import pyoxigraph
+from pyoxigraph import RdfFormat
+
+from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.snapshot_writer import Draft, write_draft
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.readers.forking import FILE, run_forked
+from triplewire.broker.runtime.threads import FairLock
+
+from .copying import copy_from, copy_of
+from .delta_writer import write_alone, write_delta
+
+_DUMP_BUFFER_BYTES = 1024 * 1024
+
+
+class CurrentStore:
+    """A replaceable reference to the Oxigraph store, shared by the parts of a `Dataset`.
+
+    Attributes:
+        store: The Oxigraph store, or None after a failure or after closing.
+        store_lock: Held by the core thread for a whole request. Forks and store replacements wait for it.
+        write_lock: Held while a delta is written. A thread that needs both locks takes `store_lock` first.
+        has_forked_readers: Whether forks of this process read the store. A fork copies locks as they are, so no
+            background thread may then enter the store: whatever reads the whole store does so in a fork.
+        is_closing: Whether the broker is shutting down, which aborts long copies.
+        replacement_listeners: Callbacks for the moment at which `store` is replaced.
+    """
+
+    def __init__(self, store: pyoxigraph.Store) -> None:
+        self.store: pyoxigraph.Store | None = store
+        self.store_lock = FairLock()
+        self.write_lock = threading.Lock()
+        self.has_forked_readers = False
+        self.is_closing = False
+        self.replacement_listeners: list[Callable[[], None]] = []
+
+    def require_store(self) -> pyoxigraph.Store:
+        """Return the Oxigraph store.
+
+        Raises:
+            StoreError: The store is closed, or has failed and could not be reopened.
+        """
+        if self.store is None:
+            raise StoreError("the store is not open")
+        return self.store
+
+    def apply_delta(self, delta: QuadDelta) -> None:
+        """Write a delta to the store atomically. The caller holds `write_lock`."""
+        (write_alone if self.has_forked_readers else write_delta)(self.require_store(), delta)
+
+    def replace_store(self, store: pyoxigraph.Store | None) -> None:
+        """Replace the store and notify the listeners. The caller holds both locks."""
+        self.store = store
+        for listener in self.replacement_listeners:
+            listener()
+
+    def raise_if_closing(self) -> None:
+        """Raise `StoreError` if the broker is shutting down."""
+        if self.is_closing:
+            raise StoreError("the broker is shutting down")
+
+    def write_snapshot_draft(self, directory: Path, store: pyoxigraph.Store, sequence: int) -> Draft:
+        """Write the data files of a snapshot of `store`, without the manifest. Do not call this on the core thread."""
+        if not self.has_forked_readers:
+            return write_draft(directory, store, sequence)
+        job = partial(_write_and_pickle_draft, directory, store, sequence)
+        draft = pickle.loads(run_forked(self.store_lock, job, self.raise_if_closing))  # noqa: S301 - from our own fork
+        assert isinstance(draft, Draft)
+        return draft
+
+    def copy_live_quads(self, scratch_directory: Path | None) -> pyoxigraph.Store:
+        """Copy the store into a new in-memory store that has no dead quads. Do not call this on the core thread.
+
+        Args:
+            scratch_directory: Where a fork writes its dump, or None for the system's temporary directory.
+
+        Raises:
+            StoreError: The copy failed.
+        """
+        if not self.has_forked_readers:
+            return copy_of(self.require_store(), self.raise_if_closing)
+        try:
+            # The file has no name, so nothing is left behind if this process is killed.
+            with tempfile.TemporaryFile(dir=scratch_directory) as file:
+                job = partial(_dump_to_inherited_file, self.require_store())
+                pickled_graphs = run_forked(self.store_lock, job, self.raise_if_closing, file.fileno())
+                file.seek(0)
+                return copy_from(file, pickle.loads(pickled_graphs), self.raise_if_closing)  # noqa: S301 - from our own fork
+        except (OSError, StoreError) as error:
+            location = scratch_directory or os.environ.get("TMPDIR", "the directory for temporary files")
+            raise StoreError(f"a copy of the store can't be written into {location}: {error}") from error
+
+
+def _write_and_pickle_draft(directory: Path, store: pyoxigraph.Store, sequence: int) -> bytes:
+    return pickle.dumps(write_draft(directory, store, sequence))
+
+
+def _dump_to_inherited_file(store: pyoxigraph.Store) -> bytes:
+    """Dump the store as N-Quads in a fork. Return the pickled graph names, because the dump omits empty graphs."""
+    with os.fdopen(FILE, "wb", _DUMP_BUFFER_BYTES) as file:
+        store.dump(file, format=RdfFormat.N_QUADS)
+    return pickle.dumps(list(store.named_graphs()))

@@ -1,0 +1,170 @@
+"""The on-disk store while the broker runs: writes, flushes, and recovery from failures.
+
+After a failure such as a full disk, RocksDB accepts no write until its files are reopened. A write that RocksDB rejected
+may still be in its log, and become visible on reopening at the latest. Recovery therefore has three steps:
+
+1. Delete the position file, so that a restart rebuilds the store instead of trusting it. If the rejected delta is already
+   visible, stop serving reads.
+2. Reopen the files, and replay the journal from the last position that was known to be flushed.
+3. Undo the rejected delta.
+"""
+
+from __future__ import annotations
+
+import gc
+import logging
+import time
+from pathlib import Path
+
+import pyoxigraph
+
+from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.journal import Journal
+from triplewire.broker.model import QuadDelta
+
+from . import disk
+from .current_store import CurrentStore
+from .delta_writer import write_delta
+
+log = logging.getLogger("triplewire.broker.dataset")
+
+# After a failed reopening, wait this many times as long as it took. It then uses at most a fifth of the core's time.
+_COOLDOWN_FACTOR = 4
+
+
+class DiskEngine:
+    """The state of the RocksDB files in `DIRECTORY/store`.
+
+    Attributes:
+        needs_reopening: Whether the store has failed, and accepts no write until `reopen` succeeds.
+    """
+
+    def __init__(self, current: CurrentStore, directory: Path, journal: Journal) -> None:
+        self._current = current
+        self._directory = directory
+        self._journal = journal
+        self.needs_reopening = False
+        self._next_reopen_at = 0.0
+        self._reopen_failure = ""
+        self._flushed_sequence = -1
+        self._rejected_delta: QuadDelta | None = None  # may be in the files all the same
+        self._sequence_before_failure = 0  # the files certainly have the records up to this one
+
+    def write(self, delta: QuadDelta) -> None:
+        """Write a delta to the store. If that fails, reopen the store and try once more.
+
+        Raises:
+            StoreError: The delta could not be written.
+        """
+        if self.needs_reopening:
+            self.reopen()
+        try:
+            self._current.apply_delta(delta)
+        except StoreError:
+            self._record_rejection(delta)
+        else:
+            return
+        # This is outside `except` because the exception refers to the store, which keeps its files open.
+        self.reopen()
+        try:
+            write_delta(self._current.require_store(), delta)
+        except StoreError:
+            self._record_rejection(delta)
+            raise
+
+    def _record_rejection(self, delta: QuadDelta) -> None:
+        """Mark the files as untrustworthy, also for a restart, until the rejected delta is undone."""
+        self.needs_reopening = True
+        if self._rejected_delta is not None:
+            return
+        self._rejected_delta = delta
+        position = disk.read_position(self._directory)
+        if position is not None:
+            self._sequence_before_failure = position.sequence
+        disk.remove_position(self._directory)
+        self._current.replace_store(self._discard_if_tainted(self._current.store))
+
+    def _discard_if_tainted(self, store: pyoxigraph.Store | None) -> pyoxigraph.Store | None:
+        """Return the store, or None if it shows any part of the rejected delta."""
+        rejected = self._rejected_delta
+        if store is None or rejected is None:
+            return store
+        try:
+            is_tainted = any(quad in store for quad in rejected.inserted) or any(
+                quad not in store for quad in rejected.deleted
+            )
+        except OSError:
+            return None
+        return None if is_tainted else store
+
+    def reopen(self) -> None:
+        """Reopen the store's files after a failure. If they are not writable yet, open them read-only and raise.
+
+        Raises:
+            StoreError: The files are not writable yet.
+        """
+        if time.monotonic() < self._next_reopen_at:
+            raise StoreError(self._reopen_failure)
+        path = self._directory / "store"
+        try:
+            disk.check_room(path)
+        except OSError as error:
+            raise StoreError(f"the store can't be reopened: {error}") from error
+        position = disk.read_position(self._directory)
+        replay_after = self._sequence_before_failure if position is None else position.sequence
+        started_at = time.monotonic()
+        store = self._current.store = None
+        gc.collect()  # the files close when the last reference goes
+        try:
+            store = disk.open_store(path)
+            with self._journal.read(replay_after) as reader:
+                disk.catch_up(store, reader)
+            if self._rejected_delta is not None:
+                write_delta(store, self._rejected_delta.undone())
+        except StoreError as error:
+            self._reopen_failure = error.description
+        else:
+            self._current.store = store
+            self.needs_reopening, self._rejected_delta, self._flushed_sequence = False, None, -1
+            log.warning("reopened the store after a failure")
+            return
+        if store is None:  # otherwise the replay stopped midway, and the files hold an outdated state
+            self._current.store = self._discard_if_tainted(disk.open_for_reading(path))
+        store = None  # closes the files
+        self._next_reopen_at = time.monotonic() + _COOLDOWN_FACTOR * (time.monotonic() - started_at)
+        raise StoreError(self._reopen_failure)
+
+    def flush(self) -> None:
+        """Make the store's files durable, so that a restart replays only the records after this point.
+
+        Raises:
+            StoreError: The disk failed.
+        """
+        sequence = self._journal.settled_sequence
+        if sequence == self._flushed_sequence:
+            return
+        self._journal.sync()  # the store must not be ahead of the journal
+        try:
+            self._current.require_store().flush()
+            disk.write_position(self._directory, sequence)
+        except OSError as error:
+            self.needs_reopening = True
+            raise disk.failure("flushing the store failed", error) from error
+        self._flushed_sequence = sequence
+
+    def compact(self) -> None:
+        """Make RocksDB drop the tombstones of deleted quads.
+
+        Raises:
+            StoreError: The disk failed.
+        """
+        try:
+            self._current.require_store().optimize()
+        except OSError as error:
+            self.needs_reopening = True
+            raise disk.failure("compacting the store failed", error) from error
+
+    def record_clean_shutdown(self) -> None:
+        """Mark the files as trustworthy for the next start, unless they may hold a rejected delta."""
+        if self._rejected_delta is None:
+            disk.write_position(self._directory, self._flushed_sequence, ended_well=True)

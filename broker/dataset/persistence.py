@@ -1,0 +1,167 @@
+"""The durability of a dataset that has a data directory: journaled writes, snapshots, and recovery from disk failures.
+
+A delta goes into the journal first and into the store second. If the store rejects the delta, its record is removed from
+the journal again, so a write is all or nothing.
+"""
+
+from __future__ import annotations
+
+import logging
+import shutil
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from triplewire.broker.config import JournalConfig
+from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.journal import Journal
+from triplewire.broker.journal.snapshot_writer import checkpoint
+from triplewire.broker.model import QuadDelta
+
+from .current_store import CurrentStore
+from .disk_engine import DiskEngine
+from .epochs import Epochs
+
+log = logging.getLogger("triplewire.broker.dataset")
+
+# After a failure, a trial write of this size shows whether the disk has space again.
+_TRIAL_WRITE_BYTES = 1024 * 1024
+# A sync that is this much overdue is stuck, not merely queued.
+_MAX_SYNC_DELAY_S = 5.0
+# A clock that is this far behind the last record is wrong, not merely being adjusted.
+_MAX_CLOCK_LAG_S = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class Kept:
+    """The data directory of a persistent dataset, with its journal.
+
+    `flush_s` is the interval between flushes of an on-disk store, or None if the store is in memory.
+    """
+
+    directory: Path
+    journal: Journal
+    epochs: Epochs
+    config: JournalConfig
+    flush_s: float | None = None
+
+    def free_bytes(self) -> int | None:
+        """Return the free space on the directory's disk, or None if the system does not report it."""
+        try:
+            return shutil.disk_usage(self.directory).free
+        except OSError:
+            return None
+
+
+class Persistence:
+    """Writer of a dataset's journal and snapshots, which also recovers them after a disk failure."""
+
+    def __init__(self, current: CurrentStore, storage: Kept) -> None:
+        self._current = current
+        self.storage = storage
+        self._journal = storage.journal
+        self.disk_engine = (
+            None if storage.flush_s is None else DiskEngine(current, storage.directory, storage.journal)
+        )
+        self._write_failure = ""  # why the last update could not be written
+
+    def write(self, delta: QuadDelta, client: str) -> int:
+        """Write a delta to the journal and the store, and return its sequence number. The caller holds `write_lock`.
+
+        Raises:
+            MalformedRequest, StoreError: The delta can't be written. Nothing has changed.
+        """
+        journal = self._journal
+        try:
+            journal.append(delta, client, time.time())
+            try:
+                if self.disk_engine is None:
+                    self._current.apply_delta(delta)
+                else:
+                    self.disk_engine.write(delta)
+            except BaseException:  # includes a panic inside Oxigraph, which has rolled back
+                journal.undo_last()
+                raise
+            journal.settle()
+        except StoreError as error:
+            self._write_failure = error.description
+            raise
+        self._write_failure = ""
+        return journal.last_sequence
+
+    @property
+    def has_write_failure(self) -> bool:
+        """Whether the last update could not be written, or the next update is bound to fail."""
+        needs_reopening = self.disk_engine is not None and self.disk_engine.needs_reopening
+        return bool(self._write_failure or needs_reopening or self._journal.failure)
+
+    def restore_writes(self) -> None:
+        """Try to make the journal and the store writable again. `has_write_failure` shows the outcome."""
+        try:
+            if self._journal.failure:
+                self._restart_journal()
+            with self._current.store_lock, self._current.write_lock:
+                self._journal.try_room(_TRIAL_WRITE_BYTES)
+                if self.disk_engine is not None and self.disk_engine.needs_reopening:
+                    self.disk_engine.reopen()
+        except StoreError as error:
+            self._write_failure = error.description
+        else:
+            self._write_failure = ""
+
+    def _restart_journal(self) -> None:
+        """Write a snapshot and start a new segment, because a failed journal's content on disk is unknown."""
+        current, journal = self._current, self._journal
+        with current.store_lock:  # waits for the write in progress; the failed journal accepts no others
+            sequence = journal.settled_sequence
+        draft = current.write_snapshot_draft(self.storage.directory, current.require_store(), sequence)
+        try:
+            draft.publish(sequence, max(int(time.time() * 1000), journal.last_time_ms))
+        except StoreError:
+            draft.discard()
+            raise
+        with current.write_lock:
+            journal.go_on()
+        log.warning("the journal continues after a snapshot of record %d", sequence)
+
+    def flush_store(self) -> None:
+        """Make the files of an on-disk store durable. Do nothing for an in-memory store."""
+        if self.disk_engine is not None:
+            self.disk_engine.flush()
+
+    def write_snapshot(self) -> int:
+        """Write a snapshot, delete the journal segments that it makes obsolete, and return its sequence number."""
+        self.flush_store()  # the store's files must have every record that the journal is about to delete
+        current, config = self._current, self.storage.config
+        snapshot = checkpoint(
+            self._journal, current.require_store(), config, time.time(), current.write_snapshot_draft
+        )
+        return snapshot.manifest.sequence
+
+    def list_problems(self) -> dict[str, str]:
+        """Return a description of each current durability problem, by its name in the health report."""
+        journal, config = self._journal, self.storage.config
+        problems = {}
+        if self.has_write_failure:
+            problems["updates"] = self._write_failure or journal.failure or "the store has to be reopened"
+        unsynced_s = journal.unsynced_s
+        if config.fsync != "never" and unsynced_s > config.fsync_s + _MAX_SYNC_DELAY_S:
+            problems["syncing"] = f"a power loss would lose updates that were written {unsynced_s:.0f} s ago"
+        clock_lag_s = journal.last_time_ms / 1000 - time.time()
+        if clock_lag_s > _MAX_CLOCK_LAG_S:
+            problems["clock"] = (
+                f"the clock is {clock_lag_s:.0f} s behind the journal's last record; "
+                "new records get that record's time until the clock catches up"
+            )
+        return problems
+
+    def close(self) -> None:
+        """Make all writes durable, and close the store's files and the journal."""
+        try:
+            if self._current.store is not None:
+                self.flush_store()
+        finally:
+            self._current.store = None  # Oxigraph has no `close`: the files close with the last reference
+            self._journal.close()
+            if self.disk_engine is not None:
+                self.disk_engine.record_clean_shutdown()

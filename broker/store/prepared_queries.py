@@ -1,0 +1,198 @@
+"""Fast path for small SELECT queries that clients repeat with other constants.
+
+Theory of operation. A query qualifies if it selects from a few plain triple patterns of one graph, and has no modifier
+except one ORDER BY key. Its shape is compiled to slots once (`broker/update/slots.py`), with the patterns in an order in
+which each has a known subject or object. Each text of that shape is then evaluated as nested index lookups, without
+Oxigraph's parser and without a reader process.
+
+This runs on the event loop, so the work is bounded. A query that exceeds the bound takes the general path, and so do the
+next queries of its shape for a while.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from operator import itemgetter
+from typing import Any
+
+import pyoxigraph
+from pyoxigraph import NamedNode
+
+from triplewire.broker.config import SparqlConfig
+from triplewire.broker.errors import RequestError
+from triplewire.broker.model import Bindings, Row
+from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.budget import Rests
+from triplewire.broker.sparql.columns import star_columns
+from triplewire.broker.sparql.guard import JENA_MARKS
+from triplewire.broker.sparql.join_order import Position, pattern_score
+from triplewire.broker.sparql.parser import parse_query
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.shapes import Shape, shape
+from triplewire.broker.update.slots import CompiledPattern, SlotAllocator, SlotTable, UnsupportedPatternError
+from triplewire.broker.update.templates import Place, Template, Variable
+
+_MAX_QUADS_PER_QUERY = 1000
+# In a join, every match leads to another lookup.
+_MAX_QUADS_PER_JOIN_STEP = 50
+
+
+class PreparedQueries:
+    """Cache of compiled query shapes, which answers the queries that qualify."""
+
+    def __init__(self, config: SparqlConfig) -> None:
+        self._default_prologue = Prologue.shared(config.base_iri, config.prefixes)
+        self._base_iri = config.base_iri
+        self._compile_cached = lru_cache(maxsize=512)(self._compile_shape)
+        self._cooldowns = Rests()
+        self._is_enabled = not config.union_default_graph
+
+    def answer(self, sparql: str, store: pyoxigraph.Store) -> Bindings | None:
+        """Return the results of a query, or None if the query needs the general path."""
+        shaped = shape(sparql, self._default_prologue) if self._is_enabled else None
+        query = None if shaped is None else self._compile_cached(shaped[0])
+        if shaped is None or query is None or self._cooldowns.rests(query):
+            return None
+        try:
+            results = query.evaluate(store, shaped[1])
+        except ValueError:
+            return None  # a constant needs Oxigraph's parser
+        if results is None:
+            self._cooldowns.begin(query)
+        return results
+
+    def _compile_shape(self, query_shape: Shape) -> PreparedQuery | None:
+        syntax = query_shape.between
+        if syntax.count("{") > 2 or any(bracket in syntax for bracket in ("(", "[", "<<")):
+            return None  # no such query qualifies, and the guard has not checked that it is safe to parse
+        try:
+            parsed = parse_query(query_shape.example(), self._default_prologue, query_shape.slots())
+        except RequestError:
+            return None
+        select = parsed.root
+        if (
+            not _is_plain_select(select)
+            or (template := Template.of_pattern(select.where, self._base_iri)) is None
+        ):
+            return None
+        if any(marker in "".join(parsed.pieces) for marker in JENA_MARKS):
+            return None  # the guard may reject it
+        columns = star_columns(parsed) if select.star else [item.variable for item in select.items]
+        sort_keys = [key.expression.name for key in select.order if isinstance(key.expression, tree.Variable)]
+        if not columns or len(set(columns)) < len(columns):
+            return None
+        return PreparedQuery.compile(template, columns, sort_keys[0] if sort_keys else None)
+
+
+def _is_plain_select(select: tree.Select) -> bool:
+    """Return whether a query without parentheses is a SELECT that has no modifier except one sort key."""
+    return (
+        select.form == "SELECT"
+        and len(select.order) <= 1
+        and not (select.distinct or select.reduced or select.sliced or select.is_aggregate)
+        and not (select.default_graphs or select.named_graphs)
+    )
+
+
+class _NeedsGeneralPathError(Exception):
+    """Raised when a prepared query matches too many quads, or would have to sort terms that are not IRIs."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class PreparedQuery:
+    """A SELECT over a few triple patterns of one graph, compiled to a sequence of index lookups."""
+
+    slot_table: SlotTable
+    patterns: tuple[CompiledPattern, ...]
+    column_names: tuple[str, ...]
+    column_slots: tuple[int, ...]
+    sort_slot: int | None
+
+    @classmethod
+    def compile(cls, where: Template, columns: Sequence[str], sort_key: str | None) -> PreparedQuery | None:
+        """Compile patterns that were parsed with placeholders for their constants.
+
+        Return None if a pattern is unsupported, or would have to be looked up without a subject and an object.
+        """
+        allocator = SlotAllocator()
+        patterns: list[CompiledPattern] = []
+        bound_variables: set[Place] = set()
+        remaining = list(where.quads)
+        try:
+            while remaining:
+                quad = max(remaining, key=lambda quad: _score_pattern(quad, bound_variables))
+                if not _score_pattern(quad, bound_variables):
+                    return None
+                remaining.remove(quad)
+                patterns.append(CompiledPattern.compile(quad, allocator, bound_variables))
+                bound_variables.update([term for term in quad if isinstance(term, Variable)])
+        except UnsupportedPatternError:
+            return None
+        if not {*columns, *([sort_key] if sort_key else ())} <= set(where.variables):
+            return None
+        column_slots = [allocator.allocate_term(Variable(name)) for name in columns]
+        sort_slot = allocator.allocate_term(Variable(sort_key)) if sort_key else None
+        return cls(allocator.build_table(), tuple(patterns), tuple(columns), tuple(column_slots), sort_slot)
+
+    def evaluate(self, store: pyoxigraph.Store, constants: Sequence[str]) -> Bindings | None:
+        """Return the results of the text that has these constants, or None if it needs the general path.
+
+        Raises:
+            ValueError: A constant needs Oxigraph's parser.
+        """
+        slots = self.slot_table.fill(constants)
+        keyed_rows: list[tuple[str, Row]] = []
+        try:
+            self._join_patterns(store, slots, 0, keyed_rows, _MAX_QUADS_PER_QUERY)
+        except _NeedsGeneralPathError:
+            return None
+        if self.sort_slot is not None:
+            keyed_rows.sort(key=itemgetter(0))
+        return Bindings(self.column_names, tuple([row for _, row in keyed_rows]))
+
+    def _join_patterns(
+        self,
+        store: pyoxigraph.Store,
+        slots: list[Any],
+        depth: int,
+        keyed_rows: list[tuple[str, Row]],
+        quad_budget: int,
+    ) -> int:
+        """Join the patterns from index `depth` on, append each row with its sort key, and return the unused budget."""
+        if depth == len(self.patterns):
+            sort_key = ""
+            if self.sort_slot is not None:
+                term = slots[self.sort_slot]
+                if not isinstance(term, NamedNode):  # only Oxigraph can compare numbers and times
+                    raise _NeedsGeneralPathError
+                sort_key = term.value
+            keyed_rows.append((sort_key, tuple([slots[slot] for slot in self.column_slots])))
+            return quad_budget
+        pattern = self.patterns[depth]
+        max_quads = _MAX_QUADS_PER_QUERY if len(self.patterns) == 1 else _MAX_QUADS_PER_JOIN_STEP
+        quads = pattern.find_quads(store, slots, max_quads)
+        if quads is None or len(quads) > quad_budget:
+            raise _NeedsGeneralPathError
+        quad_budget -= len(quads)
+        for quad in quads:
+            for position, slot in pattern.free_variables:
+                slots[slot] = quad[position]
+            quad_budget = self._join_patterns(store, slots, depth + 1, keyed_rows, quad_budget)
+        for _, slot in pattern.free_variables:
+            slots[slot] = None
+        return quad_budget
+
+
+def _score_pattern(quad: Sequence[Place], bound_variables: Collection[Place]) -> int:
+    """Score a pattern for the order of lookups. Return 0 if neither its subject nor its object is known."""
+    subject, predicate, object_ = [
+        Position.CONSTANT
+        if not isinstance(term, Variable)
+        else Position.BOUND
+        if term in bound_variables
+        else Position.FREE
+        for term in quad[:3]
+    ]
+    return 0 if subject is object_ is Position.FREE else pattern_score(subject, predicate, object_)

@@ -1,0 +1,68 @@
+"""The delta of a PUT, POST or DELETE request (SPARQL 1.1 Graph Store HTTP Protocol, 5.3 to 5.5)."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from typing import Any
+
+import pyoxigraph
+from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
+
+from triplewire.broker.errors import GraphNotFound, SparqlSyntaxError
+from triplewire.broker.model import GraphEdit, GraphWrite, QuadDelta
+from triplewire.broker.rights import name_of
+
+from .operations import All, Clear
+from .restriction import check, restricted
+from .staged import StagedChanges
+from .templates import parsed_quads
+
+
+def plan_graph_write(
+    store: pyoxigraph.Store, write: GraphWrite, base_iri: str, pause: Callable[[], None] | None = None
+) -> QuadDelta:
+    """Return the delta of a Graph Store write. `pause` is called between batches, to let other threads use the store.
+
+    Raises:
+        GraphNotFound: The graph to delete does not exist.
+        RequestError: The body is invalid, or the client may not write the graph.
+    """
+    staged = StagedChanges(store, write.rights, pause)
+    if write.whole:
+        _stage_dataset_write(staged, write)
+    else:
+        _stage_graph_write(staged, write, base_iri)
+    return staged.delta()
+
+
+def _stage_graph_write(staged: StagedChanges, write: GraphWrite, base_iri: str) -> None:
+    graph = DefaultGraph() if write.graph is None else NamedNode(write.graph)
+    rights = write.rights
+    is_merge = write.edit is GraphEdit.MERGE
+    check(graph, rights.may_append if is_merge else rights.may_write, "written")
+    # A client must not learn whether a graph exists that it may not read.
+    if write.edit is GraphEdit.DROP and rights.may_read(name_of(graph)) and not staged.has_graph(graph):
+        raise GraphNotFound(f"there is no graph <{write.graph}>")
+    if not is_merge:
+        staged.drop(graph)
+    if write.edit is GraphEdit.DROP:
+        return
+    if isinstance(graph, NamedNode):
+        staged.create(graph)
+    # The triples are parsed as TriG, because rebuilding each quad with its graph takes ten times as long as parsing.
+    graph_name = "" if write.graph is None else str(graph)
+    with contextlib.closing(parsed_quads((graph_name, "{", write.triples, "\n}"), base_iri)) as quads:
+        try:
+            staged.insert(quads)
+        except SyntaxError as error:
+            raise SparqlSyntaxError(f"Parsing failed: {error.msg:.300}") from error
+
+
+def _stage_dataset_write(staged: StagedChanges, write: GraphWrite) -> None:
+    if write.edit is not GraphEdit.MERGE:
+        restricted(Clear(All.ALL, drop=True, silent=True), write.rights)
+        graphs: list[Any] = [DefaultGraph(), *staged.named_graphs()]
+        for graph in graphs:
+            staged.drop(graph)
+    staged.insert(pyoxigraph.parse(write.triples, format=RdfFormat.N_QUADS, rename_blank_nodes=True))

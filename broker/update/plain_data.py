@@ -1,0 +1,145 @@
+"""Fast planner for an update that is one INSERT DATA or DELETE DATA block of any size.
+
+Theory of operation. The body of such a block is a TriG document if it has no directive, and either no braces or one GRAPH
+block around everything. It then goes straight to Oxigraph's TriG parser, and Python never tokenizes it. The quads are
+staged in batches as they are parsed, so other threads keep running. If the TriG parser rejects the body, this planner
+declines, and the general planner locates the error in the client's text.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Callable, Generator
+from functools import lru_cache
+
+import pyoxigraph
+from pyoxigraph import BlankNode, Quad
+
+from triplewire.broker.config import LimitsConfig, SparqlConfig
+from triplewire.broker.model import QuadDelta, Update
+from triplewire.broker.readers.engine_errors import engine_errors
+from triplewire.broker.sparql.long_texts import PIECE, joined, mentions, occurrences, pieces, sliced
+from triplewire.broker.sparql.prologue import DECLARATIONS, declarations, read_declarations
+
+from .staged import StagedChanges
+from .templates import parsed_quads
+from .validation import validate_update
+
+# A regular expression for the start of a GRAPH block. Compile it to ignore case.
+GRAPH_BLOCK_START = r"GRAPH\s*(?:<[^<>\s]*>|(?!_)[^\s<>{}\"'#:]*:[^\s<>{}\"'#]*)\s*\{"
+
+# The body ends at the text's last brace. If a second operation follows, the body has braces that disqualify it.
+_DATA_UPDATE = re.compile(
+    f"(?P<prologue>{DECLARATIONS})"
+    r"(?P<kind>INSERT|DELETE)\s+DATA\s*\{(?P<body>.*)\}\s*(?:;\s*)?",
+    re.IGNORECASE | re.DOTALL,
+)
+_LEADING_GRAPH_BLOCK = re.compile(rf"\s*{GRAPH_BLOCK_START}", re.IGNORECASE)
+_DIRECTIVE_KEYWORDS = ("PREFIX", "BASE", "VERSION")
+_DIRECTIVE = re.compile(r"\b(?:PREFIX|BASE|VERSION)\b|@(?:prefix|base|version)\b", re.IGNORECASE)
+
+
+class PlainDataPlanner:
+    """Fast planner for a single INSERT DATA or DELETE DATA block.
+
+    Args:
+        config: The default base IRI and prefixes.
+        limits: The limits that the guard enforces.
+        pause: Called between batches of quads, to let other threads use the store.
+    """
+
+    def __init__(
+        self, config: SparqlConfig, limits: LimitsConfig, pause: Callable[[], None] | None = None
+    ) -> None:
+        self._config = config
+        self._limits = limits
+        self._pause = pause
+        self._default_declarations = declarations(config.prefixes)
+
+    def plan(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
+        """Return the delta of an update, or None to leave the update to the next planner.
+
+        Raises:
+            RequestError: The guard rejects the update, a term is too long, or the client may not write a graph.
+            StoreError: Oxigraph failed.
+        """
+        config = self._config
+        data_block = _open_data_block(update.sparql, self._default_declarations, config.base_iri)
+        if data_block is None:
+            return None
+        is_insert, quads = data_block
+        validate_update(update.sparql, update, self._limits)
+        staged = StagedChanges(store, update.rights, self._pause)
+        with engine_errors(update.sparql, config.base_iri, config.prefixes, update=True):
+            try:
+                (staged.insert if is_insert else staged.delete)(quads)
+            except SyntaxError:
+                return None
+            finally:
+                quads.close()
+            return staged.delta()
+
+
+def plain_data_quads(sparql: str, default_declarations: str, base_iri: str) -> tuple[bool, list[Quad]] | None:
+    """Parse an update that is one plain data block. Return whether it inserts, and its quads; None for other updates.
+
+    `default_declarations` are PREFIX declarations that precede those of the update.
+    """
+    data_block = _open_data_block(sparql, default_declarations, base_iri)
+    try:
+        return None if data_block is None else (data_block[0], list(data_block[1]))
+    except SyntaxError:
+        return None
+
+
+def _open_data_block(
+    sparql: str, default_declarations: str, base_iri: str
+) -> tuple[bool, Generator[Quad]] | None:
+    """Recognize a plain data block. Return whether it inserts, and a lazy parser that may raise `SyntaxError`."""
+    match = _DATA_UPDATE.fullmatch(sparql)
+    body = convert_body_to_trig(sliced(sparql, *match.span("body"))) if match is not None else None
+    if match is None or body is None:
+        return None
+    # Parsing the default declarations takes as long as parsing two triples, so they are left out if they are unused.
+    needs_defaults = len(body) > PIECE or any(map(body.__contains__, _list_prefixes(default_declarations)))
+    prologue = f"{default_declarations if needs_defaults else ''} {match['prologue']}\n"
+    quads = parsed_quads((prologue, body), base_iri)
+    is_insert = match["kind"].upper() == "INSERT"
+    return is_insert, quads if is_insert else _reject_blank_nodes(quads)
+
+
+def convert_body_to_trig(body: str) -> str | None:
+    """Return the body of a data block as TriG, or None if only a full parse could show that it means the same."""
+    if mentions(body, *_DIRECTIVE_KEYWORDS) and any(_DIRECTIVE.search(chunk) for chunk in pieces(body)):
+        return None
+    brace_counts = occurrences(body, "{"), occurrences(body, "}")
+    if brace_counts == (0, 0):
+        return _add_final_dot(body)
+    if brace_counts == (1, 1) and _LEADING_GRAPH_BLOCK.match(body) and _last_nonspace_character(body) == "}":
+        return body
+    return None
+
+
+def _add_final_dot(body: str) -> str:
+    if _last_nonspace_character(body) in {".", ""}:
+        return body
+    # The dot gets its own line, because the body may end in a comment.
+    return f"{body}\n." if len(body) <= PIECE else joined((body, "\n."))
+
+
+def _last_nonspace_character(text: str) -> str:
+    return (text[-PIECE:].rstrip() or text.rstrip())[-1:]
+
+
+@lru_cache(maxsize=8)
+def _list_prefixes(prologue: str) -> tuple[str, ...]:
+    return tuple(f"{declaration.prefix}:" for declaration in read_declarations(prologue))
+
+
+def _reject_blank_nodes(quads: Generator[Quad]) -> Generator[Quad]:
+    with contextlib.closing(quads):
+        for quad in quads:
+            if BlankNode in map(type, (quad.subject, quad.object, quad.graph_name)):
+                raise SyntaxError("DELETE DATA has a blank node")
+            yield quad

@@ -1,0 +1,80 @@
+"""The planners that compute the delta of an update, in the order in which the store tries them.
+
+=========================  ============================================================================
+planner                    handles
+=========================  ============================================================================
+`ShortDataPlanner`         a short INSERT DATA into one graph
+`PreparedUpdatePlanner`    a DELETE/INSERT with a single-pattern WHERE clause, if its shape is cached
+`PlainDataPlanner`         one INSERT DATA or DELETE DATA block of any size
+`GuardedGeneralPlanner`    every update; it parses the text, and reports its errors
+=========================  ============================================================================
+
+The first three are fast paths. Each returns the delta that the general planner would return, or None if it has any doubt.
+The general planner has one fast path inside, for single-pattern WHERE clauses (lookups.py).
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from typing import Protocol
+
+import pyoxigraph
+
+from triplewire.broker.config import LimitsConfig, SparqlConfig
+from triplewire.broker.model import QuadDelta, Update
+from triplewire.broker.readers.engine_errors import engine_errors
+from triplewire.broker.sparql.long_values import without_rows
+from triplewire.broker.sparql.network_access import allow_remote
+
+from .loading import load_document
+from .plain_data import PlainDataPlanner
+from .planner import Planner, WhereEvaluator
+from .prepared import PreparedUpdatePlanner
+from .short_data import ShortDataPlanner
+from .validation import validate_update
+
+
+class UpdatePlanner(Protocol):
+    """A strategy that computes the delta of an update without changing the store."""
+
+    def plan(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
+        """Return the delta of an update, or None to leave the update to the next planner.
+
+        Raises:
+            RequestError: The update is invalid, is forbidden, or fails.
+            StoreError: Oxigraph failed.
+        """
+
+
+def build_planners(
+    config: SparqlConfig, limits: LimitsConfig, evaluator: WhereEvaluator | None = None
+) -> tuple[UpdatePlanner, ...]:
+    """Build the planners in the order in which to try them. The last planner never returns None."""
+    general = Planner(config.base_iri, config.prefixes, partial(load_document, limits=limits), evaluator)
+    return (
+        ShortDataPlanner(config, limits.nesting),
+        PreparedUpdatePlanner(general.parser.prepared),
+        PlainDataPlanner(config, limits, None if evaluator is None else evaluator.pause),
+        GuardedGeneralPlanner(general, config, limits),
+    )
+
+
+class GuardedGeneralPlanner:
+    """The general planner behind the checks that an untrusted text needs, with Oxigraph's exceptions translated."""
+
+    def __init__(self, general: Planner, config: SparqlConfig, limits: LimitsConfig) -> None:
+        self._general = general
+        self._config = config
+        self._limits = limits
+
+    def plan(self, store: pyoxigraph.Store, update: Update) -> QuadDelta:
+        """Validate an update, check the hosts that it contacts, and return its delta."""
+        config = self._config
+        sparql, long_values = without_rows(update.sparql) or (update.sparql, None)
+        validate_update(sparql, update, self._limits)
+        with engine_errors(sparql, config.base_iri, config.prefixes, update=True):
+            sparql = allow_remote(sparql, config)
+            if sparql is not update.sparql:
+                update = replace(update, sparql=sparql)
+            return self._general.update(store, update, long_values)

@@ -1,0 +1,40 @@
+"""Checks that a request must pass before a parser or Oxigraph sees it."""
+
+from __future__ import annotations
+
+import re
+
+from pyoxigraph import NamedNode
+
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.errors import MalformedRequest
+from triplewire.broker.model import Update
+from triplewire.broker.sparql.guard import check_jena, check_update
+
+_ABSOLUTE_IRI = re.compile(r'[A-Za-z][A-Za-z0-9+.-]*:[^<>"{}|^`\\\x00-\x20]*')
+
+
+def validate_update(sparql: str, update: Update, limits: LimitsConfig) -> None:
+    """Run the guard on the text `sparql`, and check the graph names that the request `update` gives for USING.
+
+    Raises:
+        RequestError: The text is too complex or uses Jena's extensions, or a graph name is invalid.
+    """
+    check_update(sparql, limits)
+    for graph in (*update.using_graphs, *update.using_named_graphs):
+        parse_absolute_iri(graph)
+    check_jena(sparql)
+
+
+def parse_absolute_iri(iri: str) -> NamedNode:
+    """Convert an IRI that a client sent into a term.
+
+    Raises:
+        MalformedRequest: The text is not an absolute IRI.
+    """
+    if _ABSOLUTE_IRI.fullmatch(iri) is None:
+        raise MalformedRequest(f"{iri!r:.200} is not an absolute IRI")
+    try:
+        return NamedNode(iri)
+    except ValueError as error:
+        raise MalformedRequest(f"{iri!r:.200} is not an absolute IRI: {error}") from error
