@@ -174,7 +174,8 @@ def test_no_folders_import_each_other_in_a_circle():
         below = {name: needs for name, needs in below.items() if name not in lowest}
     while highest := below.keys() - set(chain.from_iterable(below.values())):
         below = {name: needs for name, needs in below.items() if name not in highest}
-    assert not {name: needs & below.keys() for name, needs in below.items() if not is_module(name)}
+    cycles = {name: needs & below.keys() for name, needs in below.items() if not is_module(name)}
+    assert not cycles, str(cycles)
 
 
 def test_the_bare_folder_names_are_never_imported():
