@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-import struct
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
 from typing import Any
@@ -42,8 +41,6 @@ _ORDERLY_S = 1.0  # the next message waits so long for the one before it
 CLOSE_STRANGER = 1008  # a policy is violated (RFC 6455, 7.4.1)
 # What a client closes with when it is done: normally, going away, or without a code (RFC 6455, 7.4.1).
 _GOODBYES = frozenset({1000, 1001, 1005})
-# In a frame's head: its kind, and how its length follows.
-_WHOLE_TEXT, _TWO_BYTES, _EIGHT_BYTES = 0x81, 126, 127
 # Scripts in browsers can neither send nor see ping frames, so they check the connection with a message.  The message is
 # an unsubscribe request because every broker of this protocol answers one, if only with an error.
 _PING = re.compile(r'\s*\{\s*"unsubscribe"\s*:\s*\{\s*"spuid"\s*:\s*"urn:triplewire:ping"\s*\}\s*\}\s*')
@@ -279,14 +276,10 @@ class _Socket:
         if log.isEnabledFor(logging.DEBUG):
             for _, text in batch:
                 log.debug("> %d %.75s", self._subscriber, text.decode())
-        protocol, parts = self._connection.protocol, []
+        protocol = self._connection.protocol
         for _, text in batch:
-            if protocol.extensions:
-                protocol.send_text(text)
-                parts += protocol.data_to_send()
-            else:
-                parts += (text_head(len(text)), text)
-        self._connection.transport.write(b"".join(parts))
+            protocol.send_text(text)
+        self._connection.transport.write(b"".join(protocol.data_to_send()))
 
     def send(self, batch: Batch) -> Awaitable[None] | None:
         """Write; returns what to wait for, if anything, which raises ConnectionClosed."""
@@ -297,15 +290,6 @@ class _Socket:
     async def _drained(self) -> None:
         async with self._connection.send_context():
             pass
-
-
-def text_head(size: int) -> bytes:
-    """What stands before a server's whole text message (RFC 6455, 5.2); the library takes six times as long for it."""
-    if size < _TWO_BYTES:
-        return bytes((_WHOLE_TEXT, size))
-    if size < 1 << 16:
-        return struct.pack("!BBH", _WHOLE_TEXT, _TWO_BYTES, size)
-    return struct.pack("!BBQ", _WHOLE_TEXT, _EIGHT_BYTES, size)
 
 
 def _address(connection: ServerConnection) -> str | None:

@@ -13,9 +13,6 @@ from support.raw import Raw
 from support.sparql import Sparql
 from support.subscriber import Subscriber
 from websockets.exceptions import ConnectionClosed
-from websockets.frames import Frame, Opcode
-
-from triplewire.gates.websocket.server import text_head
 
 ALL = "SELECT ?s ?o { ?s <p> ?o }"
 SUBSCRIBE = json.dumps({"subscribe": {"sparql": ALL}})
@@ -256,9 +253,3 @@ def test_the_broker_says_goodbye_at_its_end(fresh_broker):
     assert "ERROR" not in log.read_text()
     assert "Traceback" not in log.read_text()
     fresh_broker.stop()
-
-
-@pytest.mark.parametrize("size", [0, 1, 125, 126, 127, 65_535, 65_536, 1_000_000])
-def test_a_frame_is_what_the_library_would_write(size):
-    text = b"x" * size
-    assert text_head(size) + text == Frame(Opcode.TEXT, text).serialize(mask=False)
