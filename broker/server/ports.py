@@ -9,15 +9,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import uvicorn
 from websockets.asyncio.server import Server
 
 from triplewire.broker.config import Config
-from triplewire.gates.http.connection import connection_class
+from triplewire.gates.http.connection import ConnectionLimits, HttpConnection, HttpServer
+from triplewire.gates.http.fast_path import FastPath, FastPathConnection
 from triplewire.gates.http.forwarded import Forwarded
 from triplewire.gates.http.held_bodies import Bodies
 from triplewire.gates.http.prepared import Quick
@@ -46,44 +48,6 @@ class Listening:
     stream: str = ""
     stream_tls: str = ""
     links: str = ""
-
-
-class _Uvicorn(uvicorn.Server):
-    """uvicorn with a second port, over TLS, and with the signals left to us."""
-
-    def __init__(self, config: uvicorn.Config, tls: Certificate | None, secure: socket.socket | None) -> None:
-        super().__init__(config)
-        self._tls = tls
-        self._secure = secure
-        self._ending = asyncio.Event()
-
-    def end(self) -> None:
-        """Let `serve` come to its end."""
-        self.should_exit = True
-        self._ending.set()
-
-    async def main_loop(self) -> None:
-        """As uvicorn's own, which wakes ten times a second to look whether it should end."""
-        while not await self.on_tick(0):  # a new Date header
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._ending.wait(), 1.0)
-
-    @contextlib.contextmanager
-    def capture_signals(self) -> Iterator[None]:
-        yield
-
-    async def startup(self, sockets: list[socket.socket] | None = None) -> None:
-        """Open the ports."""
-        await super().startup(sockets)
-        if self._tls is None or self._secure is None:
-            return
-
-        def connection() -> asyncio.Protocol:
-            return self.config.http_protocol_class(  # type: ignore[call-arg]  # as uvicorn's own startup calls it
-                config=self.config, server_state=self.server_state, app_state=self.lifespan.state
-            )
-
-        self.servers.append(await _over_tls(connection, self._secure, self._tls))
 
 
 @contextlib.asynccontextmanager
@@ -131,7 +95,7 @@ async def http_ports(
         plain = stack.enter_context(_bound(config.http.host, config.http.port))
         secure = stack.enter_context(_bound(tls.config.host, tls.config.https_port)) if tls else None
         settings = _uvicorn_config(config, application, quotas, application, websocket_side)
-        async with _serving(_Uvicorn(settings, tls, secure), [plain]):
+        async with _create_http_server(settings, tls, secure).running([plain]):
             yield _listening(config, [plain, *([secure] if secure else [])], websockets)
 
 
@@ -147,20 +111,16 @@ async def tracker_port(
     host = config.tracker.host
     with contextlib.closing(_bound(host, config.tracker.port)) as bound:
         settings = _uvicorn_config(config, application, quotas)
-        async with _serving(_Uvicorn(settings, tls, bound if tls else None), [] if tls else [bound]):
+        async with _create_http_server(settings, tls, bound).running([] if tls else [bound]):
             yield f"{'https' if tls else 'http'}://{_address(host, bound)}"
 
 
-@contextlib.asynccontextmanager
-async def _serving(server: _Uvicorn, sockets: list[socket.socket]) -> AsyncIterator[None]:
-    serving = asyncio.create_task(server.serve(sockets))
-    try:
-        while not server.started and not serving.done():  # noqa: ASYNC110 - uvicorn has no event for it
-            await asyncio.sleep(0.005)
-        yield
-    finally:
-        server.end()
-        await serving
+def _create_http_server(
+    settings: uvicorn.Config, tls: Certificate | None, tls_socket: socket.socket | None
+) -> HttpServer:
+    if tls is None or tls_socket is None:
+        return HttpServer(settings)
+    return HttpServer(settings, lambda create_connection: _over_tls(create_connection, tls_socket, tls))
 
 
 def _uvicorn_config(
@@ -172,9 +132,15 @@ def _uvicorn_config(
 ) -> uvicorn.Config:
     """`quick`: see `connection_class`; `ws` makes the connection of a request that asks for a WebSocket."""
     bodies = Bodies(config.limits.bodies_bytes)
+    limits = ConnectionLimits(config.http.header_timeout_s, config.limits.sockets, bodies, quotas)
+    create_connection: Any = (
+        partial(HttpConnection, limits)
+        if quick is None
+        else partial(FastPathConnection, FastPath(quick), limits)
+    )
     return uvicorn.Config(
         application,
-        http=connection_class(config.http, config.limits.sockets, bodies, quotas, quick),
+        http=create_connection,
         ws=ws,
         lifespan="off",
         log_config=None,

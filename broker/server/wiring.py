@@ -23,7 +23,8 @@ from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates import journal_feed
 from triplewire.gates.connectors.connectors import Connectors
 from triplewire.gates.http import echo
-from triplewire.gates.http.router import Deferred, Router, TracedGate
+from triplewire.gates.http.asgi import AsgiApplication
+from triplewire.gates.http.router import Deferred, Gate, Router, TracedGate
 from triplewire.gates.journal_feed import JournalGate
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.sparql import endpoint, explain, graph_store, query, update
@@ -46,7 +47,6 @@ if TYPE_CHECKING:
     from triplewire.broker.replication.replica import Replica
     from triplewire.broker.replication.shared_writes import SharedWrites
     from triplewire.broker.telemetry.trace_export import Tracer
-    from triplewire.gates.http.router import ASGIApplication, Gate
 
 
 _UNITS_TOLD = 100  # queries that stand, for the page
@@ -194,7 +194,7 @@ class Broker:
             router.add(paths.query, both, endpoint.METHODS, None)
         return router
 
-    def _pages(self) -> ASGIApplication:
+    def _pages(self) -> AsgiApplication:
         """What FastAPI serves: made when it is first asked for, as it takes as long as all the rest of the start."""
         from triplewire.gates.web.pages import application, operation_routes  # noqa: PLC0415 - see above
 

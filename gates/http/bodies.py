@@ -1,45 +1,31 @@
-"""The body of a request that starlette has: read within its bounds, with an error that says which one it is over."""
+"""Reading the request body in FastAPI routes, with the same reader and limits as in the gates."""
 
 from __future__ import annotations
 
-import asyncio
-
 from starlette.requests import ClientDisconnect, Request
 
-from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge, UnsupportedMediaType
+from triplewire.broker.errors import UnsupportedMediaType
 
-from .request import ClientGone
+from .request import BodyReader, ClientGone
 
 
 async def whole_body(request: Request, most_bytes: int, timeout_s: float, setting: str = "") -> bytes:
-    """The whole body, held within limits.bodies_bytes; `setting` is where `most_bytes` comes from.
+    """Read the complete, uncompressed body of a Starlette request.
+
+    Args:
+        request: The request.
+        most_bytes: Maximum size of the body.
+        timeout_s: Maximum time for the body to arrive.
+        setting: The name of the setting behind the maximum size, for the error message.
 
     Raises:
-        RequestTooLarge: it is over `most_bytes`.
-        DeadlineExceeded: it did not come within `timeout_s`.
-        UnsupportedMediaType: it has a content coding.
-        TooManyRequests: the bodies of all requests together are over limits.bodies_bytes.
-        ClientDisconnect: the client has hung up.
+        UnsupportedMediaType: The body has a content coding.
+        ClientDisconnect: The client disconnected.
+        BrokerError: The body exceeds a limit; see `BodyReader.read`.
     """
     if request.headers.get("content-encoding", "identity").strip().lower() != "identity":
-        raise UnsupportedMediaType("a content coding is not read here; send the body as it is")
-    hold = request.scope.get("extensions", {}).get("triplewire.hold")
-    parts: list[bytes] = []
-    size = 0
+        raise UnsupportedMediaType("Content-Encoding is not supported here; send the body uncompressed")
     try:
-        async with asyncio.timeout(timeout_s):
-            async for part in request.stream():
-                size += len(part)
-                if size > most_bytes:
-                    named = f" ({setting})" if setting else ""
-                    raise RequestTooLarge(f"the body is over {most_bytes} bytes{named}")
-                if hold is not None:
-                    hold(len(part))
-                parts.append(part)
-    except TimeoutError as error:
-        raise DeadlineExceeded(
-            f"the body did not arrive within {timeout_s} s (http.body_timeout_s)", code="request_timeout"
-        ) from error
+        return await BodyReader(request.scope, request.receive, most_bytes, setting).read(timeout_s)
     except ClientGone as error:
         raise ClientDisconnect from error
-    return b"".join(parts)

@@ -1,460 +1,359 @@
-"""uvicorn's HTTP connection with what it lacks: bounds on strangers who say nothing or too much, a cut, HTTP/1.0."""
+"""The HTTP/1.1 server: uvicorn, extended with limits for untrusted clients.
+
+A request takes these steps, and the methods of `HttpConnection` are in the same order:
+
+1. `connection_made` counts the connection against the limits, and starts the timer for the request's head (its request
+   line and headers).
+2. `data_received` feeds bytes to the httptools parser, which calls `on_message_begin`, `on_headers_complete`, `on_body`
+   and `on_message_complete`.
+3. When the head is complete, uvicorn runs the ASGI application in a task. The application finds the extensions that
+   `asgi.py` describes in its scope.
+4. `on_response_complete` releases the request body, and uvicorn starts the next pipelined request or the keep-alive timer.
+
+uvicorn itself has no limit on the size of a head or on the time that it takes to arrive, cannot abort a response, and
+sends chunks to HTTP/1.0 clients. Adding these takes attributes that uvicorn does not document. This is the only module
+that uses them, and `tests/gates/http/test_uvicorn_internals.py` lists them.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
-import re
 import socket
 import struct
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from dataclasses import dataclass
 from functools import partial
-from typing import Any, ClassVar
+from typing import Any, TypeAlias
 
 import httptools
+import uvicorn
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol, RequestResponseCycle
 
-from triplewire.broker.config import HttpConfig
 from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure
 from triplewire.gates.quotas import Quotas
 
+from . import asgi
 from .held_bodies import Bodies
-from .prepared import COUNTED, Answering, Declined, Later, Quick, Waiting
 from .request import ClientGone
 from .response import Written
 
 log = logging.getLogger("triplewire.gates.http")
 
-# The parser itself takes headers of any size, and of the URL so much.
-HEAD_BYTES = 256 * 1024
-_URL_BYTES = 0xFFFF
-_SHORT_BYTES = 16 * 1024  # of a body that may be answered at once
-_KNOWN_HEADS, _KNOWN_BYTES = 1024, 2048  # heads that are kept, and the size of one
-_UNKNOWN = None, 0
-# Clients such as httpx write a head and its body one after the other.  So long a short body is waited for,
-# to be taken with its head as if they had come at once.
-_BODY_S = 0.02
-_HEAD_OF_SHORT_BODY = re.compile(
-    rb"POST (?=(?:[^\r]++\r\n)+?content-length: *+[1-9][0-9]{0,3}\r\n)(?:(?!expect:)[^\r]++\r\n)++\r\n",
-    re.IGNORECASE,
-)
-_NO_LINGER = struct.pack("ii", 1, 0)  # on, 0 s: what is not sent is dropped, and the peer gets a reset
+MAX_HEAD_BYTES = 256 * 1024
+_MAX_URL_BYTES = 0xFFFF  # the limit of httptools' URL parser
+_NO_LINGER = struct.pack("ii", 1, 0)  # linger for 0 s: closing drops unsent data and resets the connection
+
+# Opens a listening socket whose connections are served by the given protocol factory.
+OpenListener: TypeAlias = Callable[[Callable[[], asyncio.Protocol]], Awaitable[asyncio.Server]]
 
 
-def connection_class(
-    config: HttpConfig,
-    max_connections: int,
-    bodies: Bodies | None = None,
-    quotas: Quotas | None = None,
-    quick: Quick | None = None,
-) -> type[HttpToolsProtocol]:
-    """The protocol class for uvicorn's `http` setting.
+@dataclass(frozen=True, slots=True)
+class ConnectionLimits:
+    """Limits that all connections of one HTTP server share.
 
-    `quotas` bound the connections of one address; `quick` is the application, where it can do without calls.
+    Attributes:
+        header_timeout_s: Maximum time for the head of a request to arrive.
+        max_connections: Maximum number of open connections.
+        body_budget: Limit on the total size of the request bodies in memory.
+        quotas: Limits on the connections from one address, if there are any.
     """
-    bounds = {
-        "header_timeout_s": config.header_timeout_s,
-        "max_connections": max_connections,
-        "bodies": bodies or Bodies(2**63),
-        "quotas": quotas,
-        "quick": quick,
-        "heads": {},
-        "last": [0],
-    }
-    return type("BoundedConnection", (Connection,), bounds)
+
+    header_timeout_s: float
+    max_connections: int
+    body_budget: Bodies
+    quotas: Quotas | None = None
 
 
-class Connection(HttpToolsProtocol):
-    """One HTTP connection: its headers must come within `header_timeout_s` and HEAD_BYTES."""
+class HttpConnection(HttpToolsProtocol):
+    """An HTTP connection that passes every request to the ASGI application.
 
-    header_timeout_s: ClassVar[float]
-    max_connections: ClassVar[int]
-    bodies: ClassVar[Bodies]
-    quotas: ClassVar[Quotas | None]
-    quick: ClassVar[Quick | None] = None
-    # Of requests that may be answered without a call: what does that, and the length of their bodies
-    heads: ClassVar[dict[bytes, tuple[Answering, int]]]
-    last: ClassVar[list[int]]  # the id of the connection that has sent one of them last
-    _address: str | None = None
-    _header_timer: asyncio.TimerHandle | None = None
-    _in_head = False
-    _in_body = False
-    _head_bytes = 0
-    _parts: list[bytes] | None = None  # of a body that may be answered at once
-    _answered_at = 0.0
-    _chunk = b""  # what came last, where a request began with it
-    _head: tuple[bytes, asyncio.TimerHandle] | None = None  # not read yet: it waits for its body
-    _declined: Declined | None = None  # of a request whose head was known
-    _early: bytes | None = None  # while a response comes later: what the client has sent meanwhile
-    _unsent: Written | None = None  # until all requests of this turn of the event loop are carried out
-    _is_last = False
-    _refused = False
-    _counted = False
-    _lost = False
-    _held = 0
+    Give uvicorn `partial(HttpConnection, limits)` as its `http` setting.
+    """
+
+    def __init__(self, limits: ConnectionLimits, **uvicorn_arguments: Any) -> None:
+        super().__init__(**uvicorn_arguments)
+        self._limits = limits
+        self._client_address: str | None = None
+        self._header_timer: asyncio.TimerHandle | None = None
+        self._head_bytes = 0
+        self._reserved_body_bytes = 0
+        self._last_direct_response_at = 0.0
+        self._is_reading_head = False
+        self._is_reading_body = False
+        self._holds_socket_quota = False
+        self._is_rejected = False
+        self._is_lost = False
+
+    # Opening and closing
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        """One more; over a bound it is told so and closed."""
+        """Accept the connection, or reject it if the server or the client's address has too many."""
         super().connection_made(transport)
-        self._address = self.client[0] if self.client else None
+        self._client_address = self.client[0] if self.client else None
+        if len(self.connections) > self._limits.max_connections:
+            self._reject(503, TooManyRequests.code, "too many connections (limits.sockets)")
+            transport.close()
+            return
         try:
-            self._count()
+            self._acquire_socket_quota()
         except TooManyRequests as error:
-            status = 503 if len(self.connections) > self.max_connections else error.status
-            self._refuse(status, error.code, error.description)
+            self._reject(error.status, error.code, error.description)
             transport.close()
         else:
-            self._expect_headers()
-
-    def _count(self) -> None:
-        if len(self.connections) > self.max_connections:
-            raise TooManyRequests("too many connections (limits.sockets)")
-        if self.quotas is not None:
-            self.quotas.take("sockets", "", self._address)
-            self._counted = True
-
-    def _uncount(self) -> None:
-        if self.quotas is not None and self._counted:
-            self.quotas.give("sockets", "", self._address)
-        self._counted = False
+            self._start_header_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """The connection is gone."""
-        self._headers_came()
-        self._take_head()
-        self._lost = True
-        self._let_go()
-        self._uncount()
+        """Release the timer, the request body and the quota of the closed connection."""
+        self._is_lost = True
+        self._cancel_header_timer()
+        self._release_body_bytes()
+        self._release_socket_quota()
         super().connection_lost(exc)
 
-    def on_response_complete(self) -> None:
-        """A request has been answered, so what came with it may go."""
-        self._let_go()
-        super().on_response_complete()
+    def _acquire_socket_quota(self) -> None:
+        if self._limits.quotas is not None:
+            self._limits.quotas.take("sockets", "", self._client_address)
+            self._holds_socket_quota = True
 
-    def handle_websocket_upgrade(self) -> None:
-        """From here on it is a WebSocket, which is counted as one."""
-        self._uncount()
-        super().handle_websocket_upgrade()
+    def _release_socket_quota(self) -> None:
+        if self._limits.quotas is not None and self._holds_socket_quota:
+            self._limits.quotas.give("sockets", "", self._client_address)
+        self._holds_socket_quota = False
 
-    def _hold(self, size: int) -> None:
-        if self._lost:
-            raise ClientGone
-        self.bodies.hold(size)
-        self._held += size
-
-    def _let_go(self) -> None:
-        self.bodies.size -= self._held
-        self._held = 0
+    # Reading a request
 
     def data_received(self, data: bytes) -> None:
-        """Some bytes of the client."""
-        if self._refused:
+        """Parse bytes from the client, and reject the request if it is malformed."""
+        if self._is_rejected:
             return
-        if self._unsent is not None:
-            self._send_unsent()
-        if self._early is not None:
-            self._early += data
-            self.flow.pause_reading()
-            return
-        is_new = not (self._in_head or self._in_body)
-        if self._head is not None:
-            data = self._take_head() + data
-        elif is_new and data.endswith(b"\r\n\r\n") and self._waits_for_body(data):
-            return
-        if not is_new or not self._answer_again(data):
-            self._parse(data, is_new=is_new)
-
-    def _waits_for_body(self, data: bytes) -> bool:
-        if self.quick is None or len(data) > _KNOWN_BYTES or not _HEAD_OF_SHORT_BODY.fullmatch(data):
-            return False
-        self._unset_keepalive_if_required()
-        self._head = data, self.loop.call_later(_BODY_S, self._read_head)
-        return True
-
-    def _take_head(self) -> bytes:
-        if self._head is None:
-            return b""
-        (head, timer), self._head = self._head, None
-        timer.cancel()
-        return head
-
-    def _read_head(self) -> None:
-        """Wait no longer for a body."""
-        if head := self._take_head():
-            self._parse(head, is_new=True)
-
-    def _parse(self, data: bytes, *, is_new: bool) -> None:
-        self._chunk = data if is_new else b""
         try:
             self.parser.feed_data(data)
         except httptools.HttpParserUpgrade as upgrade:
-            self._upgrade(data[upgrade.args[0] :])
+            self._handle_upgrade(data[upgrade.args[0] :])
         except httptools.HttpParserCallbackError:
-            if len(self.url) > _URL_BYTES:
-                self._refuse(
-                    414, "too_large", f"the URL is over {_URL_BYTES} bytes; a long query can be posted"
-                )
+            if len(self.url) > _MAX_URL_BYTES:
+                description = f"the URL is over {_MAX_URL_BYTES} bytes; send a long query by POST"
+                self._reject(414, "too_large", description)
             else:
-                self._refuse(400, "bad_request", "the request's target is not a URL")
+                self._reject(400, "bad_request", "the request's target is not a URL")
         except httptools.HttpParserError as error:
-            self._refuse(400, "bad_request", f"this is not an HTTP request: {error}")
+            self._reject(400, "bad_request", f"this is not an HTTP request: {error}")
         else:
-            if self._in_head or self._in_body:
-                self._watch(len(data))
-        finally:
-            self._chunk = b""  # a connection that rests keeps nothing
+            if self._is_reading_head:
+                self._on_partial_head(len(data))
+            elif self._is_reading_body:
+                self._on_partial_body()
 
-    def _watch(self, size: int) -> None:
-        """A request has come in part."""
-        self._unset_keepalive_if_required()
-        if self._in_head:
-            self._expect_headers()
-            self._head_bytes += size
-            if self._head_bytes > HEAD_BYTES:
-                self._refuse(431, "too_large", f"the headers are over {HEAD_BYTES} bytes")
-            return
-        if self._parts is not None:
-            self._call()
+    def on_message_begin(self) -> None:
+        """Start a new request when its first byte is parsed."""
+        super().on_message_begin()
+        self._is_reading_head = True
+
+    def on_headers_complete(self) -> None:
+        """Dispatch the request when its head is parsed."""
+        is_upgrade = self.parser.should_upgrade()
+        if is_upgrade and not self._should_upgrade():
+            return  # `_handle_upgrade` parses the request again
+        self._is_reading_head, self._is_reading_body = False, not is_upgrade
+        self._head_bytes = 0
+        self._cancel_header_timer()
+        self._dispatch_request()
+
+    def on_message_complete(self) -> None:
+        """Tell the application that the request body is complete."""
+        if not self.parser.should_upgrade():
+            self._is_reading_body = False
+            super().on_message_complete()
+
+    def _on_partial_head(self, received_bytes: int) -> None:
+        """Enforce the limits of time and size on a head that is still incomplete."""
+        self._cancel_keep_alive_timer()
+        self._start_header_timer()
+        self._head_bytes += received_bytes
+        if self._head_bytes > MAX_HEAD_BYTES:
+            self._reject(431, "too_large", f"the headers are over {MAX_HEAD_BYTES} bytes")
+
+    def _on_partial_body(self) -> None:
+        """Limit how long the client may keep sending a body after the application has responded."""
+        self._cancel_keep_alive_timer()
         if self.cycle.response_complete:
-            self._expect_headers()  # the rest of a body that was refused must not go on for ever
+            self._start_header_timer()
 
-    def _upgrade(self, rest: bytes) -> None:
+    def _handle_upgrade(self, unparsed: bytes) -> None:
+        """Switch to WebSocket, reject CONNECT, or ignore an upgrade to any other protocol."""
         method = self.parser.get_method()
         if self._should_upgrade():
+            self._release_socket_quota()  # the WebSocket gate counts the connection from now on
             self.handle_websocket_upgrade()
         elif method == b"CONNECT":
-            self._refuse(400, "bad_request", "this is not a proxy")
+            self._reject(400, "bad_request", "this is not a proxy")
         else:
-            # RFC 9110, 7.8: an upgrade that is not offered (Java's client asks for h2c) is ignored; the parser
-            # that has seen it would not read the body
+            # RFC 9110, 7.8: a server may ignore an upgrade, and Java's client asks for h2c. A parser that has seen the
+            # Upgrade header does not read the body, so a new parser gets the request without that header.
             head = [method, b" ", self.url, b" HTTP/", self.parser.get_http_version().encode(), b"\r\n"]
             for name, value in self.headers:
                 head += [] if name == b"upgrade" else [name, b": ", value, b"\r\n"]
             self.parser = httptools.HttpRequestParser(self)
-            self.data_received(b"".join([*head, b"\r\n", rest]))
+            self.data_received(b"".join([*head, b"\r\n", unparsed]))
 
-    def on_message_begin(self) -> None:
-        """The first byte of a request."""
-        super().on_message_begin()
-        self._in_head = True
-        extensions: Any = {
-            "triplewire.abort": self._cut,
-            "triplewire.hold": self._hold,
-            "triplewire.turn": self.bodies.turn,
-        }
-        self.scope["extensions"] = extensions
+    def _reject(self, status: int, code: str, description: str) -> None:
+        """Send an error response and ignore all further input.
 
-    def on_headers_complete(self) -> None:
-        """Its headers are whole; an upgrade that is not ours waits for `_upgrade`."""
-        upgrade = self.parser.should_upgrade()
-        if upgrade and not self._should_upgrade():
-            return
-        self._in_head, self._in_body, self._head_bytes = False, not upgrade, 0
-        self._headers_came()
-        if self.quick is None or upgrade or self.expect_100_continue or self._is_busy:
-            self._call()
-        else:
-            self._parts = []
-
-    @property
-    def _is_busy(self) -> bool:
-        """Whether another response has to go out before."""
-        return self.flow.write_paused or (self.cycle is not None and not self.cycle.response_complete)
-
-    def _call(self) -> None:
-        """Hand the request over to the ASGI application, with what there is of its body."""
-        self._unset_keepalive_if_required()
-        parts, self._parts = self._parts, None
-        super().on_headers_complete()
-        arrived: Any = partial(_arrived, self.cycle)
-        whole: Any = partial(_whole, self.cycle)
-        self.scope["extensions"].update({"triplewire.arrived": arrived, "triplewire.whole": whole})
-        if self.scope["http_version"] == "1.0" and not self.parser.should_upgrade():
-            unframed: Any = partial(_unframed, self.cycle)
-            self.scope["extensions"]["triplewire.unframed"] = unframed
-        for part in parts or ():
-            super().on_body(part)
-
-    def on_body(self, body: bytes) -> None:
-        """Some of its body."""
-        if self._parts is None:
-            super().on_body(body)
-        else:
-            self._parts.append(body)
-
-    def on_message_complete(self) -> None:
-        """Its body is whole."""
-        if self.parser.should_upgrade():
-            return
-        self._in_body = False
-        if self._parts is not None:
-            if self._answer(b"".join(self._parts)):
-                self._parts = None
-                return
-            self._call()
-        super().on_message_complete()
-
-    def _answer_again(self, data: bytes) -> bool:
-        """Answer a whole request whose head is known, at once, if that can be."""
-        head, _, body = data.partition(b"\r\n\r\n")
-        answer, length = self.heads.get(head, _UNKNOWN)
-        if answer is None or len(body) != length or self._is_busy:
-            return False
-        is_alone, self.last[0] = self.last[0] == id(self), id(self)
-        found = answer(body, self._address, Waiting.ALONE if is_alone else Waiting.WITH_OTHERS)
-        if isinstance(found, Declined):
-            self._declined = found
-            return False
-        if self._header_timer is not None:
-            self._headers_came()
-        if isinstance(found, Later):
-            self._early = b""
-            found.done.add_done_callback(partial(self._send_later, found))
-        elif is_alone:
-            self._send(found)
-        else:  # each write wakes a client, and leaves the processor's caches cold for the next request
-            self._unsent = found
-            self.loop.call_soon(self._send_unsent)
-        return True
-
-    def _send_unsent(self) -> None:
-        found, self._unsent = self._unsent, None
-        if found is not None and not self.transport.is_closing():
-            self._send(found)
-
-    def eof_received(self) -> None:
-        """The client has said all; the connection ends."""
-        self._send_unsent()
-
-    def _send_later(self, later: Later[Written], _: object) -> None:
-        early, self._early = self._early, None
-        found = later.result()
-        if self.transport.is_closing():
-            return
-        if self._is_last:
-            self._send(found._replace(fields=found.fields + b"connection: close\r\n"))
-            self.transport.close()
-            return
-        self._send(found)
-        if early:
-            self.flow.resume_reading()
-            self.data_received(early)
-
-    def shutdown(self) -> None:
-        """The server ends; a response that is due goes out first."""
-        self._send_unsent()
-        self._read_head()
-        if self._early is None:
-            super().shutdown()
-        self._is_last = True
-
-    def _know(self, answer: Answering, length: int) -> None:
-        """Keep the head of a request, if all of it came at once."""
-        head, _, body = self._chunk.partition(b"\r\n\r\n")
-        if not length or len(body) != length or len(head) > _KNOWN_BYTES:
-            return
-        if len(self.heads) >= _KNOWN_HEADS:
-            self.heads.clear()
-        self.heads[head] = answer, length
-
-    def _answer(self, body: bytes) -> bool:
-        """Answer at once, if that can be."""
-        found = self._declined or self._tried(body)
-        self._declined = None
-        if isinstance(found, Declined):
-            self.scope[COUNTED] = found is Declined.COUNTED  # type: ignore[literal-required]  # a key of ours
-            return False
-        assert not isinstance(found, Later), "the parser may have read the next request"
-        self._send(found)
-        return True
-
-    def _tried(self, body: bytes) -> Written | Later[Written] | Declined:
-        parser = self.parser
-        path, _, query = self.url.partition(b"?")
-        if len(body) > _SHORT_BYTES or b"%" in path or path[:1] != b"/":
-            return Declined.UNCOUNTED
-        if not parser.should_keep_alive() or parser.get_http_version() != "1.1":
-            return Declined.UNCOUNTED
-        assert self.quick is not None
-        method = parser.get_method().decode("ascii")
-        answer = self.quick.prepared(
-            {"method": method, "path": path.decode("ascii"), "query_string": query, "headers": self.headers}
-        )
-        if answer is None:
-            return Declined.UNCOUNTED
-        self._know(answer, len(body))
-        return answer(body, self._address, Waiting.NEVER)
-
-    def _send(self, found: Written) -> None:
-        """The response to a request that was answered at once."""
-        self.transport.write(_response(found, self.server_state.default_headers))
-        self._answered_at = self.loop.time()
-        if self.timeout_keep_alive_task is None:
-            self._wait_for_more(self.timeout_keep_alive)
-
-    def _wait_for_more(self, seconds: float) -> None:
-        self.timeout_keep_alive_task = self.loop.call_later(seconds, self.timeout_keep_alive_handler)
-
-    def timeout_keep_alive_handler(self) -> None:
-        """Nothing more has come, unless requests were answered at once: for them no timer was set anew."""
-        self._send_unsent()
-        left = self._answered_at + self.timeout_keep_alive - self.loop.time()
-        if self._early is not None:
-            self.timeout_keep_alive_task = None  # the response sets the next
-        elif left > 0:
-            self._wait_for_more(left)
-        else:
-            super().timeout_keep_alive_handler()
-
-    def _cut(self) -> None:
-        """End with a reset: for HTTP/1.0 a plain end would be the end of the answer."""
-        opened = self.transport.get_extra_info("socket")
-        if opened is not None:
-            opened.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
-        self.transport.abort()
-
-    def _refuse(self, status: int, code: str, description: str) -> None:
-        """Say why, and read no more; to close at once could take the words away with a reset."""
-        log.info("! %s %d %s: %s", self.client, status, code, description)
-        self._refused = True
+        The connection is only half closed, because closing it with unread input could reset it before the client has
+        read the response. The header timer closes it later.
+        """
+        log.info("rejected a request from %s: %d %s: %s", self.client, status, code, description)
+        self._is_rejected = True
         body = encode_failure(Failure(code, status, description)).encode()
         head = "Content-Type: application/json\r\nConnection: close\r\n"
         head += f"Content-Length: {len(body)}\r\n" + ("Retry-After: 1\r\n" if status in {429, 503} else "")
         self.transport.write(STATUS_LINE[status] + head.encode() + b"\r\n" + body)
-        self._expect_headers()
+        self._start_header_timer()
         if self.transport.can_write_eof():
             self.transport.write_eof()
         else:
             self.transport.close()
 
-    def _expect_headers(self) -> None:
+    def _start_header_timer(self) -> None:
         if self._header_timer is None:
-            self._header_timer = self.loop.call_later(self.header_timeout_s, self._silent)
+            self._header_timer = self.loop.call_later(self._limits.header_timeout_s, self.transport.abort)
 
-    def _headers_came(self) -> None:
+    def _cancel_header_timer(self) -> None:
         if self._header_timer is not None:
             self._header_timer.cancel()
             self._header_timer = None
 
-    def _silent(self) -> None:
-        self._header_timer = None
+    def _cancel_keep_alive_timer(self) -> None:
+        self._unset_keepalive_if_required()
+
+    # Running the application
+
+    def _dispatch_request(self) -> None:
+        """Decide how to serve the request whose head was just parsed. The fast path overrides this."""
+        self._start_application()
+
+    def _start_application(self, *, is_counted: bool = False) -> None:
+        """Pass the current request to the ASGI application, with the extensions of `asgi.py` in its scope."""
+        self._cancel_keep_alive_timer()
+        super().on_headers_complete()
+        extensions = {
+            asgi.ABORT: self._reset_connection,
+            asgi.RESERVE_BODY_BYTES: self._reserve_body_bytes,
+            asgi.DECODING_LOCK: self._limits.body_budget.turn,
+            asgi.IS_BODY_COMPLETE: partial(_is_body_complete, self.cycle),
+            asgi.SEND_COMPLETE_RESPONSE: partial(_send_complete_response, self.cycle),
+        }
+        if self.scope["http_version"] == "1.0":
+            extensions[asgi.DISABLE_CHUNKING] = partial(_disable_chunking, self.cycle)
+        scope: Any = self.scope
+        scope["extensions"], scope[asgi.COUNTED] = extensions, is_counted
+
+    def on_response_complete(self) -> None:
+        """Release the request body when the application has sent its response."""
+        self._release_body_bytes()
+        super().on_response_complete()
+
+    def _reserve_body_bytes(self, size: int) -> None:
+        if self._is_lost:
+            raise ClientGone
+        self._limits.body_budget.hold(size)
+        self._reserved_body_bytes += size
+
+    def _release_body_bytes(self) -> None:
+        self._limits.body_budget.size -= self._reserved_body_bytes
+        self._reserved_body_bytes = 0
+
+    def _reset_connection(self) -> None:
+        """Abort with a TCP reset, because an HTTP/1.0 client takes a normal close for the end of the response."""
+        client_socket = self.transport.get_extra_info("socket")
+        if client_socket is not None:
+            client_socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
         self.transport.abort()
 
+    # Responding without the application. With these methods, `FastPathConnection` needs none of uvicorn's state.
 
-def _arrived(cycle: RequestResponseCycle) -> bool:
-    """Whether the whole body is here."""
+    def _is_busy(self) -> bool:
+        """Return whether an earlier response is unfinished or the write buffer is full."""
+        return self.flow.write_paused or (self.cycle is not None and not self.cycle.response_complete)
+
+    def _expects_continue(self) -> bool:
+        """Return whether the client waits for `100 Continue` before it sends the body of the current request."""
+        return self.expect_100_continue
+
+    def _get_simple_request_scope(self) -> asgi.AsgiScope | None:
+        """Return the method, path, query string and headers of the current request as a partial ASGI scope.
+
+        Returns None unless the request is HTTP/1.1 with keep-alive, and its path needs no decoding.
+        """
+        parser = self.parser
+        path, _, query = self.url.partition(b"?")
+        if b"%" in path or path[:1] != b"/":
+            return None
+        if not parser.should_keep_alive() or parser.get_http_version() != "1.1":
+            return None
+        method = parser.get_method().decode("ascii")
+        return {
+            "method": method,
+            "path": path.decode("ascii"),
+            "query_string": query,
+            "headers": self.headers,
+        }
+
+    def _write_response(self, response: Written) -> None:
+        """Write a response directly to the transport.
+
+        A running keep-alive timer is not restarted, which would cost a new timer for every request. Instead,
+        `_close_if_idle` checks the time of the last response.
+        """
+        self.transport.write(_serialize_response(response, self.server_state.default_headers))
+        self._last_direct_response_at = self.loop.time()
+        if self.timeout_keep_alive_task is None:
+            self._start_keep_alive_timer(self.timeout_keep_alive)
+
+    def _pause_reading(self) -> None:
+        self.flow.pause_reading()
+
+    def _resume_reading(self) -> None:
+        self.flow.resume_reading()
+
+    def _start_keep_alive_timer(self, delay_s: float) -> None:
+        self._cancel_keep_alive_timer()
+        self.timeout_keep_alive_task = self.loop.call_later(delay_s, self.timeout_keep_alive_handler)
+
+    def timeout_keep_alive_handler(self) -> None:
+        """Handle the expiry of the keep-alive timer."""
+        self.timeout_keep_alive_task = None
+        self._close_if_idle()
+
+    def _close_if_idle(self) -> None:
+        remaining_s = self._last_direct_response_at + self.timeout_keep_alive - self.loop.time()
+        if remaining_s > 0:
+            self._start_keep_alive_timer(remaining_s)
+        else:
+            super().timeout_keep_alive_handler()
+
+    def shutdown(self) -> None:
+        """Close the connection gracefully, because the server is stopping."""
+        self._close_after_response()
+
+    def _close_after_response(self) -> None:
+        super().shutdown()
+
+
+def _is_body_complete(cycle: RequestResponseCycle) -> bool:
     return not cycle.more_body
 
 
-def _whole(cycle: RequestResponseCycle, found: Written) -> bool:
-    """Write a whole response at once; False where it has to go uvicorn's way, in parts."""
+def _send_complete_response(cycle: RequestResponseCycle, response: Written) -> bool:
+    """Write a response in one call and finish uvicorn's cycle. Return False if that is not possible now."""
     if cycle.flow.write_paused or cycle.disconnected or cycle.response_started or cycle.access_log:
         return False
-    closing = [] if cycle.keep_alive else [(b"connection", b"close")]
-    data = _response(found, [*cycle.default_headers, *closing])
+    close_header = [] if cycle.keep_alive else [(b"connection", b"close")]
+    data = _serialize_response(response, [*cycle.default_headers, *close_header])
     cycle.response_started = cycle.response_complete = True
     cycle.waiting_for_100_continue = False
     cycle.transport.write(data)
@@ -465,14 +364,63 @@ def _whole(cycle: RequestResponseCycle, found: Written) -> bool:
     return True
 
 
-def _response(found: Written, more: Iterable[tuple[bytes, bytes]]) -> bytes:
-    """Its bytes; `more` are the server's own headers."""
-    return b"".join(
-        (STATUS_LINE[found.status], *map(b"%s: %s\r\n".__mod__, more), found.fields, b"\r\n", found.body)
-    )
-
-
-def _unframed(cycle: RequestResponseCycle, size: int) -> None:
-    """The next `size` bytes of the body go out as they are; uvicorn would send chunks, which HTTP/1.0 has not."""
+def _disable_chunking(cycle: RequestResponseCycle, size: int) -> None:
+    """Make uvicorn send the next `size` bytes of the response body without chunked encoding."""
     cycle.chunked_encoding = False
     cycle.expected_content_length = size
+
+
+def _serialize_response(response: Written, server_headers: Iterable[tuple[bytes, bytes]]) -> bytes:
+    """Join the status line, the server's headers, and the response's own headers and body."""
+    server_lines = map(b"%s: %s\r\n".__mod__, server_headers)
+    return b"".join((STATUS_LINE[response.status], *server_lines, response.fields, b"\r\n", response.body))
+
+
+class HttpServer(uvicorn.Server):
+    """A uvicorn server that leaves signals to its caller, and can listen on a second port for TLS.
+
+    Args:
+        config: uvicorn's settings.
+        open_tls_listener: Opens the TLS port, if there is one. Both ports then share their limits and their shutdown.
+    """
+
+    def __init__(self, config: uvicorn.Config, open_tls_listener: OpenListener | None = None) -> None:
+        super().__init__(config)
+        self._open_tls_listener = open_tls_listener
+        self._stop_requested = asyncio.Event()
+
+    @contextlib.asynccontextmanager
+    async def running(self, sockets: list[socket.socket]) -> AsyncIterator[None]:
+        """Serve on `sockets` and the TLS port until the block ends, then shut down gracefully."""
+        serve_task = asyncio.create_task(self.serve(sockets))
+        try:
+            while not self.started and not serve_task.done():  # noqa: ASYNC110 - uvicorn has no event for this
+                await asyncio.sleep(0.005)
+            yield
+        finally:
+            self.should_exit = True
+            self._stop_requested.set()
+            await serve_task
+
+    async def startup(self, sockets: list[socket.socket] | None = None) -> None:
+        """Open the plain ports and the TLS port."""
+        await super().startup(sockets)
+        if self._open_tls_listener is not None:
+            create_connection = partial(  # type: ignore[call-arg]  # the same arguments as in uvicorn's startup
+                self.config.http_protocol_class,
+                config=self.config,
+                server_state=self.server_state,
+                app_state=self.lifespan.state,
+            )
+            self.servers.append(await self._open_tls_listener(create_connection))
+
+    async def main_loop(self) -> None:
+        """Update the Date header every second until the server stops. uvicorn's own loop wakes ten times as often."""
+        while not await self.on_tick(0):
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._stop_requested.wait(), 1.0)
+
+    @contextlib.contextmanager
+    def capture_signals(self) -> Iterator[None]:
+        """Install no signal handlers, because the program has its own."""
+        yield

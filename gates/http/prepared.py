@@ -11,22 +11,18 @@ import asyncio
 from collections.abc import Callable
 from enum import Enum, auto
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Any, Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import Authority
 from triplewire.gates.quotas import Quotas
 
+from .asgi import AsgiScope
 from .refusals import reply_to
 from .request import HttpRequest
 from .response import Reply, Written, written
 
-if TYPE_CHECKING:
-    from .request import Scope as Asked
-
 _T = TypeVar("_T")
-
-COUNTED = "triplewire.counted"  # in the scope of a request that the quotas know of already
 
 
 class Later(NamedTuple, Generic[_T]):
@@ -69,7 +65,7 @@ Answering: TypeAlias = "Callable[[bytes, str | None, Waiting], Written | Later[W
 class Quick(Protocol):
     """An ASGI application that can answer some requests without being called."""
 
-    def prepared(self, scope: Asked) -> Answering | None:
+    def prepared(self, scope: AsgiScope) -> Answering | None:
         """What answers requests with this method, URL and headers, whoever sends them; None where that takes a call."""
 
 

@@ -5,11 +5,9 @@ from __future__ import annotations
 import asyncio
 import codecs
 import re
-from collections.abc import Awaitable, Callable, MutableMapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, TypeAlias
 
 from pyoxigraph import NamedNode
 
@@ -22,13 +20,10 @@ from triplewire.broker.wire.media import essence, parameter
 from triplewire.gates.bearer import bearer_of
 from triplewire.gates.quotas import Opened, Quotas
 
+from . import asgi
+from .asgi import AsgiScope, Receive, Send, get_extension
 from .inflating import Inflating
 from .parameters import PIECE, REST_S, Parameters
-
-if TYPE_CHECKING:
-    Scope: TypeAlias = MutableMapping[str, Any]
-    Receive: TypeAlias = Callable[[], Awaitable[MutableMapping[str, Any]]]
-    Send: TypeAlias = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 
 FORM = "application/x-www-form-urlencoded"
 _HOST = re.compile(r"[A-Za-z0-9._~%:\[\]-]+")
@@ -44,7 +39,7 @@ class ClientGone(Exception):
 class Head:
     """What the headers and the URL of a request say, each read once."""
 
-    def __init__(self, scope: Scope) -> None:
+    def __init__(self, scope: AsgiScope) -> None:
         self.fields: dict[str, str] = {}
         for key, value in scope["headers"]:
             name, text = key.decode("latin-1"), value.decode("latin-1")
@@ -80,22 +75,113 @@ class Head:
         return bearer_of(self.fields.get("authorization"))
 
 
+class BodyReader:
+    """Reader of one request body, which enforces the limits on its size and on the time it takes to arrive.
+
+    Args:
+        scope: The ASGI scope of the request.
+        receive: The ASGI function that returns the chunks of the body.
+        max_bytes: Maximum size of the body, both as sent and decompressed.
+        setting: The name of the setting behind `max_bytes`, for the error message. May be empty.
+        decompressor: Decompresses the body, if it has a content coding.
+    """
+
+    def __init__(
+        self,
+        scope: AsgiScope,
+        receive: Receive,
+        max_bytes: int,
+        setting: str,
+        decompressor: Inflating | None = None,
+    ) -> None:
+        self.received_bytes = 0
+        self._decoded_bytes = 0
+        self._scope = scope
+        self._receive = receive
+        self._max_bytes = max_bytes
+        self._setting = setting
+        self._decompressor = decompressor
+
+    def check_size(self, size: int) -> None:
+        """Raise RequestTooLarge if a body of `size` bytes would exceed the limit."""
+        if size > self._max_bytes:
+            setting = f" ({self._setting})" if self._setting else ""
+            raise RequestTooLarge(f"the body is over {self._max_bytes} bytes{setting}")
+
+    async def read(self, timeout_s: float) -> bytes:
+        """Read and return the complete body.
+
+        Raises:
+            RequestTooLarge: The body exceeds `max_bytes`.
+            DeadlineExceeded: The body did not arrive within `timeout_s`.
+            TooManyRequests: The bodies of all requests together exceed limits.bodies_bytes.
+            MalformedRequest: The body cannot be decompressed.
+            ClientDisconnected: The client disconnected.
+        """
+        is_body_complete = get_extension(self._scope, asgi.IS_BODY_COMPLETE)
+        if self._decompressor is None and is_body_complete is not None and is_body_complete():
+            return await self._read_chunks()  # nothing is left to wait for, so no timer is needed
+        try:
+            async with asyncio.timeout(timeout_s):
+                return await self._read_chunks()
+        except TimeoutError as error:
+            raise DeadlineExceeded(
+                f"the body did not arrive within {timeout_s} s (http.body_timeout_s)", code="request_timeout"
+            ) from error
+
+    async def _read_chunks(self) -> bytes:
+        chunks: list[bytes] = []
+        decompressor, has_more = self._decompressor, True
+        while has_more:
+            event = await self._receive()
+            if event["type"] == "http.disconnect":
+                raise ClientGone
+            data, has_more = event.get("body", b""), event.get("more_body", False)
+            self.received_bytes += len(data)
+            if decompressor is None:
+                self._append_chunk(chunks, data)
+                continue
+            async with _get_decoding_lock(self._scope):
+                for chunk in decompressor.pieces(data):
+                    self._append_chunk(chunks, chunk)
+                    if decompressor.is_full(chunk):
+                        await asyncio.sleep(REST_S)  # a little compressed data can be a lot of work
+        if decompressor is not None:
+            decompressor.finish()
+        if self._decoded_bytes <= _LARGE_BYTES:
+            return b"".join(chunks)
+        return await asyncio.to_thread(b"".join, chunks)  # joining releases the GIL
+
+    def _append_chunk(self, chunks: list[bytes], chunk: bytes) -> None:
+        self._decoded_bytes += len(chunk)
+        self.check_size(max(self._decoded_bytes, self.received_bytes))
+        chunks.append(chunk)
+        reserve = get_extension(self._scope, asgi.RESERVE_BODY_BYTES)
+        if reserve is not None:
+            reserve(len(chunk))
+
+
+def _get_decoding_lock(scope: AsgiScope) -> AbstractAsyncContextManager[None]:
+    """Return the lock that allows only one body at a time to be decoded chunk by chunk."""
+    lock: AbstractAsyncContextManager[None] | None = get_extension(scope, asgi.DECODING_LOCK)
+    return lock or nullcontext()
+
+
 @dataclass(slots=True)
 class HttpRequest:
     """One request of the ASGI server."""
 
-    scope: Scope
+    scope: AsgiScope
     receive: Receive
     send: Send
     http: HttpConfig
     limits: LimitsConfig
     access: Access = OPEN
     quotas: Quotas | None = None
-    came: int = 0  # bytes of the body so far, as they were sent
-    size: int = 0  # and what they inflate to
     expects_query: bool = False  # then no body of the size of an update is read
     is_counted: bool = False  # by the quotas
     head: Head = field(init=False)
+    _body_reader: BodyReader | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
         self.head = Head(self.scope)
@@ -108,6 +194,11 @@ class HttpRequest:
         # A character is four bytes at most, and each of them three in a form.
         each = 12 if self.media_type == FORM else 4
         return min(each * self.limits.query_chars + PIECE, self.limits.body_bytes)
+
+    @property
+    def received_body_bytes(self) -> int:
+        """The number of body bytes read so far, before decompression."""
+        return 0 if self._body_reader is None else self._body_reader.received_bytes
 
     @property
     def method(self) -> str:
@@ -178,68 +269,17 @@ class HttpRequest:
         coding = self.header("content-encoding")
         plain = not coding or coding.strip().lower() == "identity"
         inflating = None if plain else Inflating(coding or "")
+        max_bytes = self.most_bytes
+        setting = "limits.body_bytes" if max_bytes == self.limits.body_bytes else "limits.query_chars"
+        reader = self._body_reader = BodyReader(self.scope, self.receive, max_bytes, setting, inflating)
         length = self.header("content-length")
-        if length is not None and length.isdigit() and int(length) > self.most_bytes:
-            raise self._too_large()
-        arrived = self.scope.get("extensions", {}).get("triplewire.arrived")
-        if inflating is None and arrived is not None and arrived():
-            return await self._body(None)
-        try:
-            async with asyncio.timeout(self.http.body_timeout_s):
-                return await self._body(inflating)
-        except TimeoutError as error:
-            raise DeadlineExceeded(
-                f"the body did not arrive within {self.http.body_timeout_s} s (http.body_timeout_s)",
-                code="request_timeout",
-            ) from error
-
-    async def _body(self, inflating: Inflating | None) -> bytes:
-        parts: list[bytes] = []
-        more = True
-        while more:
-            event = await self.receive()
-            if event["type"] == "http.disconnect":
-                raise ClientGone
-            data, more = event.get("body", b""), event.get("more_body", False)
-            self.came += len(data)
-            if inflating is None:
-                self._keep(parts, data)
-                continue
-            async with self._turn():
-                for piece in inflating.pieces(data):
-                    self._keep(parts, piece)
-                    if inflating.is_full(piece):
-                        await asyncio.sleep(REST_S)  # little data can be much work
-        if inflating is not None:
-            inflating.finish()
-        if self.size <= _LARGE_BYTES:
-            return b"".join(parts)
-        return await asyncio.to_thread(b"".join, parts)  # which lets go of Python's lock meanwhile
-
-    def _keep(self, parts: list[bytes], part: bytes) -> None:
-        self.size += len(part)
-        if max(self.size, self.came) > self.most_bytes:
-            raise self._too_large()
-        parts.append(part)
-        self._hold(len(part))
+        if length is not None and length.isdigit():
+            reader.check_size(int(length))
+        return await reader.read(self.http.body_timeout_s)
 
     def holding(self, what: Opened) -> AbstractContextManager[object]:
         """For a `with` in which the sender has one more of them open; at its start it may raise TooManyRequests."""
         return self.quotas.holding(what, self.access.client, self.address) if self.quotas else nullcontext()
-
-    def _hold(self, size: int) -> None:
-        hold = self.scope.get("extensions", {}).get("triplewire.hold")
-        if hold is not None:
-            hold(size)
-
-    def _turn(self) -> AbstractAsyncContextManager[None]:
-        """One body at a time is worked on piece by piece; between the pieces, others have their turn."""
-        turn: AbstractAsyncContextManager[None] = self.scope.get("extensions", {}).get("triplewire.turn")
-        return turn or nullcontext()
-
-    def _too_large(self) -> RequestTooLarge:
-        setting = "body_bytes" if self.most_bytes == self.limits.body_bytes else "query_chars"
-        return RequestTooLarge(f"the body is over {self.most_bytes} bytes (limits.{setting})")
 
     async def text(self) -> str:
         """The whole body as UTF-8 text.
@@ -288,7 +328,7 @@ class HttpRequest:
         """
         data = (await self.text()).encode()
         if len(data) > PIECE:
-            async with self._turn():
+            async with _get_decoding_lock(self.scope):
                 return await Parameters.parse_in_turns(data, "the form")
         return Parameters.parse(data, "the form")
 
@@ -307,11 +347,11 @@ class HttpRequest:
 
     def abort(self) -> None:
         """Cut the connection: an answer that can't be finished must not look finished."""
-        abort = self.scope.get("extensions", {}).get("triplewire.abort")
+        abort = get_extension(self.scope, asgi.ABORT)
         if abort is not None:
             abort()
 
 
-def _address(scope: Scope) -> str:
+def _address(scope: AsgiScope) -> str:
     name, port = scope.get("server") or ("localhost", 80)
     return f"[{name}]:{port}" if ":" in name else f"{name}:{port}"

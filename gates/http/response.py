@@ -13,6 +13,7 @@ from triplewire.broker.errors import BrokerError, Forbidden, MethodNotAllowed, O
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure, utf8
 
+from .asgi import DISABLE_CHUNKING, SEND_COMPLETE_RESPONSE, get_extension
 from .request import HttpRequest
 
 # A browser must not take an answer for a script or a page that somebody put into the data.
@@ -105,7 +106,7 @@ class HttpResponse:
             found = await asyncio.to_thread(written, self._request, reply)
         else:
             found = written(self._request, reply)
-        whole = self._request.scope.get("extensions", {}).get("triplewire.whole")
+        whole = get_extension(self._request.scope, SEND_COMPLETE_RESPONSE)
         if whole is not None and self._request.method != "HEAD" and whole(found):
             self.started = True
             return
@@ -140,7 +141,7 @@ class HttpResponse:
 
     def _unframed(self, size: int) -> None:
         """On HTTP/1.0 the body has no chunks and ends with the connection (RFC 9112, 6.1)."""
-        unframed = self._request.scope.get("extensions", {}).get("triplewire.unframed")
+        unframed = get_extension(self._request.scope, DISABLE_CHUNKING)
         if unframed is not None:
             unframed(size)
 

@@ -9,8 +9,8 @@ what is not named as open needs the scope admin, also what is not there: without
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, MutableMapping
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias
+from collections.abc import Callable, Mapping, MutableMapping
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from triplewire.broker.config import HttpConfig, LimitsConfig
 from triplewire.broker.errors import BrokerError, Unauthorized
@@ -19,18 +19,14 @@ from triplewire.broker.security.authority import Authority, access_of
 from triplewire.broker.telemetry.tracing import COURSE
 from triplewire.gates.quotas import Quotas
 
-from .prepared import COUNTED, Answering, Operation, PreparedHead
+from .asgi import COUNTED, AsgiApplication, AsgiScope, Receive, Send
+from .prepared import Answering, Operation, PreparedHead
 from .refusals import reply_to
 from .request import ClientGone, HttpRequest
 from .response import NO_SNIFFING, HttpResponse, cors, preflight
 
 if TYPE_CHECKING:
     from triplewire.broker.telemetry.trace_export import Tracer
-
-    from .request import Receive, Send
-    from .request import Scope as Asked
-
-    ASGIApplication: TypeAlias = Callable[[Any, Any, Any], Awaitable[None]]
 
 ACCESS = "triplewire.access"  # where the FastAPI application finds the sender's `Access`
 _SECURE = "/secure"
@@ -104,9 +100,9 @@ class Deferred:
     It is made on a thread, so that nobody waits who does not ask for it.
     """
 
-    def __init__(self, make: Callable[[], ASGIApplication]) -> None:
+    def __init__(self, make: Callable[[], AsgiApplication]) -> None:
         self._make = make
-        self._made: asyncio.Future[ASGIApplication] | None = None
+        self._made: asyncio.Future[AsgiApplication] | None = None
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         """One request; those that come while it is being made wait for the same, and what failed is tried again."""
@@ -157,7 +153,7 @@ class Router:
         if below:
             self._below.append((f"{path}/", route))
 
-    def prepared(self, scope: Asked) -> Answering | None:
+    def prepared(self, scope: AsgiScope) -> Answering | None:
         """See `Quick`."""
         route = self._gates.get(scope["path"])
         if route is None or route.prepared is None:
@@ -171,7 +167,7 @@ class Router:
         except BrokerError:
             return None
 
-    async def __call__(self, scope: Asked, receive: Receive, send: Send) -> None:
+    async def __call__(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
         """One request."""
         route = self._find(str(scope["path"]))
         request = HttpRequest(scope, receive, send, self._http, self._limits, quotas=self._quotas)
@@ -184,7 +180,7 @@ class Router:
         else:
             await self._serve(request, route)
         finally:
-            self._quotas.received(request.access.client, request.address, request.came)
+            self._quotas.received(request.access.client, request.address, request.received_body_bytes)
 
     async def _serve(self, request: HttpRequest, route: _Route | None) -> None:
         if request.method == "OPTIONS":

@@ -193,7 +193,7 @@ def test_long_headers_are_read(broker):
     assert exchange(broker.http, request.format("x" * 65_000, "x" * 100_000))[::2] == (200, TRUE)
     status, _, body = exchange(broker.http, request.format("x" * 70_000, ""))
     assert status == 414
-    assert "can be posted" in json.loads(body)["error_description"]
+    assert "POST" in json.loads(body)["error_description"]
 
 
 def test_a_silent_stranger_is_cut(bounded):

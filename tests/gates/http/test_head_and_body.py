@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 import uvicorn
 from support.loop_control import advance_loop_clock, run_ready_tasks
 from uvicorn.server import ServerState
 
-from triplewire.broker.config import HttpConfig
-from triplewire.gates.http import connection
+from triplewire.gates.http import fast_path
+from triplewire.gates.http.connection import ConnectionLimits
+from triplewire.gates.http.fast_path import FastPath, FastPathConnection
+from triplewire.gates.http.held_bodies import Bodies
 from triplewire.gates.http.response import Written
 
 HEAD = b"POST /update HTTP/1.1\r\nHost: x\r\nContent-Length: 4\r\n\r\n"
@@ -55,14 +58,17 @@ def connected(monkeypatch):
 
     @asynccontextmanager
     async def connect(wait_s, keep_alive_s=60):
-        monkeypatch.setattr(connection, "_BODY_S", wait_s)
+        monkeypatch.setattr(fast_path, "_MAX_BODY_WAIT_S", wait_s)
         application, state = Application(), ServerState()
-        protocol = connection.connection_class(HttpConfig(header_timeout_s=600), 10, quick=application)
         config = uvicorn.Config(
             application, log_config=None, access_log=False, timeout_keep_alive=keep_alive_s
         )
+        limits = ConnectionLimits(600, 10, Bodies(2**20))
+        protocol = partial(
+            FastPathConnection, FastPath(application), limits, config=config, server_state=state, app_state={}
+        )
         loop = asyncio.get_running_loop()
-        async with await loop.create_server(lambda: protocol(config, state, {}), "127.0.0.1", 0) as server:
+        async with await loop.create_server(protocol, "127.0.0.1", 0) as server:
             reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
             try:
                 yield Client(reader, writer, state)

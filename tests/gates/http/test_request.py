@@ -19,6 +19,7 @@ from triplewire.broker.errors import (
     TooManyRequests,
     UnsupportedMediaType,
 )
+from triplewire.gates.http.asgi import RESERVE_BODY_BYTES
 from triplewire.gates.http.parameters import Parameters
 from triplewire.gates.http.request import ClientGone, HttpRequest
 
@@ -153,7 +154,7 @@ async def test_what_a_body_inflates_to_is_the_body():
     request.http = HttpConfig()
 
     assert await request.body() == b"x" * 50
-    assert request.came == len(sent)
+    assert request.received_body_bytes == len(sent)
 
 
 async def test_bytes_that_inflate_to_nothing_are_counted_too():
@@ -164,7 +165,7 @@ async def test_bytes_that_inflate_to_nothing_are_counted_too():
 
     with pytest.raises(RequestTooLarge):
         await request.body()
-    assert request.came == 111
+    assert request.received_body_bytes == 111
 
 
 async def test_others_have_their_turn_while_a_body_inflates():
@@ -196,7 +197,7 @@ async def test_what_is_held_of_a_body_is_told_and_may_be_refused():
             raise TooManyRequests("too much")
 
     request = request_of(b"xx", b"yyy", b"zzzz")
-    request.scope["extensions"] = {"triplewire.hold": hold}
+    request.scope["extensions"] = {RESERVE_BODY_BYTES: hold}
 
     with pytest.raises(TooManyRequests):
         await request.body()

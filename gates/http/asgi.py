@@ -1,0 +1,54 @@
+"""ASGI types, and the extensions to ASGI that the HTTP port provides.
+
+`HttpConnection` puts the following entries into `scope["extensions"]`. An application must work without any of them,
+because it may run under another ASGI server, for example in a test.
+
+`ABORT`: `abort() -> None`
+    Reset the connection. ASGI has no way to fail a response that has started, and a truncated response must not look
+    complete.
+
+`RESERVE_BODY_BYTES`: `reserve(size: int) -> None`
+    Count `size` more bytes of the request body against `limits.bodies_bytes`, until the response is complete. Raises
+    `TooManyRequests` if the limit is exceeded, and `ClientDisconnected` if the connection is closed.
+
+`DECODING_LOCK`: `asyncio.Lock`
+    A lock shared by all connections, held while a body is decompressed or percent-decoded chunk by chunk.
+
+`IS_BODY_COMPLETE`: `is_body_complete() -> bool`
+    Return whether the entire request body has been received, in which case reading it needs no timeout.
+
+`SEND_COMPLETE_RESPONSE`: `send(response: EncodedResponse) -> bool`
+    Write the head and the body of a response in one system call. Returns False, having written nothing, if the
+    application must send ASGI events instead.
+
+`DISABLE_CHUNKING`: `disable_chunking(size: int) -> None`
+    Send the next `size` bytes of the response body without chunked encoding. Present only for HTTP/1.0, which has no
+    chunks; the application calls it before every ASGI event.
+
+Two more keys are set directly in the scope: `COUNTED` by the fast path, and `router.ACCESS` by the router.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, MutableMapping
+from typing import Any, TypeAlias
+
+AsgiScope: TypeAlias = MutableMapping[str, Any]
+Receive: TypeAlias = Callable[[], Awaitable[MutableMapping[str, Any]]]
+Send: TypeAlias = Callable[[MutableMapping[str, Any]], Awaitable[None]]
+AsgiApplication: TypeAlias = Callable[[Any, Any, Any], Awaitable[None]]
+
+ABORT = "triplewire.abort"
+RESERVE_BODY_BYTES = "triplewire.hold"
+DECODING_LOCK = "triplewire.decoding_lock"
+IS_BODY_COMPLETE = "triplewire.is_body_complete"
+SEND_COMPLETE_RESPONSE = "triplewire.send_complete_response"
+DISABLE_CHUNKING = "triplewire.disable_chunking"
+
+# True if the fast path counted the request against the rate limits before it fell back to ASGI.
+COUNTED = "triplewire.counted"
+
+
+def get_extension(scope: AsgiScope, name: str) -> Any:
+    """Return the ASGI extension called `name`, or None if the server does not provide it."""
+    return scope.get("extensions", {}).get(name)
