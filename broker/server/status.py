@@ -4,29 +4,49 @@ from __future__ import annotations
 
 import re
 import time
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from triplewire.broker.config import Config
+from triplewire.broker.engine.scheduler import Scheduler
+from triplewire.broker.engine.subscriptions import Subscriptions
 from triplewire.broker.runtime.clock import Clock
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.health import Health, files
+from triplewire.gates.connectors.connectors import Connectors
+from triplewire.gates.journal_feed import JournalGate
+
+from .ports import Listening
+from .streams import Streams
 
 if TYPE_CHECKING:
+    from triplewire.broker.remote_store.store import EndpointStore
+    from triplewire.broker.replication.follower import Follower
+    from triplewire.broker.replication.replica import Replica
     from triplewire.gates.web.metrics import Metrics
-
-    from .ports import Listening
-    from .wiring import Broker
 
 _STREAMS_TOLD = 8
 _PASSWORD = re.compile(r"//[^/?#]*@")  # with its name, in a URL
 _BEHIND_S = 5.0  # a follower that is further behind its leader does not follow
 
 
+class BrokerParts(Protocol):
+    """The parts of a broker whose state `BrokerStatus` reports."""
+
+    config: Config
+    store: EmbeddedStore | EndpointStore
+    scheduler: Scheduler
+    subscriptions: Subscriptions
+    streams: Streams
+    connectors: Connectors
+    journal: JournalGate | None
+    follower: Follower | Replica | None
+
+
 class Status:
     """Collects what the parts of a broker know of themselves."""
 
-    def __init__(self, broker: Broker) -> None:
+    def __init__(self, broker: BrokerParts) -> None:
         self._broker = broker
         self._started = time.time()
         self._clock = Clock()

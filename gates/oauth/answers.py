@@ -5,18 +5,16 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from fastapi import Request, Response
 from starlette.requests import ClientDisconnect
 
 from triplewire.broker.errors import BrokerError, EngineError
 from triplewire.broker.model import Failure
+from triplewire.broker.security.tokens import Grant
 from triplewire.broker.wire.subscribe import encode_failure
 from triplewire.gates.http.response import JSON_TYPE, error_headers
-
-if TYPE_CHECKING:
-    from triplewire.broker.security.tokens import Grant
 
 log = logging.getLogger("triplewire.gates.oauth")
 

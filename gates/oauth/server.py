@@ -8,17 +8,15 @@ from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar
 
 from triplewire.broker.errors import RequestError, TooManyRequests, Unauthorized
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.clients import Client, Clients
+from triplewire.broker.security.keys import Keys
 from triplewire.broker.security.registration import Registration
-
-if TYPE_CHECKING:
-    from triplewire.broker.security.keys import Keys
-    from triplewire.broker.security.secrets import Attempts, Secrets
-    from triplewire.broker.security.tokens import Grant, Grants, Tokens
+from triplewire.broker.security.secrets import Attempts, Secrets
+from triplewire.broker.security.tokens import Grant, Grants, Tokens
 
 P = ParamSpec("P")
 R = TypeVar("R")

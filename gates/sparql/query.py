@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
@@ -36,9 +36,6 @@ from triplewire.gates.http.response import HttpResponse, Reply, accepts_gzip
 
 from .request_log import tell
 
-if TYPE_CHECKING:
-    from .graph_store import Quads
-
 SPARQL_QUERY = "application/sparql-query"
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
 _PATIENCE_S = 0.05
@@ -60,6 +57,25 @@ _FORMATS = (
     "TriG",
     "N-Quads",
 )
+
+
+class ResultBody(Protocol):
+    """The serialized results of a query, as the body of a response."""
+
+    @property
+    def format(self) -> AnswerFormat | None:
+        """The format of the body."""
+
+    @property
+    def compressed(self) -> bool:
+        """Whether the chunks are compressed with gzip."""
+
+    @property
+    def whole(self) -> bytes | None:
+        """The complete body if it is small, or None if it must be streamed."""
+
+    def chunks(self) -> AsyncIterator[bytes]:
+        """Iterate over the chunks of the body."""
 
 
 class QueryGate:
@@ -103,7 +119,7 @@ class QueryGate:
         request: HttpRequest,
         response: HttpResponse,
         query: Query,
-        quads: Callable[[Answer], Quads] | None = None,
+        quads: Callable[[Answer], ResultBody] | None = None,
     ) -> None:
         """Evaluate and send; small answers with their length, large ones as they come.
 
@@ -121,7 +137,7 @@ class QueryGate:
         request: HttpRequest,
         response: HttpResponse,
         query: Query,
-        quads: Callable[[Answer], Quads] | None,
+        quads: Callable[[Answer], ResultBody] | None,
     ) -> None:
         started = time.perf_counter()
 
@@ -136,7 +152,7 @@ class QueryGate:
             answer.close()
         tell(_ANSWERED, (time.perf_counter() - started) * 1e3)
 
-    async def _send(self, request: HttpRequest, response: HttpResponse, answer: Answer | Quads) -> None:
+    async def _send(self, request: HttpRequest, response: HttpResponse, answer: ResultBody) -> None:
         assert answer.format is not None
         content_type = answer.format.content_type
         whole = answer.whole
@@ -157,7 +173,7 @@ class QueryGate:
         if not unfinished:
             sending.result()
 
-    async def _stream(self, response: HttpResponse, answer: Answer | Quads) -> None:
+    async def _stream(self, response: HttpResponse, answer: ResultBody) -> None:
         async for chunk in answer.chunks():
             try:
                 async with asyncio.timeout(self._limits.send_s):

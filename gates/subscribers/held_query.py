@@ -10,6 +10,7 @@ from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError, ConfigError, ProfileError
 from triplewire.broker.model import Notification, Query, Subscribe
+from triplewire.broker.runtime.backoff import Backoff
 
 from .outbox import Batch, Outbox, SlowSubscriber
 
@@ -63,7 +64,7 @@ class HeldQuery:
 
     async def run(self) -> None:
         """Until it is over."""
-        wait_s = _AGAIN_FIRST_S
+        backoff = Backoff(_AGAIN_FIRST_S, _AGAIN_LONGEST_S, jitter=False)
         while not self.is_over:
             await self.ready()
             held = self.subscriptions
@@ -72,8 +73,9 @@ class HeldQuery:
             except (BrokerError, SlowSubscriber) as error:
                 self.trouble = str(error)
                 log.warning("! the subscription of %s has ended: %.300s", self.name, error)
-            wait_s = _AGAIN_FIRST_S if self.subscriptions > held else min(2 * wait_s, _AGAIN_LONGEST_S)
-            await asyncio.sleep(wait_s)
+            if self.subscriptions > held:
+                backoff.reset()
+            await asyncio.sleep(backoff.next_s())
 
     async def _subscribed(self) -> None:
         outbox = Outbox(self._limits)
