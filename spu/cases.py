@@ -40,6 +40,10 @@ class Case:
         return self._hash
 
 
+# The instance of an SPU that serves a single query and needs no parameters.
+ONLY_INSTANCE = Case((), (), ())
+
+
 class Cases:
     """Those that are wanted."""
 

@@ -11,59 +11,22 @@ from triplewire.spu.analysis.analysis import Analysis
 from triplewire.spu.analysis.occurrence import Occurrence
 from triplewire.spu.analysis.timing import Timing
 from triplewire.spu.units.choice import chosen
-from triplewire.spu.units.constructed import ConstructedSpu
-from triplewire.spu.units.grouped import GroupedSpu
-from triplewire.spu.units.joined import JoinedRows
-from triplewire.spu.units.shaped import ShapedSpu
-from triplewire.spu.units.sliced import SlicedSpu
-from triplewire.spu.units.timed import TimedRows
 from triplewire.spu.units.unit import Spu
 
 EVERY_CHANGE = "every change"
 # How often an answer is looked at whose next change by time is not foreseen, if nothing else is set.
 EVERY_S = 10.0
 _UNITS = ((86400, "d"), (3600, "h"), (60, "min"), (1, "s"))
-# The ways, as short words: see `choice`.
-METHODS = ("joined", "keyed", "counted", "grouped", "sliced", "constructed", "whole")
 
 
-def method(unit: Spu | ShapedSpu) -> str:
-    """One of METHODS: how the answer is followed."""
-    if isinstance(unit, GroupedSpu):
-        return "counted" if unit.is_counted else "grouped"
-    if isinstance(unit, SlicedSpu):
-        return "sliced"
-    if isinstance(unit, ConstructedSpu):
-        return "constructed"
-    if isinstance(unit, ShapedSpu):
-        return "joined" if isinstance(unit.way, JoinedRows | TimedRows) else "keyed"
-    return "whole"
+def explained(analysis: Analysis | None, unit: Spu | None) -> str:
+    """Describe in one line how an SPU evaluates its query. Without an SPU, describe full evaluation.
 
-
-def explained(analysis: Analysis | None, unit: Spu | ShapedSpu | None) -> str:
-    """One line; `analysis` is what the unit was made from, None where queries are not analysed.
-
-    Without a unit, or with another than those here, the query is evaluated whole.
+    `analysis` is the one from which the SPU was built, or None if queries are not analyzed.
     """
     if analysis is None:
-        return "full: changes are not told"
-    if isinstance(unit, GroupedSpu):
-        keys = " ".join(map(str, unit.keys))
-        if analysis.group_keys is None:
-            return f"kept by {keys}, and evaluated for those that are {unit.way.words}"
-        how = "counted" if unit.is_counted else f"by group, {keys}" if keys else "added up"
-        return f"{how}, of solutions that are {unit.way.words}"
-    if isinstance(unit, SlicedSpu):
-        return f"the best rows are kept, of those that are {unit.way.words}"
-    if isinstance(unit, ConstructedSpu):
-        return f"the template filled with solutions that are {unit.way.words}"
-    if isinstance(unit, ShapedSpu):
-        return unit.way.words
-    timing = analysis.timing
-    if timing is not None and not timing.is_by_times and not analysis.wellness:
-        return "full: NOW()"
-    words = analysis.explain_rows()
-    return words if analysis.wellness or not analysis.occurrences else f"full: {words}"
+        return "full: the store does not report its changes"
+    return analysis.describe_full_evaluation() if unit is None else unit.describe(analysis)
 
 
 def by_time(timing: Timing | None, every_s: float) -> str:

@@ -1,11 +1,16 @@
-"""What would take the core too long is worked out beside it, and told in the core's order.
+"""Background evaluation: queries that are too slow for the core run on snapshots, and report back in the core's order.
 
-Two things can take long, and each has its way:
+Either of two things can be slow:
 
-- The first results alone, as of a plain query with a million rows.  The core follows the query from the moment whose answer
-  is worked out.  What changes by then is put together with it: the subscriber hears the answer as it is when it is there.
-- Its changes, too.  Then the whole answer is worked out again whenever something has touched it.  The changes of several
-  updates come as one, and no publisher waits for them.  After a while the core tries again.
+- Only the initial results, as for a simple query with a million rows. The subscription joins an ordinary query group
+  immediately, and an `InitialResultsTask` evaluates a snapshot of that instant. Changes that the core computes in the
+  meantime are deferred and merged in, so the subscriber receives results that are current when they arrive.
+- The changes as well. The subscriptions move to a `BackgroundGroup`, and a `FullEvaluationTask` evaluates the whole query
+  whenever a write has affected it. No publisher waits for that, and the changes of several updates can arrive as one
+  notification. After a delay, which doubles each time, the subscriptions return to the core for another try.
+
+This module runs on the core thread and starts no threads. After each request the core calls `collect_results`, and the
+write queue then delivers the messages and runs the new tasks.
 """
 
 from __future__ import annotations
@@ -13,8 +18,8 @@ from __future__ import annotations
 import logging
 import time
 from collections import deque
-from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable
+from functools import partial
 
 from triplewire.broker.errors import BrokerError, OverBudget, ShuttingDown, TooManyRequests
 from triplewire.broker.model import (
@@ -30,372 +35,406 @@ from triplewire.broker.model import (
     Subscription,
     Task,
 )
-from triplewire.spu.cases import Case
+from triplewire.broker.runtime.backoff import Backoff
+from triplewire.spu.cases import ONLY_INSTANCE, Case
 from triplewire.spu.units.naive import NaiveSpu
-from triplewire.spu.units.shaped import ShapedSpu
 
-from .query_group import QueryGroup
+from .background_tasks import (
+    DatasetSnapshot,
+    FullEvaluationTask,
+    InitialResultsTask,
+    SnapshotStore,
+    TakeSnapshot,
+)
+from .query_group import BackgroundGroup, QueryGroup
 from .subscriptions import Subscriptions
-from .work import BackgroundUnit, FirstAnswer, WholeAnswers, Work
-
-if TYPE_CHECKING:
-    from triplewire.broker.readers.question import Check
-
-    from .work import Copied, Copy, Moment
 
 log = logging.getLogger("triplewire.broker.core")
 
-# How long a query is followed beside the core before that tries again: twice as long each time.
-_PATIENCE_S, _MOST_PATIENCE_S = 10.0, 3600.0
-_REMEMBERED = 1000
-# Copies of the dataset that wait for an evaluator: beyond the first number, units of one moment share one.
-_OWN_COPIES, _MOST_COPIES = 8, 32
+# Time that a query stays in the background before the core tries it again.
+_FIRST_CORE_RETRY_DELAY_S = 10.0
+_MAX_CORE_RETRY_DELAY_S = 3600.0
+_MAX_REMEMBERED_BACKOFFS = 1000
+# Limits on snapshots that wait for an evaluator thread. Above the first, groups share a snapshot where they can.
+_MAX_UNSHARED_SNAPSHOTS = 8
+_MAX_WAITING_SNAPSHOTS = 32
 
 
 class BackgroundEvaluation:
-    """Lives on the core thread; what comes of its calls is in `taken`."""
+    """Coordinator of the evaluations that are too slow for the core.
 
-    def __init__(self, store: Copied, subscriptions: Subscriptions, limit_s: float, at_once: int) -> None:
-        """At most `at_once` answers are worked out at the same time, each within `limit_s`."""
+    Args:
+        store: The store that provides snapshots.
+        subscriptions: The core's registry of subscriptions.
+        timeout_s: The time limit for evaluating one query.
+        max_concurrent: The maximum number of tasks that run at the same time.
+    """
+
+    def __init__(
+        self, store: SnapshotStore, subscriptions: Subscriptions, timeout_s: float, at_once: int
+    ) -> None:
         self._store = store
         self._subscriptions = subscriptions
-        self._limit_s = limit_s
-        self._at_once = at_once
-        self._due: deque[Subscribe | QueryGroup] = deque()
-        self._running: set[Work] = set()
-        # By spuid: who waits for first results; what the core follows already, though its answer is still worked out; and
-        # what the subscribers of those were told that had first results long ago.
-        self._unanswered: dict[str, Subscribe] = {}
-        self._starting: dict[str, FirstAnswer] = {}
-        self._told: dict[str, NaiveSpu] = {}
-        self._patience: dict[Query, float] = {}
-        self._work: list[Work] = []
-        self._recalled: dict[tuple[bool, int], WholeAnswers] = {}  # of that, by its moment
-        self._answers: list[tuple[Subscribe, Notification | BrokerError]] = []
+        self._timeout_s = timeout_s
+        self._max_concurrent = at_once
+        self._backlog: deque[Subscribe | BackgroundGroup] = deque()
+        # The running tasks, each with the function that handles its results; and the same tasks by kind.
+        self._result_handlers: dict[Task, Callable[[], None]] = {}
+        self._initial_tasks: set[InitialResultsTask] = set()
+        self._full_tasks: set[FullEvaluationTask] = set()
+        # These three are keyed by spuid.
+        self._pending_subscribes: dict[str, Subscribe] = {}  # requests that have no response yet
+        self._loading_tasks: dict[
+            str, InitialResultsTask
+        ] = {}  # for subscriptions whose changes are deferred
+        self._delivered_results: dict[str, NaiveSpu] = {}  # for subscriptions that are returning to the core
+        self._core_retry_backoffs: dict[Query, Backoff] = {}
+        # Output since the last call of `collect_results`.
+        self._new_tasks: list[Task] = []
+        self._new_tasks_by_snapshot: dict[tuple[bool, int], FullEvaluationTask] = {}
+        self._responses: list[tuple[Subscribe, Notification | BrokerError]] = []
         self._messages: list[tuple[SubscriberId, CoreMessage]] = []
 
-    def taken(self) -> BackgroundResults | None:
-        """What there is to do and to tell by now."""
-        while self._due and len(self._running) < self._at_once:
-            due = self._due.popleft()
-            if isinstance(due, Subscribe):
-                self._begin(due)
-            elif due.cases:
-                self._work_out({due: _unit(due)}, self._copy)
-        if not (self._messages or self._answers or self._work):
+    def collect_results(self) -> BackgroundResults | None:
+        """Start as much of the backlog as possible, and return the new messages, responses and tasks, if any."""
+        while self._backlog and len(self._result_handlers) < self._max_concurrent:
+            entry = self._backlog.popleft()
+            if isinstance(entry, Subscribe):
+                self._start_subscribe(entry)
+            elif entry.instances:
+                self._start_full_evaluation([entry], self._take_current_snapshot)
+        if not (self._messages or self._responses or self._new_tasks):
             return None
-        found = BackgroundResults(tuple(self._messages), tuple(self._answers), tuple(self._work))
-        self._messages, self._answers, self._work, self._recalled = [], [], [], {}
-        return found
+        results = BackgroundResults(tuple(self._messages), tuple(self._responses), tuple(self._new_tasks))
+        self._messages, self._responses, self._new_tasks, self._new_tasks_by_snapshot = [], [], [], {}
+        return results
 
-    def _copy(self, check: Check) -> Moment:
-        """As of now."""
+    def finish_task(self, task: Task) -> None:
+        """Turn the results or the error of a finished task into messages."""
+        self._result_handlers.pop(task)()
+
+    def _take_current_snapshot(self, check: Callable[[], None]) -> DatasetSnapshot:
         self._store.now = self._subscriptions.timetable.clock()
         return self._store.copy(check)
 
-    def _run(self, work: Work) -> None:
-        self._running.add(work)
-        self._work.append(work)
-
-    # --- subscribers ------------------------------------------------------------------------------------------------
+    # --- subscribing and unsubscribing --------------------------------------------------------------------------
 
     def subscribe(self, request: Subscribe) -> None:
-        """Its first results take long, or others wait for them already."""
-        self._due.append(request)
+        """Accept a subscribe whose initial results are slow, or are already being loaded for another subscriber."""
+        self._backlog.append(request)
 
-    def _begin(self, request: Subscribe) -> None:
-        resume = request.resume
+    def _start_subscribe(self, request: Subscribe) -> None:
+        resume, query = request.resume, request.query
         try:
             self._subscriptions.check_room(request.subscriber, resume.spuid if resume is not None else None)
-            held, case = self._subscriptions.unit_of(request.query)
-            first = self._first_answer(held, case, request.query)
+            group, instance = self._subscriptions.unit_of(query)
+            task = self._find_or_start_initial_task(group, instance, query)
         except BrokerError as error:
-            self._answers.append((request, error))
+            self._responses.append((request, error))
             return
-        if first is not None:
-            self._start(self._add(held, case, request), first)
+        if task is not None:
+            subscription = self._subscriptions.add(group, instance, request)
+            self._wait_for_task(subscription, task)
         else:
-            if not isinstance(held.unit, BackgroundUnit):
-                held = self._subscriptions.apart(BackgroundUnit(request.query))
-            self._add(held, None, request)
-            self._want(held)
-        if resume is not None:  # only now: what is worked out may be for a case that it alone held
+            background_group = self._subscriptions.background_group(query) or self._create_group(query, None)
+            subscription = self._subscriptions.add(background_group, ONLY_INSTANCE, request)
+            background_group.request_evaluation()
+        self._pending_subscribes[subscription.spuid] = request
+        # The replaced subscription ends last, because it may be the only other user of the instance being loaded.
+        if resume is not None:
             self._subscriptions.end_one(resume.spuid)
-            self.sweep()
+            self.cancel_unneeded_tasks()
 
-    def _first_answer(self, held: QueryGroup, case: Case | None, query: Query) -> FirstAnswer | None:
-        """The work that somebody waits for already, or new one; None where the core can't follow before it is done."""
-        unit = held.unit
-        if case is None or not isinstance(unit, ShapedSpu) or not unit.can_begin:
-            return None
-        work = self._awaited(unit, case)
-        if work is None:
-            passing = held.passing
-            if passing is not None:
-                self._store.now = passing.now
-                if passing.has_read and case in held.cases:
-                    passing = None  # the times are known: for those who have the answer it goes on
-            work = FirstAnswer(query, unit, case, passing, self._store.copy, self._limit_s)
-            self._run(work)
-        return work
+    def remove_subscriber(self, subscriber: SubscriberId) -> None:
+        """Fail the waiting subscribes of a closed connection, and cancel the tasks that only it needed."""
+        for entry in list(self._backlog):
+            if isinstance(entry, Subscribe) and entry.subscriber == subscriber:
+                self._backlog.remove(entry)
+                self._responses.append((entry, _connection_closed_error()))
+        self.cancel_unneeded_tasks()
 
-    def _awaited(self, unit: ShapedSpu, case: Case) -> FirstAnswer | None:
-        for work in self._running:
-            if isinstance(work, FirstAnswer) and work.is_of(unit, case) and self._is_wanted(work):
-                return work
-        return None
+    def cancel_unneeded_tasks(self) -> None:
+        """Forget the subscriptions that have ended, and cancel the tasks that no subscription needs any longer."""
+        for spuid in [spuid for spuid in self._pending_subscribes if not self._subscriptions.has(spuid)]:
+            self._respond(spuid, _connection_closed_error())
+        for spuid in [spuid for spuid in self._loading_tasks if not self._subscriptions.has(spuid)]:
+            del self._loading_tasks[spuid]
+            self._delivered_results.pop(spuid, None)
+        for initial_task in self._initial_tasks:
+            if not self._is_awaited(initial_task):
+                initial_task.abandon()
+        for full_task in self._full_tasks:
+            if not any(group.instances for group in full_task.groups):
+                full_task.abandon()
 
-    def awaits(self, held: QueryGroup, case: Case | None) -> bool:
-        """Whether the answer to this case is worked out for somebody; until then its unit can't be asked for it."""
-        unit = held.unit
-        return case is not None and isinstance(unit, ShapedSpu) and self._awaited(unit, case) is not None
+    def fail_pending_subscribe(self, subscription: Subscription, error: BrokerError) -> bool:
+        """Fail the subscription's subscribe request with `error` if it has no response yet. Return whether it had none."""
+        spuid = subscription.spuid
+        self._loading_tasks.pop(spuid, None)
+        self._delivered_results.pop(spuid, None)
+        if spuid not in self._pending_subscribes:
+            return False
+        self._respond(spuid, error)
+        return True
 
-    def _start(self, subscription: Subscription, first: FirstAnswer) -> None:
-        self._starting[subscription.spuid] = first
-        first.subscriptions.append(subscription)
-
-    def _add(self, held: QueryGroup, case: Case | None, request: Subscribe) -> Subscription:
-        subscription = self._subscriptions.add(held, case, request)
-        self._unanswered[subscription.spuid] = request
-        return subscription
-
-    def left(self, subscriber: SubscriberId) -> None:
-        """A connection has gone."""
-        for due in [due for due in self._due if isinstance(due, Subscribe) and due.subscriber == subscriber]:
-            self._due.remove(due)
-            self._answers.append((due, _gone()))
-        self.sweep()
-
-    def sweep(self) -> None:
-        """Subscriptions have ended: what nobody waits for any more is stopped."""
-        for spuid in [spuid for spuid in self._unanswered if not self._subscriptions.has(spuid)]:
-            self._answer(spuid, _gone())
-        for spuid in [spuid for spuid in self._starting if not self._subscriptions.has(spuid)]:
-            del self._starting[spuid]
-            self._told.pop(spuid, None)
-        for work in self._running:
-            if not self._is_wanted(work):
-                work.abandon()
-
-    def _is_wanted(self, work: Work) -> bool:
-        if isinstance(work, FirstAnswer):
-            return any(self._starting.get(one.spuid) is work for one in work.subscriptions)
-        return isinstance(work, WholeAnswers) and any(held.cases for held in work.units)
-
-    def _answer(self, spuid: str, answer: Notification | BrokerError) -> None:
-        self._starting.pop(spuid, None)
-        self._answers.append((self._unanswered.pop(spuid), answer))
+    # --- slow initial results -----------------------------------------------------------------------------------
 
     @property
-    def is_waited_for(self) -> bool:
-        """Whether there is anything to `hold_back`, or anybody to be answered by an error."""
-        return bool(self._unanswered or self._starting)
+    def is_loading(self) -> bool:
+        """Whether any subscription is waiting for an `InitialResultsTask`, so that `defer_change` can apply."""
+        return bool(self._loading_tasks)
 
-    def hold_back(self, subscription: Subscription, change: BindingsDelta) -> bool:
-        """Whether the answer before the change is still worked out; then the change becomes a part of what is told of it."""
-        first = self._starting.get(subscription.spuid)
-        if first is None:
+    def is_loading_instance(self, group: QueryGroup, instance: Case) -> bool:
+        """Check whether a task is loading a template instance. Until it ends, the SPU cannot provide those results."""
+        return self._find_initial_task(group, instance) is not None
+
+    def defer_change(self, subscription: Subscription, change: BindingsDelta) -> bool:
+        """Merge a change into the subscription's initial results if they are still loading. Return whether they are."""
+        task = self._loading_tasks.get(subscription.spuid)
+        if task is None:
             return False
-        first.add(change)
+        task.defer_change(change)
         return True
 
-    def is_answered(self, subscription: Subscription, error: BrokerError) -> bool:
-        """Whether an error that ends a subscription is the answer to the one who waits for its first results."""
-        spuid = subscription.spuid
-        self._starting.pop(spuid, None)
-        self._told.pop(spuid, None)
-        if spuid not in self._unanswered:
-            return False
-        self._answer(spuid, error)
-        return True
+    def _find_initial_task(self, group: QueryGroup, instance: Case) -> InitialResultsTask | None:
+        for task in self._initial_tasks:
+            if task.is_for(group.unit, instance) and self._is_awaited(task):
+                return task
+        return None
 
-    # --- updates ----------------------------------------------------------------------------------------------------
-
-    def touch(self, held: QueryGroup) -> None:
-        """What has just been written may have changed this answer."""
-        _unit(held).is_current = False
-        self._want(held)
-
-    def _want(self, held: QueryGroup) -> None:
-        unit = _unit(held)
-        if not unit.is_due:
-            unit.is_due = True
-            self._due.append(held)
-
-    def take_over(self, held: QueryGroup, undo: QuadDelta | None = None) -> list[QueryGroup]:
-        """To follow this unit takes the core too long: its subscriptions go to these instead, which are to be touched.
-
-        Their subscribers know the answers of this moment, or of that before the change `undo`; where that can't be had any
-        more, their subscriptions end.
-        """
-        found = self._set_apart(held.subscriptions, held.unit if isinstance(held.unit, NaiveSpu) else None)
-        unknown = {one: _unit(one) for (_, told), one in found.items() if told is None}
-        if unknown:
-            self._recall(unknown, undo)
-        # What has changed since the others were told is due, whatever comes of the update
-        for one in found.values():
-            if one not in unknown:
-                self._want(one)
-        self.sweep()  # first answers that nobody takes now
-        return list(found.values())
-
-    def _recall(self, units: dict[QueryGroup, BackgroundUnit], undo: QuadDelta | None) -> None:
-        """Work out what these were told.  That moment can't wait for its turn, and to keep it takes a process."""
-        moment, waiting = (undo is None, self._store.now), len(self._running) - self._at_once
-        if waiting >= _OWN_COPIES and moment in self._recalled:
-            self._recalled[moment].add(units)
-        elif waiting >= _MOST_COPIES:
-            for held in units:
-                self._fail(held, _crowded())
-        elif (work := self._work_out(units, lambda check: self._store.copy(check, undo))) is not None:
-            self._recalled[moment] = work
-
-    def _set_apart(
-        self, subscriptions: Iterable[Subscription], whole: NaiveSpu | None = None
-    ) -> dict[tuple[Query, NaiveSpu | None], QueryGroup]:
-        """Have these followed beside the core, by what their subscribers have been told: `whole` where nothing else is known."""
-        found: dict[tuple[Query, NaiveSpu | None], QueryGroup] = {}
-        for one in subscriptions:
-            self._starting.pop(one.spuid, None)
-            known = one.query, self._told.pop(one.spuid, whole)
-            if known not in found:
-                log.info("= followed beside the core: %.200s", " ".join(one.query.sparql.split()))
-                found[known] = self._subscriptions.apart(BackgroundUnit(*known))
-                self._be_patient(found[known])
-            self._subscriptions.move(one, found[known], None)
-        return found
-
-    def _be_patient(self, held: QueryGroup) -> None:
-        unit = _unit(held)
-        patience = self._patience.pop(unit.query, _PATIENCE_S)
-        while len(self._patience) >= _REMEMBERED:
-            self._patience.pop(next(iter(self._patience)))
-        self._patience[unit.query] = min(2 * patience, _MOST_PATIENCE_S)
-        unit.until = time.monotonic() + patience
-
-    # --- answers ----------------------------------------------------------------------------------------------------
-
-    def _work_out(self, units: dict[QueryGroup, BackgroundUnit], copy: Copy) -> WholeAnswers | None:
-        try:
-            work = WholeAnswers(units, copy, self._limit_s)
-        except BrokerError as error:
-            for held in units:
-                self._fail(held, error)
+    def _find_or_start_initial_task(
+        self, group: QueryGroup, instance: Case, query: Query
+    ) -> InitialResultsTask | None:
+        """Return a task that loads an instance, or None if the SPU cannot compute changes before it has the results."""
+        if not group.unit.can_begin:
             return None
-        self._run(work)
-        return work
+        task = self._find_initial_task(group, instance)
+        if task is None:
+            clock = group.passing
+            if clock is not None:
+                self._store.now = clock.now
+                if clock.has_read and instance in group.instances:
+                    clock = (
+                        None  # the timestamps are known, so time keeps passing for the existing subscribers
+                    )
+            task = InitialResultsTask(query, group.unit, instance, clock, self._store.copy, self._timeout_s)
+            self._initial_tasks.add(task)
+            self._result_handlers[task] = partial(self._finish_initial_task, task)
+            self._new_tasks.append(task)
+        return task
 
-    def done(self, work: Task) -> None:
-        """An answer is there, or can't be had."""
-        assert isinstance(work, Work)
-        self._running.discard(work)
-        if isinstance(work, FirstAnswer):
-            self._tell_first(work)
-            work.end()
-            return
-        assert isinstance(work, WholeAnswers)
-        for held, unit in work.units.items():
-            unit.is_due = False
-            if work.error is None or held in work.worked_out:
-                self._tell(held, work)
-            elif held is work.failed or isinstance(work.error, ShuttingDown):
-                self._fail(held, work.error)
-            else:  # what it was told has gone with the process
-                self._fail(held, _crowded())
+    def _wait_for_task(self, subscription: Subscription, task: InitialResultsTask) -> None:
+        self._loading_tasks[subscription.spuid] = task
+        task.subscriptions.append(subscription)
 
-    def _tell_first(self, work: FirstAnswer) -> None:
-        # Others have ended, or are followed beside the core by now
-        waiting = [one for one in work.subscriptions if self._starting.get(one.spuid) is work]
-        if not waiting:
-            return
+    def _is_awaited(self, task: InitialResultsTask) -> bool:
+        return any(self._loading_tasks.get(subscription.spuid) is task for subscription in task.subscriptions)
+
+    def _finish_initial_task(self, task: InitialResultsTask) -> None:
+        self._initial_tasks.remove(task)
+        # The task's other subscriptions have ended, or have moved to a background group.
+        subscriptions = [
+            subscription
+            for subscription in task.subscriptions
+            if self._loading_tasks.get(subscription.spuid) is task
+        ]
+        if subscriptions:
+            self._deliver_initial_results(task, subscriptions)
+        task.resume_clock()
+
+    def _deliver_initial_results(self, task: InitialResultsTask, subscriptions: list[Subscription]) -> None:
         try:
-            if work.error is not None:
-                raise work.error
-            first = work.now(self._store)
-        except OverBudget:  # what has changed meanwhile is too much for the core
-            for held in self._set_apart(waiting).values():
-                self._want(held)
+            if task.error is not None:
+                raise task.error
+            results = task.current_results(self._store)
+        except OverBudget:  # catching up with the deferred changes is too slow for the core
+            for group in self._move_to_background(subscriptions, None):
+                group.request_evaluation()
             return
         except BrokerError as error:
-            for one in waiting:
-                self._end(one, error)
-                self._subscriptions.end_one(one.spuid)
+            for subscription in subscriptions:
+                self._send_failure(subscription, error)
+                self._subscriptions.end_one(subscription.spuid)
             return
-        for one in waiting:
-            if one.spuid in self._unanswered:
-                self._answer(one.spuid, Notification(one.spuid, one.alias, one.sequence, first))
-                continue
-            del self._starting[one.spuid]
-            told = self._told.pop(one.spuid).first(self._store)
-            self._change([one], BindingsDelta.between(told.vars, told.bag(), first.added))
+        for subscription in subscriptions:
+            if subscription.spuid in self._pending_subscribes:
+                self._send_initial_results(subscription, results)
+            else:  # the subscription is returning to the core, and only needs the difference
+                del self._loading_tasks[subscription.spuid]
+                delivered = self._delivered_results.pop(subscription.spuid).first(self._store)
+                self._notify(
+                    [subscription], BindingsDelta.between(delivered.vars, delivered.bag(), results.added)
+                )
 
-    def _change(self, subscriptions: Iterable[Subscription], change: BindingsDelta) -> None:
+    # --- slow changes -------------------------------------------------------------------------------------------
+
+    def take_over(self, group: QueryGroup, undo: QuadDelta | None = None) -> list[BackgroundGroup]:
+        """Move the subscriptions of a group that is too slow for the core to background groups, and return those.
+
+        The subscribers have the results of the current dataset, or of the dataset before the delta `undo`. If those
+        results can no longer be reconstructed, the subscriptions end. The caller invalidates the returned groups once
+        the dataset has changed.
+        """
+        subscriptions, stored_results = group.subscriptions, group.unit.stored_results
+        unit = None if stored_results is None else NaiveSpu(subscriptions[0].query, stored_results)
+        new_groups = self._move_to_background(subscriptions, unit)
+        groups_without_results = [new for new in new_groups if new.unit.stored_results is None]
+        if groups_without_results:
+            self._reconstruct_results(groups_without_results, undo)
+        # The other groups can be behind the dataset already, so they need an evaluation even if the write fails.
+        for new_group in new_groups:
+            if new_group not in groups_without_results:
+                new_group.request_evaluation()
+        self.cancel_unneeded_tasks()
+        return new_groups
+
+    def _move_to_background(
+        self, subscriptions: Iterable[Subscription], default_unit: NaiveSpu | None
+    ) -> list[BackgroundGroup]:
+        """Move subscriptions to new background groups, one for each query and set of delivered results.
+
+        `default_unit` holds the results of the subscriptions that have no entry in `_delivered_results`.
+        """
+        groups: dict[tuple[Query, NaiveSpu | None], BackgroundGroup] = {}
+        for subscription in subscriptions:
+            self._loading_tasks.pop(subscription.spuid, None)
+            key = subscription.query, self._delivered_results.pop(subscription.spuid, default_unit)
+            if key not in groups:
+                log.info("evaluating in the background: %.200s", " ".join(subscription.query.sparql.split()))
+                groups[key] = self._create_group(*key)
+                self._postpone_core_retry(groups[key])
+            self._subscriptions.move(subscription, groups[key], ONLY_INSTANCE)
+        return list(groups.values())
+
+    def _create_group(self, query: Query, unit: NaiveSpu | None) -> BackgroundGroup:
+        group = BackgroundGroup(query, unit or NaiveSpu(query), self._backlog.append)
+        self._subscriptions.register_background_group(group)
+        return group
+
+    def _reconstruct_results(self, groups: list[BackgroundGroup], undo: QuadDelta | None) -> None:
+        """Evaluate the results that the groups' subscribers already have, as the base for the next change.
+
+        The snapshot must be taken now, even if all evaluator threads are busy, and each snapshot occupies a process.
+        """
+        snapshot_key = undo is None, self._store.now
+        waiting_count = len(self._result_handlers) - self._max_concurrent
+        if waiting_count >= _MAX_UNSHARED_SNAPSHOTS and snapshot_key in self._new_tasks_by_snapshot:
+            self._new_tasks_by_snapshot[snapshot_key].add_groups(groups)
+        elif waiting_count >= _MAX_WAITING_SNAPSHOTS:
+            for group in groups:
+                self._fail_group(group, _overloaded_error())
+        elif task := self._start_full_evaluation(groups, lambda check: self._store.copy(check, undo)):
+            self._new_tasks_by_snapshot[snapshot_key] = task
+
+    def _start_full_evaluation(
+        self, groups: list[BackgroundGroup], take_snapshot: TakeSnapshot
+    ) -> FullEvaluationTask | None:
+        """Start a task for the groups. If no snapshot can be taken, end their subscriptions and return None."""
+        try:
+            task = FullEvaluationTask(groups, take_snapshot, self._timeout_s)
+        except BrokerError as error:
+            for group in groups:
+                self._fail_group(group, error)
+            return None
+        self._full_tasks.add(task)
+        self._result_handlers[task] = partial(self._finish_full_task, task)
+        self._new_tasks.append(task)
+        return task
+
+    def _finish_full_task(self, task: FullEvaluationTask) -> None:
+        self._full_tasks.remove(task)
+        for group in task.groups:
+            group.is_scheduled = False
+            if task.error is None or group in task.evaluated_groups:
+                self._deliver_full_results(group, task)
+            elif group is task.current_group or isinstance(task.error, ShuttingDown):
+                self._fail_group(group, task.error)
+            else:  # another group's failure ended the process that held the snapshot
+                self._fail_group(group, _overloaded_error())
+
+    def _deliver_full_results(self, group: BackgroundGroup, task: FullEvaluationTask) -> None:
+        """Send a group's change or initial results, and then evaluate the group again or return it to the core."""
+        task.store_timestamps(group)
+        subscriptions, pending = group.subscriptions, self._pending_subscribes
+        if group in task.changes:
+            started = [subscription for subscription in subscriptions if subscription.spuid not in pending]
+            self._notify(started, task.changes[group])
+        results: BindingsDelta | None = None
+        for subscription in subscriptions:
+            # A later subscriber must not receive results that are older than its request.
+            is_recent_enough = group.is_current or subscription.spuid in task.spuids_at_snapshot
+            if subscription.spuid in pending and is_recent_enough:
+                results = results or BindingsDelta.first(group.unit.first(self._store))
+                self._send_initial_results(subscription, results)
+        if not group.is_current:
+            group.request_evaluation()
+        elif group.instances and time.monotonic() > group.retry_core_at:
+            self._return_to_core(group)
+
+    def _return_to_core(self, group: BackgroundGroup) -> None:
+        """Move the subscriptions of an up-to-date background group to an ordinary group, if the core can evaluate it."""
+        try:
+            core_group, instance = self._subscriptions.unit_of(group.query, include_background=False)
+            task = self._find_or_start_initial_task(core_group, instance, group.query)
+            results = core_group.initial_results(group.query, instance, self._store) if task is None else None
+        except BrokerError:
+            self._postpone_core_retry(group)
+            return
+        subscriptions = group.subscriptions
+        for subscription in subscriptions:
+            self._subscriptions.move(subscription, core_group, instance)
+            if task is not None:
+                self._delivered_results[subscription.spuid] = group.unit
+                self._wait_for_task(subscription, task)
+        if results is not None:
+            delivered = group.unit.first(self._store)
+            self._notify(subscriptions, BindingsDelta.between(delivered.vars, delivered.bag(), results.bag()))
+
+    def _postpone_core_retry(self, group: BackgroundGroup) -> None:
+        """Set the time at which the core tries a group's query again, doubling the delay for each attempt."""
+        backoffs = self._core_retry_backoffs
+        backoff = backoffs.pop(group.query, None) or Backoff(
+            _FIRST_CORE_RETRY_DELAY_S, _MAX_CORE_RETRY_DELAY_S, jitter=False
+        )
+        while len(backoffs) >= _MAX_REMEMBERED_BACKOFFS:
+            del backoffs[next(iter(backoffs))]
+        backoffs[group.query] = backoff
+        group.retry_core_at = time.monotonic() + backoff.next_s()
+
+    # --- messages -----------------------------------------------------------------------------------------------
+
+    def _respond(self, spuid: str, response: Notification | BrokerError) -> None:
+        """Complete a pending subscribe request with its initial results or an error."""
+        self._loading_tasks.pop(spuid, None)
+        self._responses.append((self._pending_subscribes.pop(spuid), response))
+
+    def _send_initial_results(self, subscription: Subscription, results: BindingsDelta) -> None:
+        spuid = subscription.spuid
+        self._respond(spuid, Notification(spuid, subscription.alias, subscription.sequence, results))
+
+    def _notify(self, subscriptions: Iterable[Subscription], change: BindingsDelta) -> None:
         if change:
-            for one in subscriptions:
-                one.sequence += 1
-                told = Notification(one.spuid, one.alias, one.sequence, change)
-                self._messages.append((one.subscriber, told))
+            for subscription in subscriptions:
+                subscription.sequence += 1
+                notification = Notification(
+                    subscription.spuid, subscription.alias, subscription.sequence, change
+                )
+                self._messages.append((subscription.subscriber, notification))
 
-    def _end(self, subscription: Subscription, error: BrokerError) -> None:
-        # At the end of the broker, who was told an answer loses the connection, and comes back for the subscription
-        if not self.is_answered(subscription, error) and not isinstance(error, ShuttingDown):
+    def _send_failure(self, subscription: Subscription, error: BrokerError) -> None:
+        # At shutdown an established subscription gets no error, so that its client reconnects and subscribes again.
+        if not self.fail_pending_subscribe(subscription, error) and not isinstance(error, ShuttingDown):
             self._messages.append((subscription.subscriber, Failure.of(subscription, error)))
 
-    def _tell(self, held: QueryGroup, work: WholeAnswers) -> None:
-        unit = _unit(held)
-        work.tell_times(held)
-        first: BindingsDelta | None = None
-        is_waited_for = False
-        if held in work.changes:
-            known = [one for one in held.subscriptions if one.spuid not in self._unanswered]
-            self._change(known, work.changes[held])
-        for one in held.subscriptions:
-            if one.spuid not in self._unanswered:
-                continue
-            if one.spuid in work.asked or unit.is_current:
-                first = first or BindingsDelta.first(unit.naive.first(self._store))
-                self._answer(one.spuid, Notification(one.spuid, one.alias, one.sequence, first))
-            else:
-                is_waited_for = True
-        if is_waited_for or not unit.is_current:
-            self._want(held)
-        elif held.cases and time.monotonic() > unit.until:
-            self._return(held)
-
-    def _fail(self, held: QueryGroup, error: BrokerError) -> None:
-        for one in held.subscriptions:
-            self._end(one, error)
-        self._subscriptions.end(held)
-
-    def _return(self, held: QueryGroup) -> None:
-        """Let the core follow a query again whose answer is that of this moment."""
-        unit = _unit(held)
-        try:
-            home, case = self._subscriptions.unit_of(unit.query, beside=False)
-            first = self._first_answer(home, case, unit.query)
-            now = home.first(unit.query, case, self._store) if first is None else None
-        except BrokerError:
-            self._be_patient(held)
-            return
-        subscriptions = held.subscriptions
-        for one in subscriptions:
-            self._subscriptions.move(one, home, case)
-            if first is not None:
-                self._told[one.spuid] = unit.naive
-                self._start(one, first)
-        if now is not None:
-            told = unit.naive.first(self._store)
-            self._change(subscriptions, BindingsDelta.between(told.vars, told.bag(), now.bag()))
+    def _fail_group(self, group: BackgroundGroup, error: BrokerError) -> None:
+        for subscription in group.subscriptions:
+            self._send_failure(subscription, error)
+        self._subscriptions.end(group)
 
 
-def _unit(held: QueryGroup) -> BackgroundUnit:
-    assert isinstance(held.unit, BackgroundUnit)
-    return held.unit
+def _overloaded_error() -> BrokerError:
+    return TooManyRequests("too many expensive subscriptions are being evaluated: subscribe again")
 
 
-def _crowded() -> BrokerError:
-    return TooManyRequests("it could not be evaluated among other expensive subscriptions: subscribe again")
-
-
-def _gone() -> BrokerError:
-    return ShuttingDown("the connection has gone")
+def _connection_closed_error() -> BrokerError:
+    return ShuttingDown("the connection was closed")

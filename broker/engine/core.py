@@ -1,9 +1,17 @@
-"""The core: answers requests one at a time, and says who must hear what.  It never calls out.
+"""The core: executes one request at a time, and returns the messages that it causes for subscribers.
 
-One update is: the units that it could touch look at what is there, it is written, all or nothing, they look again,
-and each change becomes a notification for each subscription.  Only then is the next request looked at: the SEPA
-paper's end of processing.  If the write fails, nothing has changed and nobody but the sender is told.  If one unit
-fails, its own subscriptions end with an error and the rest go on.
+An update has four steps:
+
+1. The store plans the update, and calls back with the delta before it writes.
+2. The core finds the query groups that the delta can affect, and their SPUs read the old state (`_prepare_groups`).
+3. The store writes the delta atomically.
+4. The SPUs read the new state, and each change of results becomes one notification per subscription (`_notify_group`).
+
+Only then does the next request start; the SEPA paper calls this point the end of processing. If the write fails, nothing has
+changed and only the sender gets an error. If an SPU fails, its own subscriptions end with an error and the others continue.
+If an SPU exceeds the core's time budget, its subscriptions move to background evaluation (`background.py`).
+
+The core sends nothing itself. It returns an `Outcome`, which the write queue delivers.
 """
 
 from __future__ import annotations
@@ -14,13 +22,12 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TypeAlias
 
 from triplewire.broker.errors import (
     AlreadyApplied,
     BrokerError,
     EngineError,
-    NotAtOnce,
     OverBudget,
     StillWriting,
     UnitFailed,
@@ -43,353 +50,347 @@ from triplewire.broker.model import (
     Resumed,
     Subscribe,
     SubscriberId,
+    Task,
     Tick,
     Unsubscribe,
     Unsubscribed,
     Update,
     Updated,
 )
-from triplewire.broker.sparql.budget import Rests, form_of
+from triplewire.broker.store.embedded import Store
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import Attribute, Course
 from triplewire.spu.cases import Case
 from triplewire.spu.passing import ClockDependence
 
 from .background import BackgroundEvaluation
+from .inline import InlinePolicy
 from .query_group import QueryGroup
 from .subscriptions import Subscriptions
-from .work import BackgroundUnit
-
-if TYPE_CHECKING:
-    from triplewire.broker.store.embedded import Before, Store
-
 
 log = logging.getLogger("triplewire.broker.core")
 
-# An update that is carried out at once: its characters, and how many units it may affect.
-_SHORT, _FEW_UNITS = 4096, 4
-# So long the core looks at what time has changed; what is left then comes after others.
-_TICK_S = 0.02
+_Messages: TypeAlias = list[tuple[SubscriberId, CoreMessage]]
+# A write of the store. It takes the callback for step 2, and returns whether it created a graph.
+_StoreWrite: TypeAlias = Callable[[Callable[[QuadDelta | Candidates | None], None]], bool]
+
+# Maximum duration of one tick. Groups that are still due afterwards wait behind other requests.
+_MAX_TICK_S = 0.02
+
+
+@dataclass(slots=True)
+class _PreparedWrite:
+    """The delta of a write, if known, and the groups that it affects, each with the error that its SPU raised, if any."""
+
+    delta: QuadDelta | None
+    groups: dict[QueryGroup, Exception | None]
 
 
 class Core:
-    """Not thread-safe, and need not be: the scheduler has one thread for it."""
+    """The single writer of the store, and the owner of all subscriptions. Only one thread may use it at a time.
+
+    Args:
+        store: The store to write to.
+        subscriptions: The registry of subscriptions.
+        background: The evaluator for queries that are too slow for the core. Without it, their subscriptions fail.
+    """
 
     def __init__(
-        self, store: Store, subscriptions: Subscriptions, beside: BackgroundEvaluation | None = None
+        self, store: Store, subscriptions: Subscriptions, background: BackgroundEvaluation | None = None
     ) -> None:
-        """What takes it too long is done `beside`, if anywhere."""
         self._store = store
+        self._store_lock = store.quiet
         self._subscriptions = subscriptions
-        self._beside = beside
-        self._course: Course | None = None
-        self._hurried = False
-        self._can_hurry = store.hurry(hurried=False)
-        self._quiet = store.quiet
-        self._rests = Rests()
-        self._slow: dict[object, Callable[[Before], bool]] = {}  # writes that go on in the store
         self._timetable = subscriptions.timetable
-        self._now = 0
+        self._background = background
+        self._inline_policy = InlinePolicy(store, self._apply_inline)
+        self._remote_writes: dict[object, _StoreWrite] = {}  # how to finish each slow write, by its future
+        # The trace and the start time of the current request.
+        self._trace: Course | None = None
+        self._now_ns = 0
 
     @property
     def next_tick(self) -> int | None:
-        """When a Tick is wanted, in ns since 1970; on any thread."""
+        """The time at which the core needs its next `Tick`, in nanoseconds since 1970. Any thread may read it."""
         return self._timetable.next
 
-    def handle(self, request: Request, course: Course | None = None) -> Outcome:
-        """Carry out one request; a write tells its `course`.
+    def handle(self, request: Request, trace: Course | None = None) -> Outcome:
+        """Execute one request and return its outcome. A write records its steps in `trace`.
 
         Raises:
-            BrokerError: what the sender is told; then nothing has changed.
+            BrokerError: The request was rejected, and nothing has changed.
         """
-        with self._quiet:
-            self._course, self._now = course, self._timetable.clock()
-            return self._with_aside(self._handle(request))
+        with self._store_lock:
+            self._trace, self._now_ns = trace, self._timetable.clock()
+            return self._add_background_results(self._dispatch(request))
 
     def at_once(self, update: Update) -> Outcome | None:
-        """Carry out an update that is surely short; None where it is not, and nothing has changed.
+        """Execute an update like `handle` if it is known to be short (`inline.py`). Otherwise return None."""
+        return self._inline_policy.try_update(update)
 
-        For any thread, while nobody is in `handle`.
+    def _apply_inline(self, update: Update, policy: InlinePolicy) -> Outcome:
+        self._trace, self._now_ns = None, self._timetable.clock()
+        return self._add_background_results(self._write(partial(self._apply_update, update), policy))
 
-        Raises:
-            BrokerError: see `handle`.
-        """
-        text, rests = update.sparql, self._rests
-        if not self._can_hurry or len(text) > _SHORT:
-            return None
-        form = form_of(text) if rests else None
-        if (form is not None and rests.rests(form)) or not self._quiet.acquire(timeout=0):
-            return None
-        try:
-            self._hurried = self._store.hurry(hurried=True)
-            self._course, self._now = None, self._timetable.clock()
-            outcome = self._with_aside(self._write(partial(self._apply, update)))
-        except NotAtOnce:  # it may be short, and only not known to be
-            rests.begin(form_of(text), certain=False)
-            return None
-        else:
-            if form is not None:
-                rests.end(form)
-            return outcome
-        finally:
-            if self._hurried:
-                self._stop_hurrying()
-            self._quiet.release()
+    def _add_background_results(self, outcome: Outcome) -> Outcome:
+        results = None if self._background is None else self._background.collect_results()
+        return outcome if results is None else replace(outcome, aside=results)
 
-    def _stop_hurrying(self) -> None:
-        self._hurried = False
-        self._store.hurry(hurried=False)
-
-    def _with_aside(self, outcome: Outcome) -> Outcome:
-        aside = None if self._beside is None else self._beside.taken()
-        return outcome if aside is None else replace(outcome, aside=aside)
-
-    def _handle(self, request: Request) -> Outcome:  # noqa: C901 - a case for each kind
+    def _dispatch(self, request: Request) -> Outcome:
         match request:
             case Update():
-                return self._write(partial(self._apply, request))
+                return self._write(partial(self._apply_update, request))
             case GraphWrite():
                 return self._write(partial(self._store.write_graph, request))
             case Replay():
-                return self._write(partial(self._replay, request))
+                return self._write(partial(self._apply_replay, request))
             case Subscribe():
                 return self._subscribe(request)
             case Unsubscribe():
-                self._subscriptions.remove(request.spuid, request.subscriber)
-                if self._beside is not None:
-                    self._beside.sweep()
-                return Outcome(messages=((request.subscriber, Unsubscribed(request.spuid)),))
+                return self._unsubscribe(request)
             case Leave():
-                self._subscriptions.leave(request.subscriber, request.keep)
-                if self._beside is not None:
-                    self._beside.left(request.subscriber)
-                return Outcome()
-            case Done() if request.task in self._slow:
-                return self._write(self._slow.pop(request.task))
+                return self._remove_subscriber(request)
             case Done():
-                assert not isinstance(request.task, Future)
-                assert self._beside is not None, "nobody else has work done"
-                self._beside.done(request.task)
-                return Outcome()
+                return self._finish_task(request.task)
             case Tick():
                 return self._tick(request)
 
-    def _apply(self, update: Update, before: Before) -> bool:
-        self._store.apply(update, before)
+    def _finish_task(self, task: Task | Future[bool]) -> Outcome:
+        """Continue after a slow remote write or a background evaluation has ended."""
+        if isinstance(task, Future):
+            return self._write(self._remote_writes.pop(task))
+        assert self._background is not None, "only background evaluation creates tasks"
+        self._background.finish_task(task)
+        return Outcome()
+
+    # --- writes -------------------------------------------------------------------------------------------------
+
+    def _apply_update(self, update: Update, before_write: Callable[..., None]) -> bool:
+        self._store.apply(update, before_write)
         return False
 
-    def _replay(self, change: Replay, before: Before) -> bool:
-        self._store.replay(change, before)
+    def _apply_replay(self, change: Replay, before_write: Callable[..., None]) -> bool:
+        self._store.replay(change, before_write)
         return False
 
-    def _write(self, write: Callable[[Before], bool]) -> Outcome:
-        touched = _Touched(None, [], [])
+    def _write(self, store_write: _StoreWrite, inline: InlinePolicy | None = None) -> Outcome:
+        """Run a write of the store, and compute the notifications that it causes."""
+        prepared = _PreparedWrite(None, {})
         try:
-            created = write(partial(self._look, touched))
-        except StillWriting as slow:
-            self._slow[slow.writing] = slow.finish
-            return Outcome(writing=slow.writing)
-        except AlreadyApplied as first:
-            sequence = None if self._store.sequence is None else first.sequence
-            nothing = QuadDelta(frozenset(), frozenset())
-            return Outcome(Updated(0, first.created, nothing, sequence, replayed=True, graph=first.graph))
-        delta, course = touched.delta, self._course
-        if course is not None:
-            course.done("commit", **_size(delta))
-        messages: list[tuple[SubscriberId, CoreMessage]] = []
-        for held, error in touched.units:
-            told = len(messages)
-            try:
-                messages += self._after(held, delta) if error is None else self._end(held, error)
-            except OverBudget:
-                touched.beside += self._give_away(held, delta)
-            if course is not None:
-                followed, form = held.kind
-                course.done("unit", followed=followed, form=form, messages=len(messages) - told)
-        for held in touched.beside:
-            assert self._beside is not None, "nobody else has them"
-            self._beside.touch(held)
-            if held.passing is not None and delta is not None:
-                held.passing.wrote(delta, self._store)
+            created_graph = store_write(partial(self._prepare_groups, prepared, inline))
+        except StillWriting as remote_write:
+            self._remote_writes[remote_write.writing] = remote_write.finish
+            return Outcome(writing=remote_write.writing)
+        except AlreadyApplied as receipt:
+            sequence = None if self._store.sequence is None else receipt.sequence
+            no_delta = QuadDelta(frozenset(), frozenset())
+            return Outcome(
+                Updated(0, receipt.created, no_delta, sequence, replayed=True, graph=receipt.graph)
+            )
+        delta, trace = prepared.delta, self._trace
+        if trace is not None:
+            trace.done("commit", **_delta_attributes(delta))
+        messages: _Messages = []
+        for group, error in prepared.groups.items():
+            group_messages = (
+                self._notify_group(group, delta) if error is None else self._fail_group(group, error)
+            )
+            messages += group_messages
+            if trace is not None:
+                strategy, form = group.kind
+                trace.done("unit", followed=strategy, form=form, messages=len(group_messages))
         sequence = None
         if delta:
             metrics.INSERTED.inc(len(delta.inserted))
             metrics.DELETED.inc(len(delta.deleted))
             sequence = self._store.sequence
-        return Outcome(Updated(len(messages), created, delta, sequence), tuple(messages))
+        return Outcome(Updated(len(messages), created_graph, delta, sequence), tuple(messages))
 
-    def _look(self, touched: _Touched, change: QuadDelta | Candidates | None) -> None:
-        """Have the units that a change could touch look at what is there before it is written."""
-        course = self._course
-        if course is not None:
-            course.done("plan")
-        delta = touched.delta = None if isinstance(change, Candidates) else change
-        found = self._subscriptions.touched(change)
-        if self._hurried and len(found) > _FEW_UNITS:
-            raise NotAtOnce
-        for held in found:
-            if held.passing is not None:
-                held.passing.go_on(self._now)
-            if isinstance(held.unit, BackgroundUnit):
-                touched.beside.append(held)
-                continue
-            error = self._before(held, delta)
-            if isinstance(error, OverBudget) and self._beside is not None:
-                touched.beside += self._give_away(held)
+    def _prepare_groups(
+        self, prepared: _PreparedWrite, inline: InlinePolicy | None, change: QuadDelta | Candidates | None
+    ) -> None:
+        """Let the SPUs that a change can affect read the old state. The store calls this just before it writes."""
+        trace = self._trace
+        if trace is not None:
+            trace.done("plan")
+        delta = prepared.delta = None if isinstance(change, Candidates) else change
+        affected_groups = self._subscriptions.touched(change)
+        if inline is not None:
+            inline.check_affected_groups(affected_groups)
+        for group in affected_groups:
+            if group.passing is not None:
+                group.passing.go_on(self._now_ns)
+            error = self._prepare_group(group, delta)
+            if isinstance(error, OverBudget) and self._background is not None:
+                prepared.groups.update(dict.fromkeys(self._background.take_over(group)))
             else:
-                touched.units.append((held, error))
-        if self._hurried:  # from here on it is done, however long it takes
-            self._stop_hurrying()
-        if course is not None:
-            course.done("look", units=len(touched.units))
+                prepared.groups[group] = error
+        if inline is not None:
+            inline.check_prepared_groups(prepared.groups.values())
+        if trace is not None:
+            trace.done("look", units=len(prepared.groups))
 
-    def _tick(self, request: Tick) -> Outcome:
-        """Tell what time alone has changed, of as many units as there is time for; the others are still due."""
-        if request.set_back:
-            self._subscriptions.set_back(self._now)
-        messages: list[tuple[SubscriberId, CoreMessage]] = []
-        until = time.perf_counter() + _TICK_S
-        while time.perf_counter() < until and (held := self._timetable.due(self._now)) is not None:
-            assert held.passing is not None, "it has a place in the timetable"
-            first = held.passing.next
-            if first is not None and first <= self._now:
-                try:
-                    messages += self._passed(held, held.passing)
-                except Exception as error:  # noqa: BLE001 - whatever a unit does, the others go on
-                    messages += self._end(held, error)
-            held.passing.planned(anew=True)
-        return Outcome(messages=tuple(messages))
-
-    def _passed(self, held: QueryGroup, passing: ClockDependence) -> list[tuple[SubscriberId, CoreMessage]]:
-        """See `spu.passing`."""
-        delta = passing.take(self._now, self._store)
-        if delta is not None and not delta:  # those that had these times have others by now
-            passing.arrive(self._now)
-            return []
-        if isinstance(held.unit, BackgroundUnit):
-            passing.arrive(self._now)
-            return self._touch([held])
-        before = passing.now
-        error = self._before(held, delta)
-        if isinstance(error, OverBudget) and self._beside is not None:
-            return self._touch(self._give_away(held))
-        passing.arrive(self._now)
-        if error is not None:
-            return self._end(held, error)
+    def _prepare_group(self, group: QueryGroup, delta: QuadDelta | None) -> Exception | None:
+        """Let one group read the old state, and return its error. The error only counts if the write succeeds."""
         try:
-            messages = self._after(held, delta)
-            if (not passing.has_read or self._now < before) and held.analysis is not None:
-                passing.look_up(held.analysis.query, self._store)
-        except OverBudget:
-            self._store.now = before
-            return self._touch(self._give_away(held))
-        return messages
-
-    def _touch(self, beside: list[QueryGroup]) -> list[tuple[SubscriberId, CoreMessage]]:
-        assert self._beside is not None, "nobody else has them"
-        for held in beside:
-            self._beside.touch(held)
-        return []
-
-    def _give_away(self, held: QueryGroup, undo: QuadDelta | None = None) -> list[QueryGroup]:
-        """Have a unit followed beside the core; what does that from now on, and is to be touched."""
-        assert self._beside is not None
-        return self._beside.take_over(held, undo)
-
-    def _before(self, held: QueryGroup, delta: QuadDelta | None) -> Exception | None:
-        try:
-            held.before(delta, self._store)
-        except NotAtOnce:
-            raise
-        except Exception as error:  # noqa: BLE001 - whatever a unit does, the others go on
+            group.before_write(delta, self._store)
+        except Exception as error:  # noqa: BLE001 - a failing SPU must not affect other groups
             return error
         return None
 
-    def _after(self, held: QueryGroup, delta: QuadDelta | None) -> list[tuple[SubscriberId, CoreMessage]]:
-        """Raises OverBudget where it can be followed beside the core."""
+    def _notify_group(self, group: QueryGroup, delta: QuadDelta | None) -> _Messages:
+        """Return the messages for a group after a write, or move the group to the background if it is too slow."""
         try:
-            changes = list(held.changes(delta, self._store))
-            if held.passing is not None and delta is not None:
-                held.passing.wrote(delta, self._store)
+            return self._build_notifications(group, delta)
         except OverBudget as error:
-            if self._beside is not None:
-                raise
-            return self._end(held, error)
-        except Exception as error:  # noqa: BLE001 - whatever a unit does, the others go on
-            return self._end(held, error)
-        messages: list[tuple[SubscriberId, CoreMessage]] = []
-        added = removed = 0
-        waits = self._beside.hold_back if self._beside is not None and self._beside.is_waited_for else None
+            if self._background is None:
+                return self._fail_group(group, error)
+            for background_group in self._background.take_over(group, undo=delta):
+                background_group.after_write(delta, self._store)
+            return []
+
+    def _build_notifications(self, group: QueryGroup, delta: QuadDelta | None) -> _Messages:
+        """Return one notification for each subscription whose results changed, or failures if the SPU fails.
+
+        Raises:
+            OverBudget: The SPU needs more time than the core allows.
+        """
+        try:
+            changes = group.after_write(delta, self._store)
+        except OverBudget:
+            raise
+        except Exception as error:  # noqa: BLE001 - a failing SPU must not affect other groups
+            return self._fail_group(group, error)
+        messages: _Messages = []
+        added_count = removed_count = 0
+        background = self._background
+        defer_change = background.defer_change if background is not None and background.is_loading else None
         for change, subscriptions in changes:
-            added += change.added.total() * len(subscriptions)
-            removed += change.removed.total() * len(subscriptions)
+            added_count += change.added.total() * len(subscriptions)
+            removed_count += change.removed.total() * len(subscriptions)
             for subscription in subscriptions:
-                if waits is not None and waits(subscription, change):
+                if defer_change is not None and defer_change(subscription, change):
                     continue
                 subscription.sequence += 1
-                told = Notification(subscription.spuid, subscription.alias, subscription.sequence, change)
-                messages.append((subscription.subscriber, told))
-        metrics.ADDED_ROWS.inc(added)
-        metrics.REMOVED_ROWS.inc(removed)
+                notification = Notification(
+                    subscription.spuid, subscription.alias, subscription.sequence, change
+                )
+                messages.append((subscription.subscriber, notification))
+        metrics.ADDED_ROWS.inc(added_count)
+        metrics.REMOVED_ROWS.inc(removed_count)
         return messages
 
-    def _end(self, held: QueryGroup, error: Exception) -> list[tuple[SubscriberId, CoreMessage]]:
-        told = error if isinstance(error, BrokerError) else UnitFailed("the subscription's query failed")
-        if isinstance(told, EngineError):
+    def _fail_group(self, group: QueryGroup, error: Exception) -> _Messages:
+        """End all subscriptions of a group, and return the failure messages for their subscribers."""
+        client_error = (
+            error if isinstance(error, BrokerError) else UnitFailed("the subscription's query failed")
+        )
+        subscriptions = group.subscriptions
+        if isinstance(client_error, EngineError):
             log.error(
-                "= %d subscriptions ended: %s", len(held.subscriptions), told.description, exc_info=error
+                "%d subscriptions ended: %s", len(subscriptions), client_error.description, exc_info=error
             )
-        ended = held.subscriptions
-        if self._beside is not None:
-            ended = [one for one in ended if not self._beside.is_answered(one, told)]
-        self._subscriptions.end(held)
-        return [(one.subscriber, Failure.of(one, told)) for one in ended]
+        messages: _Messages = [
+            (subscription.subscriber, Failure.of(subscription, client_error))
+            for subscription in subscriptions
+            if self._background is None
+            or not self._background.fail_pending_subscribe(subscription, client_error)
+        ]
+        self._subscriptions.end(group)
+        return messages
+
+    # --- the passing of time ------------------------------------------------------------------------------------
+
+    def _tick(self, request: Tick) -> Outcome:
+        """Compute the changes that time alone has caused, for as many due groups as fit into one tick."""
+        if request.set_back:
+            self._subscriptions.set_back(self._now_ns)
+        messages: _Messages = []
+        deadline = time.perf_counter() + _MAX_TICK_S
+        while time.perf_counter() < deadline and (group := self._timetable.due(self._now_ns)) is not None:
+            assert group.passing is not None, "only groups that depend on the clock are scheduled"
+            due_at = group.passing.next
+            if due_at is not None and due_at <= self._now_ns:
+                try:
+                    messages += self._advance_group(group, group.passing)
+                except Exception as error:  # noqa: BLE001 - a failing SPU must not affect other groups
+                    messages += self._fail_group(group, error)
+            group.passing.planned(anew=True)
+        return Outcome(messages=tuple(messages))
+
+    def _advance_group(self, group: QueryGroup, clock: ClockDependence) -> _Messages:
+        """Move a group to the current time, as if the quads whose timestamps are due were written again."""
+        delta = clock.take(self._now_ns, self._store)
+        if delta is not None and not delta:  # the due timestamps have been replaced in the meantime
+            clock.arrive(self._now_ns)
+            return []
+        previous_ns = clock.now
+        try:
+            group.before_write(delta, self._store)
+            clock.arrive(self._now_ns)
+            if not clock.has_read or self._now_ns < previous_ns:
+                group.reload_timestamps(self._store)
+            return self._build_notifications(group, delta)
+        except OverBudget:
+            if self._background is None:
+                raise
+            self._store.now = previous_ns  # the time of the results that the subscribers have
+            for background_group in self._background.take_over(group):
+                background_group.invalidate()
+            return []
+
+    # --- subscriptions ------------------------------------------------------------------------------------------
 
     def _subscribe(self, request: Subscribe) -> Outcome:
+        """Start or resume a subscription. The outcome has no message if the initial results will come later."""
         resume = request.resume
         self._subscriptions.check_room(request.subscriber, resume.spuid if resume is not None else None)
         if resume is not None and resume.sequence is not None and self._subscriptions.take_over(request):
-            back = Resumed(resume.spuid, request.alias, resume.sequence)
-            return Outcome(messages=((request.subscriber, back),))
-        held, case = self._subscriptions.unit_of(request.query)
-        answer = self._first(held, request.query, case)
-        if answer is None:
-            assert self._beside is not None
-            self._beside.subscribe(request)
+            resumed = Resumed(resume.spuid, request.alias, resume.sequence)
+            return Outcome(messages=((request.subscriber, resumed),))
+        group, instance = self._subscriptions.unit_of(request.query)
+        results = self._try_initial_results(group, request.query, instance)
+        if results is None:
+            assert self._background is not None
+            self._background.subscribe(request)
             return Outcome()
-        first = BindingsDelta.first(answer)
-        subscription = self._subscriptions.add(held, case, request)
-        # Only now: of a case that nobody wants, the unit forgets what it has just learnt
+        initial_delta = BindingsDelta.first(results)
+        subscription = self._subscriptions.add(group, instance, request)
+        # The replaced subscription ends last. If it ended first, the SPU could drop the state that it has just loaded.
         if resume is not None:
             self._subscriptions.end_one(resume.spuid)
-            if self._beside is not None:
-                self._beside.sweep()
-        metrics.FIRST_ROWS.inc(first.added.total())
-        told = Notification(subscription.spuid, subscription.alias, subscription.sequence, first)
-        return Outcome(messages=((request.subscriber, told),))
+            if self._background is not None:
+                self._background.cancel_unneeded_tasks()
+        metrics.FIRST_ROWS.inc(initial_delta.added.total())
+        notification = Notification(
+            subscription.spuid, subscription.alias, subscription.sequence, initial_delta
+        )
+        return Outcome(messages=((request.subscriber, notification),))
 
-    def _first(self, held: QueryGroup, query: Query, case: Case | None) -> Bindings | None:
-        """The present answer; None where that takes too long, and is to be worked out beside the core."""
-        if isinstance(held.unit, BackgroundUnit):
-            return None
-        if self._beside is not None and self._beside.awaits(held, case):
+    def _try_initial_results(self, group: QueryGroup, query: Query, instance: Case) -> Bindings | None:
+        """Return the current results of a query, or None if they must be evaluated in the background."""
+        if self._background is not None and self._background.is_loading_instance(group, instance):
             return None
         try:
-            return held.first(query, case, self._store)
+            return group.initial_results(query, instance, self._store)
         except OverBudget:
-            if self._beside is None:
+            if self._background is None:
                 raise
             return None
 
+    def _unsubscribe(self, request: Unsubscribe) -> Outcome:
+        self._subscriptions.remove(request.spuid, request.subscriber)
+        if self._background is not None:
+            self._background.cancel_unneeded_tasks()
+        return Outcome(messages=((request.subscriber, Unsubscribed(request.spuid)),))
 
-@dataclass(slots=True)
-class _Touched:
-    """What an update touches: units, with the error of those that failed, and what is followed beside the core."""
-
-    delta: QuadDelta | None
-    units: list[tuple[QueryGroup, Exception | None]]
-    beside: list[QueryGroup]
+    def _remove_subscriber(self, request: Leave) -> Outcome:
+        self._subscriptions.leave(request.subscriber, request.keep)
+        if self._background is not None:
+            self._background.remove_subscriber(request.subscriber)
+        return Outcome()
 
 
-def _size(delta: QuadDelta | None) -> dict[str, Attribute]:
+def _delta_attributes(delta: QuadDelta | None) -> dict[str, Attribute]:
+    """Return the size of a delta as attributes of a trace span."""
     return {} if delta is None else {"inserted": len(delta.inserted), "deleted": len(delta.deleted)}

@@ -1,129 +1,209 @@
-"""A unit and those who hold its queries."""
+"""Query groups: an SPU together with the subscriptions that share it.
+
+The core treats all groups alike. It calls `initial_results` for a new subscription, and `before_write` and `after_write`
+around each write that can affect the group. A `QueryGroup` passes these calls to its SPU. A `BackgroundGroup` only notes
+that its results are stale, and leaves the evaluation to `background.py`.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Hashable, Iterator
+from collections.abc import Callable, Collection, Hashable
 from dataclasses import dataclass, field
+from typing import TypeAlias
 
+from triplewire.broker.errors import OverBudget
 from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, Subscription
 from triplewire.spu.analysis.analysis import Analysis
 from triplewire.spu.cases import Case
-from triplewire.spu.explanation import method
+from triplewire.spu.explanation import explained
 from triplewire.spu.passing import ClockDependence
-from triplewire.spu.units.shaped import ShapedSpu
-from triplewire.spu.units.unit import Spu
+from triplewire.spu.units.naive import NaiveSpu
+from triplewire.spu.units.unit import Spu, Strategy
 
-from .work import BackgroundUnit
+# Each change of results, with the subscriptions that it applies to.
+GroupChanges: TypeAlias = list[tuple[BindingsDelta, Collection[Subscription]]]
 
 
 @dataclass(slots=True, eq=False)
 class QueryGroup:
-    """A unit with the subscriptions that it serves, by the case that each is; None where there are no cases.
+    """An SPU and the subscriptions that it serves.
 
-    `key` is what equal or like queries share; `number` tells which unit is older.  Of most cases there is one
-    subscription, which stands for itself: with a million of them, a dictionary for each would be half of the memory.
+    Attributes:
+        key: The value that all queries of the group have in common.
+        unit: The SPU that computes the changes of the results.
+        analysis: The analysis from which the SPU was built, or None if queries are not analyzed.
+        creation_order: A number that is higher for newer groups.
+        clock: The group's dependence on NOW(), or None if time cannot change its results.
+        instances: The subscriptions of each template instance, by spuid. Most instances have one subscription, which is
+            stored directly: with a million instances, a dictionary for each would take half of the memory.
     """
 
     key: Hashable
-    unit: Spu | ShapedSpu | BackgroundUnit
+    unit: Spu
     analysis: Analysis | None = None
-    number: int = 0
-    passing: ClockDependence | None = None  # where time changes its answer
-    cases: dict[Case | None, Subscription | dict[str, Subscription]] = field(default_factory=dict)
+    creation_order: int = 0
+    passing: ClockDependence | None = None
+    instances: dict[Case, Subscription | dict[str, Subscription]] = field(default_factory=dict)
 
-    def case_of(self, query: Query, analysis: Analysis | None) -> Case | None:
-        """Which case a query is."""
-        if not isinstance(self.unit, ShapedSpu):
-            return None
-        assert analysis is not None, "without it there are no cases"
-        return self.unit.case_of(analysis, shared=self.key != query)
+    # --- evaluation ---------------------------------------------------------------------------------------------
 
-    def first(self, query: Query, case: Case | None, dataset: Dataset) -> Bindings:
-        """The present answer to one of its queries.  Raises BrokerError."""
+    def initial_results(self, query: Query, instance: Case, dataset: Dataset) -> Bindings:
+        """Return the current results of one of the group's queries. Raises BrokerError."""
         if self.passing is not None:
             dataset.now = self.passing.now
-            if case not in self.cases or not self.passing.has_read:
+            if instance not in self.instances or not self.passing.has_read:
                 self.passing.look_up(query, dataset)
-        if isinstance(self.unit, ShapedSpu):
-            assert case is not None
-            return self.unit.first(query, case, dataset)
-        assert not isinstance(self.unit, BackgroundUnit), "it is worked out beside the core"
-        return self.unit.first(dataset)
+        return self.unit.initial_results(query, instance, dataset)
 
-    def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
-        """An update is about to be written; see `Spu`."""
-        assert not isinstance(self.unit, BackgroundUnit), "it is worked out beside the core"
+    def before_write(self, delta: QuadDelta | None, dataset: Dataset) -> None:
+        """Let the SPU read the dataset before a delta is written. Raises BrokerError."""
         if self.passing is not None:
             dataset.now = self.passing.now
         self.unit.before(delta, dataset)
 
-    def changes(
-        self, delta: QuadDelta | None, dataset: Dataset
-    ) -> Iterator[tuple[BindingsDelta, Collection[Subscription]]]:
-        """What the update just written changed, and for whom.  Raises BrokerError."""
+    def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> GroupChanges:
+        """Return the changes of results that a write has caused, each with its subscriptions. Raises BrokerError."""
         if self.passing is not None:
             dataset.now = self.passing.now
-        if isinstance(self.unit, ShapedSpu):
-            for case, change in self.unit.after(delta, dataset).items():
-                yield change, self._of(case)
-        else:
-            assert not isinstance(self.unit, BackgroundUnit), "it is worked out beside the core"
-            if change := self.unit.after(delta, dataset):
-                yield change, self._of(None)
+        changes: GroupChanges = []
+        for instance, change in self.unit.after_write(delta, dataset).items():
+            changes.append((change, self._subscriptions_of(instance)))
+        if self.passing is not None and delta is not None:
+            self.passing.wrote(delta, dataset)
+        return changes
 
-    def join(self, subscription: Subscription, case: Case | None) -> None:
-        """Serve one more."""
-        there = self.cases.get(case)
-        if there is None:
-            self.cases[case] = subscription
-            if case is not None:
-                assert isinstance(self.unit, ShapedSpu)
-                self.unit.join(case)
-        elif isinstance(there, dict):
-            there[subscription.spuid] = subscription
-        else:
-            self.cases[case] = {there.spuid: there, subscription.spuid: subscription}
+    def reload_timestamps(self, dataset: Dataset) -> None:
+        """Read the stored timestamps that the group's query compares with NOW(). Raises BrokerError."""
+        if self.passing is not None and self.analysis is not None:
+            dataset.now = self.passing.now
+            self.passing.look_up(self.analysis.query, dataset)
 
-    def leave(self, spuid: str, case: Case | None) -> None:
-        """Serve one less."""
-        there = self.cases[case]
-        if isinstance(there, dict):
-            del there[spuid]
-            if there:
+    # --- subscriptions ------------------------------------------------------------------------------------------
+
+    def instance_for(self, analysis: Analysis) -> Case:
+        """Return the template instance that represents an analyzed query in this group."""
+        return self.unit.case_of(analysis, shared=self.key != analysis.query)
+
+    def add_subscription(self, subscription: Subscription, instance: Case) -> None:
+        """Add a subscription, and register its template instance with the SPU if the instance is new."""
+        entry = self.instances.get(instance)
+        if entry is None:
+            self.instances[instance] = subscription
+            self.unit.join(instance)
+        elif isinstance(entry, dict):
+            entry[subscription.spuid] = subscription
+        else:
+            self.instances[instance] = {entry.spuid: entry, subscription.spuid: subscription}
+
+    def remove_subscription(self, spuid: str, instance: Case) -> None:
+        """Remove a subscription, and remove its template instance from the SPU if no other subscription uses it."""
+        entry = self.instances[instance]
+        if isinstance(entry, dict):
+            del entry[spuid]
+            if entry:
                 return
-        del self.cases[case]
-        if case is not None:
-            assert isinstance(self.unit, ShapedSpu)
-            self.unit.leave(case)
+        del self.instances[instance]
+        self.unit.leave(instance)
 
-    def find(self, spuid: str, case: Case | None) -> Subscription:
-        """The one of this id, which must be there."""
-        there = self.cases[case]
-        return there[spuid] if isinstance(there, dict) else there
-
-    @property
-    def kind(self) -> tuple[str, str]:
-        """How its answer is followed, and the form of its query in small letters; "" where that is not known."""
-        form = None if self.analysis is None else self.analysis.form
-        followed = "beside" if isinstance(self.unit, BackgroundUnit) else method(self.unit)
-        return followed, "" if form is None else form.value.lower()
+    def get_subscription(self, spuid: str, instance: Case) -> Subscription:
+        """Return the subscription with this ID, which must be in the group."""
+        entry = self.instances[instance]
+        return entry[spuid] if isinstance(entry, dict) else entry
 
     @property
     def subscriptions(self) -> list[Subscription]:
-        """All of them."""
-        return [subscription for case in self.cases for subscription in self._of(case)]
+        """A new list of all subscriptions of the group."""
+        return [
+            subscription for instance in self.instances for subscription in self._subscriptions_of(instance)
+        ]
+
+    def _subscriptions_of(self, instance: Case) -> Collection[Subscription]:
+        entry = self.instances[instance]
+        return entry.values() if isinstance(entry, dict) else (entry,)
+
+    # --- monitoring ---------------------------------------------------------------------------------------------
 
     @property
-    def example(self) -> Query | None:
-        """One of its queries, on any thread; None where they are just changing."""
-        try:
-            there = next(iter(self.cases.values()))
-            if isinstance(there, dict):
-                there = next(iter(there.values()))
-        except (StopIteration, RuntimeError):  # the core thread has changed it meanwhile
-            return None
-        return there.query
+    def strategy(self) -> Strategy:
+        """The way in which the group's results are kept up to date."""
+        return self.unit.strategy
 
-    def _of(self, case: Case | None) -> Collection[Subscription]:
-        there = self.cases[case]
-        return there.values() if isinstance(there, dict) else (there,)
+    @property
+    def kind(self) -> tuple[str, str]:
+        """The group's labels in metrics and traces: its strategy, and its query form in lower case or "" if unknown."""
+        form = None if self.analysis is None else self.analysis.form
+        return self.strategy.value, "" if form is None else form.value.lower()
+
+    def describe(self) -> str:
+        """Describe in one line how the group's results are kept up to date."""
+        return explained(self.analysis, self.unit)
+
+    @property
+    def example_query(self) -> Query | None:
+        """One of the group's queries, or None if the group is empty or changing. Any thread may read it."""
+        try:
+            entry = next(iter(self.instances.values()))
+            if isinstance(entry, dict):
+                entry = next(iter(entry.values()))
+        except (StopIteration, RuntimeError):  # the core thread has just changed the dictionary
+            return None
+        return entry.query
+
+
+class BackgroundGroup(QueryGroup):
+    """A group whose query is too slow for the core, and is fully evaluated in the background after each change.
+
+    Attributes:
+        unit: The SPU that holds the results which the subscribers have. Only background tasks evaluate it.
+        is_current: Whether no write has affected the group since its latest evaluation was started.
+        is_scheduled: Whether an evaluation is waiting or running.
+        retry_core_at: The monotonic time after which the core tries to evaluate the query again.
+    """
+
+    unit: NaiveSpu
+
+    def __init__(self, query: Query, unit: NaiveSpu, schedule: Callable[[BackgroundGroup], None]) -> None:
+        """Create a group that calls `schedule` when it needs an evaluation."""
+        super().__init__(key=object(), unit=unit)  # one query can have several background groups
+        self.query = query
+        self._schedule = schedule
+        self.is_current = False
+        self.is_scheduled = False
+        self.retry_core_at = 0.0
+
+    def request_evaluation(self) -> None:
+        """Schedule an evaluation, unless one is already waiting or running."""
+        if not self.is_scheduled:
+            self.is_scheduled = True
+            self._schedule(self)
+
+    def invalidate(self) -> None:
+        """Mark the results as stale, and schedule an evaluation."""
+        self.is_current = False
+        self.request_evaluation()
+
+    def initial_results(self, query: Query, instance: Case, dataset: Dataset) -> Bindings:  # noqa: ARG002 - overrides
+        """Raise OverBudget, so that the new subscription waits for a background evaluation."""
+        raise OverBudget("the query is evaluated in the background")
+
+    def before_write(self, delta: QuadDelta | None, dataset: Dataset) -> None:
+        """Do nothing, because the SPU already holds the old results."""
+
+    def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> GroupChanges:
+        """Schedule an evaluation and return no changes. The subscribers are notified when the evaluation ends."""
+        self.invalidate()
+        if self.passing is not None and delta is not None:
+            self.passing.wrote(delta, dataset)
+        return []
+
+    def reload_timestamps(self, dataset: Dataset) -> None:
+        """Do nothing, because the next background evaluation reads the timestamps."""
+
+    @property
+    def strategy(self) -> Strategy:
+        """The strategy of all background groups."""
+        return Strategy.BACKGROUND
+
+    def describe(self) -> str:
+        """Describe background evaluation in one line."""
+        return "full: in the background, because it is slow; the changes of several updates may arrive as one"

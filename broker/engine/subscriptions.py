@@ -1,4 +1,12 @@
-"""Who holds which query: subscriptions by id and by subscriber, and one unit for all that hold an equal query."""
+"""The registry of subscriptions: which client holds which query, and which query group serves it.
+
+Subscriptions with equal queries share a `QueryGroup`, and so do those whose queries are instances of one query template. A
+group is created for a subscribe, but enters the registry only with its first subscription, so a subscribe that fails leaves
+nothing behind. It is removed with its last subscription.
+
+While a group is registered, its triple patterns are in an index (`spu/pattern_index.py`), through which a delta finds the
+groups that it can affect.
+"""
 
 from __future__ import annotations
 
@@ -19,24 +27,30 @@ from triplewire.broker.sparql.guard import check_query
 from triplewire.broker.sparql.now import written
 from triplewire.spu.analysis.analysis import Analysis
 from triplewire.spu.analysis.timing import Timing
-from triplewire.spu.cases import Case
-from triplewire.spu.explanation import by_time, explained
+from triplewire.spu.cases import ONLY_INSTANCE, Case
+from triplewire.spu.explanation import by_time
 from triplewire.spu.passing import ClockDependence
 from triplewire.spu.units.choice import chosen, shared_key
 from triplewire.spu.units.naive import NaiveSpu
-from triplewire.spu.units.shaped import ShapedSpu
 from triplewire.spu.units.unit import Spu
 from triplewire.spu.watching import Watching
 
-from .query_group import QueryGroup
+from .query_group import BackgroundGroup, QueryGroup
 from .timetable import Timetable
-from .work import BackgroundUnit
 
-_NUMBER = attrgetter("number")
+_BY_CREATION_ORDER = attrgetter("creation_order")
 
 
 class Subscriptions:
-    """All subscriptions of the broker; it lives on the core thread."""
+    """Registry of all subscriptions of the broker and their query groups. The core owns it.
+
+    Args:
+        limits: The limits on subscriptions, queries and results.
+        unit: A factory for the SPU of a query that needs full evaluation.
+        analyze: A function that analyzes a query. Without it, every write affects every query.
+        exact: Whether the store reports exact deltas. If it does not, every query needs full evaluation.
+        timetable: The schedule for groups whose results change with time.
+    """
 
     def __init__(
         self,
@@ -47,257 +61,267 @@ class Subscriptions:
         exact: bool = True,
         timetable: Timetable | None = None,
     ) -> None:
-        """Without `analyse` every change is taken to touch every query.
-
-        Where changes are not `exact`, all queries are served by a `unit` of their own.
-        """
         self._limits = limits
-        self._unit = unit
-        self._analyse = analyse
-        self._exact = exact
+        self._create_full_spu = unit
+        self._analyze = analyse
+        self._has_exact_deltas = exact
         self.timetable = timetable or Timetable()
-        self._watching: Watching[QueryGroup] = Watching()
-        self._numbers = count(1)
-        self._held: dict[Hashable, QueryGroup] = {}
-        self._by_id: dict[str, tuple[QueryGroup, Case | None]] = {}
-        self._by_subscriber: dict[SubscriberId, set[str]] = {}
-        # The units that are followed beside the core, for those who come; there can be several of one query.
-        self._apart: dict[Query, QueryGroup] = {}
-        self._heap = Heap()
-        self._kinds: Counter[tuple[str, str]] = Counter()
-        self._unit_kinds: Counter[tuple[str, str]] = Counter()
+        self._query_index: Watching[QueryGroup] = Watching()
+        self._creation_counter = count(1)
+        self._groups: dict[Hashable, QueryGroup] = {}
+        self._groups_by_spuid: dict[str, tuple[QueryGroup, Case]] = {}
+        self._spuids_by_subscriber: dict[SubscriberId, set[str]] = {}
+        # A query can have several background groups. New subscribers join the latest.
+        self._background_groups: dict[Query, BackgroundGroup] = {}
+        self._gc_tuner = Heap()
+        self._subscription_counts: Counter[tuple[str, str]] = Counter()  # by `QueryGroup.kind`
+        self._group_counts: Counter[tuple[str, str]] = Counter()
 
     def __len__(self) -> int:
-        return len(self._by_id)
+        return len(self._groups_by_spuid)
 
-    @property
-    def units(self) -> int:
-        """How many different queries are held."""
-        return len(self._held)
+    def has(self, spuid: str) -> bool:
+        """Check whether a subscription with this ID exists."""
+        return spuid in self._groups_by_spuid
 
-    def kinds(self) -> list[dict[str, Any]]:
-        """How many subscriptions and units there are by kind (`QueryGroup.kind`), on any thread."""
-        units = self._unit_kinds.copy()
-        return [
-            {"followed": kind[0], "form": kind[1], "subscriptions": count, "units": units[kind]}
-            for kind, count in self._kinds.copy().items()
-        ]
+    # --- query groups -------------------------------------------------------------------------------------------
 
-    def told(self, most: int) -> list[dict[str, Any]]:
-        """What is held, for operators, on any thread: the units with the most cases first, at most so many.
+    def touched(self, delta: QuadDelta | Candidates | None) -> list[QueryGroup]:
+        """Return the groups whose results a write can affect, oldest first. An unknown delta (None) affects all."""
+        if not self._groups or (delta is not None and not delta):
+            return []
+        if delta is None or self._analyze is None:
+            return list(self._groups.values())
+        return sorted(self._query_index.touched(delta), key=_BY_CREATION_ORDER)
 
-        Of each an example of its query, how its answer is followed, and how many different queries it serves.
-        """
-        held = nlargest(most, tuple(self._held.values()), key=lambda one: len(one.cases))
-        return [
-            {
-                "query": query.sparql,
-                "followed": self._followed(one),
-                "cases": len(one.cases),
-            }
-            for one in held
-            if (query := one.example) is not None
-        ]
+    def unit_of(self, query: Query, *, include_background: bool = True) -> tuple[QueryGroup, Case]:
+        """Return the group that can serve a query, creating it if necessary, and the query's template instance in it.
 
-    def _followed(self, held: QueryGroup) -> str:
-        if isinstance(held.unit, BackgroundUnit):
-            words = "whole, beside the core: it takes long; changes of several updates may come as one"
-        else:
-            words = explained(held.analysis, held.unit)
-        if held.passing is None or held.analysis is None:
-            return words
-        first = held.passing.first
-        due = "" if first is None else f", next at {written(first)[1:20]}Z"
-        return f"{words}{by_time(held.passing.timing, self.timetable.every_s)}{due}"
-
-    def check_room(self, subscriber: SubscriberId, instead_of: str | None = None) -> None:
-        """Refuse what would be one too many, where it does not come `instead_of` another one.
+        A background group of the query takes precedence, unless `include_background` is false.
 
         Raises:
-            TooManyRequests: with the limit that is reached.
+            RequestTooLarge: The query is longer or more complex than the limits allow.
         """
-        if len(self._by_id) - (instead_of in self._by_id) >= self._limits.subscriptions:
-            raise TooManyRequests(f"the broker holds {len(self._by_id)} subscriptions (limits.subscriptions)")
-        if len(self._by_subscriber.get(subscriber, ())) >= self._limits.subscriptions_per_socket:
+        check_query(query.sparql, self._limits)
+        if include_background and query in self._background_groups:
+            group: QueryGroup = self._background_groups[query]
+            instance = ONLY_INSTANCE
+        elif self._analyze is None:
+            group = self._groups.get(query) or self._set_up_group(
+                QueryGroup(query, self._create_full_spu(query))
+            )
+            instance = ONLY_INSTANCE
+        else:
+            analysis = self._analyze(query)
+            shared_group = self._groups.get(shared_key(analysis)) if self._has_exact_deltas else None
+            group = shared_group or self._groups.get(query) or self._create_group(analysis)
+            instance = group.instance_for(analysis)
+        if group.passing is not None:
+            group.passing.go_on(self.timetable.clock())
+        return group, instance
+
+    def background_group(self, query: Query) -> BackgroundGroup | None:
+        """Return the background group that new subscribers of a query should join, if there is one."""
+        return self._background_groups.get(query)
+
+    def register_background_group(self, group: BackgroundGroup) -> None:
+        """Set up a new background group. The caller must add a subscription to it next."""
+        group.analysis = None if self._analyze is None else self._analyze(group.query)
+        self._set_up_group(group)
+        self._background_groups[group.query] = group
+        if group.passing is not None:  # a period such as the hour can end before the next write
+            group.passing.go_on(self.timetable.clock())
+
+    def set_back(self, now_ns: int) -> None:
+        """Reschedule the groups whose results are from the future, after the system clock was set back."""
+        for group in list(self._groups.values()):
+            if group.passing is not None and group.passing.now > now_ns:
+                group.passing.begin_again(now_ns)
+
+    def _create_group(self, analysis: Analysis) -> QueryGroup:
+        """Create a group with the cheapest SPU that is exact for an analyzed query."""
+        assert self._analyze is not None
+        choice = chosen(analysis, self._analyze, self._limits.answer_rows) if self._has_exact_deltas else None
+        if choice is None:
+            return self._set_up_group(
+                QueryGroup(analysis.query, self._create_full_spu(analysis.query), analysis)
+            )
+        return self._set_up_group(QueryGroup(choice.key, choice.unit, choice.analysis))
+
+    def _set_up_group(self, group: QueryGroup) -> QueryGroup:
+        """Number a new group, and give it a clock if its query uses NOW()."""
+        group.creation_order = next(self._creation_counter)
+        timing = None if group.analysis is None else group.analysis.timing
+        if timing is not None:
+            assert self._analyze is not None
+            if not self._has_exact_deltas:  # without deltas, the stored timestamps cannot be tracked
+                timing = Timing(periods=timing.periods, foreseen=timing.foreseen and not timing.sources)
+            schedule = partial(self._schedule_group, group)
+            group.passing = ClockDependence(timing, self._analyze, self.timetable.every_s, schedule)
+        return group
+
+    def _schedule_group(self, group: QueryGroup, due_at_ns: int) -> None:
+        if group.instances:  # an empty group is scheduled when it gets its first subscription
+            self.timetable.plan(group, due_at_ns)
+
+    # --- starting and moving subscriptions ----------------------------------------------------------------------
+
+    def check_room(self, subscriber: SubscriberId, replaced_spuid: str | None = None) -> None:
+        """Raise TooManyRequests if one more subscription would exceed the broker's or the connection's limit.
+
+        The subscription `replaced_spuid` is about to end, and does not count toward the broker's limit.
+        """
+        if len(self) - (replaced_spuid in self._groups_by_spuid) >= self._limits.subscriptions:
+            raise TooManyRequests(f"the broker holds {len(self)} subscriptions (limits.subscriptions)")
+        if self.held_by(subscriber) >= self._limits.subscriptions_per_socket:
             raise TooManyRequests(
                 f"this connection holds {self._limits.subscriptions_per_socket} subscriptions "
                 "(limits.subscriptions_per_socket)"
             )
 
-    def held_by(self, subscriber: SubscriberId) -> int:
-        """How many subscriptions a subscriber has."""
-        return len(self._by_subscriber.get(subscriber, ()))
-
-    def has(self, spuid: str) -> bool:
-        """Whether there is a subscription of this id."""
-        return spuid in self._by_id
-
-    def unit_of(self, query: Query, *, beside: bool = True) -> tuple[QueryGroup, Case | None]:
-        """The unit of an equal or like query, or a new one that nobody holds yet; and which case it is.
-
-        One that is followed `beside` the core comes first.
-
-        Raises:
-            RequestTooLarge: the query is longer, or more complex, than the limits allow.
-        """
-        check_query(query.sparql, self._limits)
-        held, case = self._unit_of(query, beside=beside)
-        if held.passing is not None:
-            held.passing.go_on(self.timetable.clock())
-        return held, case
-
-    def _unit_of(self, query: Query, *, beside: bool) -> tuple[QueryGroup, Case | None]:
-        if beside and query in self._apart:
-            return self._apart[query], None
-        if self._analyse is None:
-            return self._held.get(query) or self._made(query, self._unit(query)), None
-        analysis = self._analyse(query)
-        held = self._held.get(shared_key(analysis)) if self._exact else None
-        held = held or self._held.get(query) or self._new(analysis)
-        return held, held.case_of(query, analysis)
-
-    def _new(self, analysis: Analysis) -> QueryGroup:
-        assert self._analyse is not None
-        if self._exact:
-            choice = chosen(analysis, self._analyse, self._limits.answer_rows)
-            if choice is not None:
-                return self._made(choice.key, choice.unit, choice.analysis)
-        return self._made(analysis.query, self._unit(analysis.query), analysis)
-
-    def _made(
-        self, key: Hashable, unit: Spu | ShapedSpu | BackgroundUnit, analysis: Analysis | None = None
-    ) -> QueryGroup:
-        held = QueryGroup(key, unit, analysis, next(self._numbers))
-        timing = None if analysis is None else analysis.timing
-        if timing is not None:
-            assert self._analyse is not None
-            if not self._exact:  # nobody tells which times come and go
-                timing = Timing(periods=timing.periods, foreseen=timing.foreseen and not timing.sources)
-            held.passing = ClockDependence(
-                timing, self._analyse, self.timetable.every_s, partial(self._plan, held)
-            )
-        return held
-
-    def _plan(self, held: QueryGroup, moment: int) -> None:
-        if held.cases:  # one that nobody holds yet is planned when somebody does
-            self.timetable.plan(held, moment)
-
-    def apart(self, unit: BackgroundUnit) -> QueryGroup:
-        """A unit that is followed beside the core, which nobody holds yet."""
-        analysis = None if self._analyse is None else self._analyse(unit.query)
-        held = self._made((BackgroundUnit, id(unit)), unit, analysis)
-        if held.passing is not None:  # an hour can end before anything is written
-            held.passing.go_on(self.timetable.clock())
-        return held
-
-    def add(self, held: QueryGroup, case: Case | None, request: Subscribe) -> Subscription:
-        """A new subscription to `held`."""
+    def add(self, group: QueryGroup, instance: Case, request: Subscribe) -> Subscription:
+        """Create a subscription with a new random ID, and add it to a group."""
         spuid = f"sepa://subscription/{uuid4()}"
         subscription = Subscription(
             spuid, request.query, request.subscriber, request.alias, client=request.client
         )
-        self._join(held, case, subscription)
-        self._by_subscriber.setdefault(request.subscriber, set()).add(spuid)
-        self._heap.hold(len(self._by_id))
+        self._add_to_group(subscription, group, instance)
+        self._spuids_by_subscriber.setdefault(request.subscriber, set()).add(spuid)
+        self._gc_tuner.hold(len(self))
         return subscription
 
-    def move(self, subscription: Subscription, held: QueryGroup, case: Case | None) -> None:
-        """Have another unit serve it."""
-        self._part(subscription.spuid)
-        self._join(held, case, subscription)
-
-    def _join(self, held: QueryGroup, case: Case | None, subscription: Subscription) -> None:
-        is_new = held.key not in self._held
-        if is_new:
-            self._held[held.key] = held
-            self._unit_kinds[held.kind] += 1
-            if held.analysis is not None:
-                self._watching.add(held, held.analysis)
-            if isinstance(held.unit, BackgroundUnit):
-                self._apart[held.unit.query] = held
-        held.join(subscription, case)
-        if is_new and held.passing is not None:
-            held.passing.planned(anew=True)
-        self._kinds[held.kind] += 1
-        self._by_id[subscription.spuid] = held, case
-
-    def remove(self, spuid: str, subscriber: SubscriberId) -> None:
-        """End a subscription; with its last, a unit goes too.
-
-        Raises:
-            UnknownSubscription: there is none of this id that belongs to `subscriber`.
-        """
-        if spuid not in self._by_subscriber.get(subscriber, ()):
-            raise UnknownSubscription(f"there is no subscription {spuid:.200} on this connection")
-        self._drop(spuid, subscriber)
+    def move(self, subscription: Subscription, group: QueryGroup, instance: Case) -> None:
+        """Move a subscription to another group."""
+        self._remove_from_group(subscription.spuid)
+        self._add_to_group(subscription, group, instance)
 
     def take_over(self, request: Subscribe) -> bool:
-        """Give the subscription that a client is back for to its new connection; False where there is none such."""
+        """Transfer a resumed subscription to its client's new connection. Return False if no subscription matches."""
         assert request.resume is not None
         spuid = request.resume.spuid
-        if spuid not in self._by_id or request.resume.sequence is None:
+        if not self.has(spuid) or request.resume.sequence is None:
             return False
-        held, case = self._by_id[spuid]
-        subscription = held.find(spuid, case)
+        subscription = self._get_subscription(spuid)
         if subscription.query != request.query or subscription.client != request.client:
             return False
-        self._disown(spuid, subscription.subscriber)
-        self._by_subscriber.setdefault(request.subscriber, set()).add(spuid)
+        self._remove_from_subscriber(spuid, subscription.subscriber)
+        self._spuids_by_subscriber.setdefault(request.subscriber, set()).add(spuid)
         subscription.subscriber, subscription.alias = request.subscriber, request.alias
         return True
 
-    def end_one(self, spuid: str) -> None:
-        """End a subscription, whoever owns it, where it is there."""
-        if spuid in self._by_id:
-            held, case = self._by_id[spuid]
-            self._drop(spuid, held.find(spuid, case).subscriber)
+    def _get_subscription(self, spuid: str) -> Subscription:
+        group, instance = self._groups_by_spuid[spuid]
+        return group.get_subscription(spuid, instance)
 
-    def leave(self, subscriber: SubscriberId, keep: frozenset[str] = frozenset()) -> int:
-        """End all subscriptions of a connection but those to keep; how many."""
-        spuids = self._by_subscriber.get(subscriber, set()) - keep
+    def _add_to_group(self, subscription: Subscription, group: QueryGroup, instance: Case) -> None:
+        is_new_group = group.key not in self._groups
+        if is_new_group:
+            self._groups[group.key] = group
+            self._group_counts[group.kind] += 1
+            if group.analysis is not None:
+                self._query_index.add(group, group.analysis)
+        group.add_subscription(subscription, instance)
+        if is_new_group and group.passing is not None:
+            group.passing.planned(anew=True)
+        self._subscription_counts[group.kind] += 1
+        self._groups_by_spuid[subscription.spuid] = group, instance
+
+    # --- ending subscriptions -----------------------------------------------------------------------------------
+
+    def remove(self, spuid: str, subscriber: SubscriberId) -> None:
+        """End a subscription at the request of its subscriber.
+
+        Raises:
+            UnknownSubscription: The subscriber has no subscription with this ID.
+        """
+        if spuid not in self._spuids_by_subscriber.get(subscriber, ()):
+            raise UnknownSubscription(f"there is no subscription {spuid:.200} on this connection")
+        self._end_subscription(spuid, subscriber)
+
+    def end_one(self, spuid: str) -> None:
+        """End a subscription if it exists, regardless of its subscriber."""
+        if self.has(spuid):
+            self._end_subscription(spuid, self._get_subscription(spuid).subscriber)
+
+    def leave(self, subscriber: SubscriberId, retained_spuids: frozenset[str] = frozenset()) -> int:
+        """End all subscriptions of a subscriber except `retained_spuids`, and return how many ended."""
+        spuids = self._spuids_by_subscriber.get(subscriber, set()) - retained_spuids
         for spuid in spuids:
-            self._drop(spuid, subscriber)
-        self._heap.hold(len(self._by_id))
+            self._end_subscription(spuid, subscriber)
+        self._gc_tuner.hold(len(self))
         return len(spuids)
 
-    def end(self, held: QueryGroup) -> None:
-        """End all subscriptions to a unit."""
-        for subscription in held.subscriptions:
-            self._drop(subscription.spuid, subscription.subscriber)
+    def end(self, group: QueryGroup) -> None:
+        """End all subscriptions of a group."""
+        for subscription in group.subscriptions:
+            self._end_subscription(subscription.spuid, subscription.subscriber)
 
-    def touched(self, delta: QuadDelta | Candidates | None) -> list[QueryGroup]:
-        """The units whose answer the change could touch, the oldest first; all of them where it is not known."""
-        if not self._held or (delta is not None and not delta):
-            return []
-        if delta is None or self._analyse is None:
-            return list(self._held.values())
-        return sorted(self._watching.touched(delta), key=_NUMBER)
+    def _end_subscription(self, spuid: str, subscriber: SubscriberId) -> None:
+        self._remove_from_group(spuid)
+        self._remove_from_subscriber(spuid, subscriber)
 
-    def set_back(self, now: int) -> None:
-        """The clock has gone back: answers that are of a later moment are to be looked at."""
-        for held in list(self._held.values()):
-            if held.passing is not None and held.passing.now > now:
-                held.passing.begin_again(now)
+    def _remove_from_group(self, spuid: str) -> None:
+        """Remove a subscription from its group, and unregister the group if it is now empty."""
+        query = self._get_subscription(spuid).query
+        group, instance = self._groups_by_spuid.pop(spuid)
+        group.remove_subscription(spuid, instance)
+        self._subscription_counts[group.kind] -= 1
+        if group.instances:
+            return
+        del self._groups[group.key]
+        self._group_counts[group.kind] -= 1
+        self.timetable.forget(group)
+        if self._background_groups.get(query) is group:
+            del self._background_groups[query]
+        if group.analysis is not None:
+            self._query_index.remove(group, group.analysis)
 
-    def _drop(self, spuid: str, subscriber: SubscriberId) -> None:
-        self._part(spuid)
-        self._disown(spuid, subscriber)
+    def _remove_from_subscriber(self, spuid: str, subscriber: SubscriberId) -> None:
+        spuids = self._spuids_by_subscriber[subscriber]
+        spuids.discard(spuid)
+        if not spuids:
+            del self._spuids_by_subscriber[subscriber]
 
-    def _part(self, spuid: str) -> None:
-        held, case = self._by_id.pop(spuid)
-        held.leave(spuid, case)
-        self._kinds[held.kind] -= 1
-        if not held.cases:
-            del self._held[held.key]
-            self._unit_kinds[held.kind] -= 1
-            self.timetable.forget(held)
-            if isinstance(held.unit, BackgroundUnit) and self._apart.get(held.unit.query) is held:
-                del self._apart[held.unit.query]
-            if held.analysis is not None:
-                self._watching.remove(held, held.analysis)
+    # --- monitoring, from any thread ----------------------------------------------------------------------------
 
-    def _disown(self, spuid: str, subscriber: SubscriberId) -> None:
-        mine = self._by_subscriber[subscriber]
-        mine.discard(spuid)
-        if not mine:
-            del self._by_subscriber[subscriber]
+    @property
+    def units(self) -> int:
+        """The number of query groups."""
+        return len(self._groups)
+
+    def held_by(self, subscriber: SubscriberId) -> int:
+        """Return the number of subscriptions that a subscriber has."""
+        return len(self._spuids_by_subscriber.get(subscriber, ()))
+
+    def kinds(self) -> list[dict[str, Any]]:
+        """Return the numbers of subscriptions and groups for each combination of strategy and query form."""
+        group_counts = self._group_counts.copy()
+        return [
+            {
+                "followed": strategy,
+                "form": form,
+                "subscriptions": total,
+                "units": group_counts[strategy, form],
+            }
+            for (strategy, form), total in self._subscription_counts.copy().items()
+        ]
+
+    def told(self, limit: int) -> list[dict[str, Any]]:
+        """Describe the `limit` groups with the most template instances: an example query, its evaluation, and that count."""
+        largest_groups = nlargest(limit, tuple(self._groups.values()), key=lambda group: len(group.instances))
+        return [
+            {
+                "query": query.sparql,
+                "followed": self._describe_evaluation(group),
+                "cases": len(group.instances),
+            }
+            for group in largest_groups
+            if (query := group.example_query) is not None
+        ]
+
+    def _describe_evaluation(self, group: QueryGroup) -> str:
+        if group.passing is None:
+            return group.describe()
+        due_at_ns = group.passing.first
+        next_change = "" if due_at_ns is None else f", next at {written(due_at_ns)[1:20]}Z"
+        return f"{group.describe()}{by_time(group.passing.timing, self.timetable.every_s)}{next_change}"

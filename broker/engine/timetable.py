@@ -27,8 +27,8 @@ class Timetable:
 
     def plan(self, held: QueryGroup, moment: int) -> None:
         """A unit is to be looked at then, and not when was said before."""
-        self._planned[held.number] = moment, held
-        heappush(self._heap, (moment, held.number))
+        self._planned[held.creation_order] = moment, held
+        heappush(self._heap, (moment, held.creation_order))
         if len(self._heap) > 2 * len(self._planned) + _SPARE:
             self._heap = [(moment, number) for number, (moment, _) in self._planned.items()]
             heapify(self._heap)
@@ -36,7 +36,7 @@ class Timetable:
 
     def forget(self, held: QueryGroup) -> None:
         """Nobody holds the unit any more."""
-        self._planned.pop(held.number, None)
+        self._planned.pop(held.creation_order, None)
 
     def due(self, now: int) -> QueryGroup | None:
         """A unit whose moment has come; it has none then until it is planned again."""

@@ -51,23 +51,14 @@ from triplewire.broker.sparql.tree import (
     needs_quad,
 )
 
-from .outwards import Level, Tie, tie
+from .outwards import Context, Level, Tie, tie
+from .reasons import FullEvaluationReason
 
 End: TypeAlias = "Node | None"
 Place: TypeAlias = "str | Constant | None"
-ORDERED = ("GROUP_CONCAT", "SAMPLE")
+ORDERED = {"GROUP_CONCAT": FullEvaluationReason.GROUP_CONCAT, "SAMPLE": FullEvaluationReason.SAMPLE}
 # Of equal or of rounded numbers what comes out depends on who comes first, which is another for other keys.
 FICKLE = frozenset({"SUM", "AVG", "MIN", "MAX"})
-UNGROUPED = "an aggregate without group keys"
-
-
-@dataclass(frozen=True, slots=True)
-class Context:
-    """Where patterns look: in the default graph, in one graph, or in each; `variable` where it is known outside."""
-
-    kind: str = "default"  # default | one | each
-    name: Constant | None = None
-    variable: str | None = None
 
 
 _DEFAULT = Context()
@@ -102,8 +93,8 @@ class Found:
     filtered: set[str] = field(default_factory=set)  # in the group's own filters
     needs_quad: bool = False  # each solution has a quad of the context's graph
     ties: list[Tie] = field(default_factory=list)  # by the triples that each solution has
-    reasons: dict[str, None] = field(default_factory=dict)
-    volatile: dict[str, None] = field(default_factory=dict)
+    reasons: dict[FullEvaluationReason, None] = field(default_factory=dict)
+    volatile: dict[FullEvaluationReason, None] = field(default_factory=dict)
     has_select: bool = False  # there is a sub-SELECT in it
     fickle: bool = False  # its groups must not be evaluated twice and compared
     varying: bool = False  # nor must its rows, as there are such groups inside
@@ -151,7 +142,7 @@ class Reader:
 
     @staticmethod
     def _describe(select: Select, found: Found) -> None:
-        found.reasons["DESCRIBE"] = None
+        found.reasons[FullEvaluationReason.DESCRIBE] = None
         nodes = [node for node in select.described if isinstance(node, Constant)]
         if select.star is not None or len(nodes) < len(select.described):
             found.patterns.append(Pattern(None, None, None, _DEFAULT))
@@ -174,19 +165,19 @@ class Reader:
         found.unsafe |= aliases
         found.mentioned |= aliases
         if select.reduced:
-            found.reasons["REDUCED"] = None
+            found.reasons[FullEvaluationReason.REDUCED] = None
         if select.sliced:
-            found.reasons["LIMIT or OFFSET"] = None
-        for word in ORDERED:
+            found.reasons[FullEvaluationReason.SLICE] = None
+        for word, reason in ORDERED.items():
             if word in words:
-                found.reasons[f"{word} depends on the order of evaluation"] = None
+                found.reasons[reason] = None
         found.fickle = bool(words & FICKLE)
         found.varying |= found.fickle and inner
         if aggregated:
             if select.values_after:
-                found.reasons["VALUES after an aggregate"] = None
+                found.reasons[FullEvaluationReason.VALUES_AFTER_AGGREGATE] = None
             if not keys and not inner:
-                found.reasons[UNGROUPED] = None
+                found.reasons[FullEvaluationReason.UNGROUPED_AGGREGATE] = None
             found.keep(keys)
             found.certain &= keys
             found.needs_quad = found.needs_quad and select.grouped
@@ -223,7 +214,7 @@ class Reader:
         found.mentioned |= expression.variables
         found.filtered |= expression.variables
         found.volatile.update(
-            {f"{word}()": None for word in sorted(expression.functions & VOLATILE_FUNCTIONS)}
+            {FullEvaluationReason[word]: None for word in sorted(expression.functions & VOLATILE_FUNCTIONS)}
         )
         for group in expression.groups:
             part = self._group(group, context, given)
@@ -255,7 +246,7 @@ class Reader:
                 found.unsafe |= part.mentioned - (found.certain & part.certain)
                 if not (found.certain & part.certain) - given:
                     # the store would see a key on both sides, and take away what shares nothing else
-                    found.reasons["MINUS of what may share no variable"] = None
+                    found.reasons[FullEvaluationReason.DISJOINT_MINUS] = None
                 found.take(part, found.certain)
             case Union(groups):
                 self._union(groups, found, context, given)
@@ -266,8 +257,7 @@ class Reader:
                 found.mentioned |= variables
                 found.certain |= certain
             case Service(variables):
-                found.reasons["SERVICE"] = None
-                found.volatile["another's answer"] = None
+                found.volatile[FullEvaluationReason.SERVICE] = None
                 found.visible |= variables
                 found.mentioned |= variables
                 found.unsafe |= variables

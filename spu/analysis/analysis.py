@@ -32,10 +32,11 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import MAX_SHAPED_CHARS, Shape, shape
 from triplewire.broker.sparql.tree import Constant, Feature, Filter, Node, Select, TreeNode, walk
 
-from .algebra import UNGROUPED, Context, Pattern
+from .algebra import Pattern
 from .clock import Clock, Compared, clock_of, compared
 from .occurrence import Graphs, Hop, NotUnderstood, Occurrence, Place, Walk, stored_term
-from .outwards import Way
+from .outwards import Context, Way
+from .reasons import FullEvaluationReason
 from .rewriting import Aggregate
 from .template import Template, lifting, template
 from .timing import Timing, timing
@@ -91,13 +92,16 @@ class Analysis:
     projected: tuple[Variable, ...] = ()
     certain: frozenset[Variable] = frozenset()
     occurrences: tuple[Occurrence, ...] = ()
-    wellness: tuple[str, ...] = ()  # why it must be evaluated fully; empty where keys will do
-    volatile: tuple[str, ...] = ()  # what makes it another answer each time; SERVICE, too
+    wellness: tuple[
+        FullEvaluationReason, ...
+    ] = ()  # why it must be evaluated fully; empty where keys will do
+    volatile: tuple[FullEvaluationReason, ...] = ()  # what makes it another answer each time; SERVICE, too
     distinct: bool = False
     group_keys: tuple[Variable, ...] | None = None  # None where it has no groups
     fickle: bool = False  # evaluated again, it may tell other rows: SUM of doubles, MIN of `1` and `1.0`
     lifted: Lifted | None = None
     not_well_designed: tuple[Variable, ...] = ()
+    failure_detail: str = ""  # why the query was not understood
     _template: Template | None = field(default=None, repr=False, compare=False)
     _constants: tuple[str, ...] = field(default=(), repr=False, compare=False)
     _defaults: Prologue | None = field(default=None, repr=False, compare=False)
@@ -177,7 +181,7 @@ class Analysis:
     @property
     def aggregates(self) -> tuple[Aggregate, ...] | None:
         """The columns that are not group keys, where they are simple ones and there is nothing else; see `rewriting`."""
-        if self._template is None or set(self.wellness) - {UNGROUPED}:
+        if self._template is None or set(self.wellness) - {FullEvaluationReason.UNGROUPED_AGGREGATE}:
             return None
         return self._template.aggregates
 
@@ -239,10 +243,19 @@ class Analysis:
     def explain_rows(self) -> str:
         """How its changed rows are found, in words, in one line."""
         if self.wellness:
-            return f"full: {', '.join(self.wellness)}"
+            reasons = ", ".join(reason.value for reason in self.wellness)
+            return f"full: {reasons}: {self.failure_detail}" if self.failure_detail else f"full: {reasons}"
         if not self.occurrences:
             return "touched by nothing"
         return "; ".join(dict.fromkeys(map(self._explained, self.occurrences)))
+
+    def describe_full_evaluation(self) -> str:
+        """Describe in one line why the query is fully evaluated after each write that affects it."""
+        timing = self.timing
+        if timing is not None and not timing.is_by_times and not self.wellness:
+            return "full: NOW()"
+        description = self.explain_rows()
+        return description if self.wellness or not self.occurrences else f"full: {description}"
 
     def _explained(self, occurrence: Occurrence) -> str:
         if occurrence.columns:
@@ -269,15 +282,17 @@ def analyse(
     defaults = Prologue.shared(base_iri, prefixes)
     try:
         if len(query.sparql) > _LONGEST:
-            known: Template | str = f"not understood: more than {_LONGEST} characters"
+            known: Template | str = f"more than {_LONGEST} characters"
         else:
             form, constants = shape(query.sparql, defaults) or (Shape.without_constants(query.sparql), ())
             known = template(form, defaults)
         if isinstance(known, Template):
             return _Instance(form, known, constants, query, defaults, union_default_graph).analysis()
     except (NotUnderstood, ValueError) as reason:
-        known = f"not understood: {reason}"
-    return Analysis(query, None, wellness=(known,), _defaults=defaults)
+        known = str(reason)
+    return Analysis(
+        query, None, wellness=(FullEvaluationReason.NOT_UNDERSTOOD,), failure_detail=known, _defaults=defaults
+    )
 
 
 @lru_cache(maxsize=1024)
@@ -322,9 +337,9 @@ class _Instance:
             found.fickle or found.varying,
             self._lifted(),
             _variables(sorted(found.loose & found.certain)),
-            known,
-            self.constants,
-            self.defaults,
+            _template=known,
+            _constants=self.constants,
+            _defaults=self.defaults,
         )
 
     def _term(self, constant: Constant) -> Term:

@@ -13,6 +13,7 @@ from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.sparql.tree import Call, TreeNode, walk
 
 from .analysis import Analysis, analyse
+from .reasons import FullEvaluationReason
 
 
 def analyse_foreign(
@@ -30,15 +31,15 @@ def analyse_foreign(
     return replace(found, volatile=reasons, wellness=(*found.wellness, *reasons)) if reasons else found
 
 
-def _reasons(analysis: Analysis) -> list[str]:
+def _reasons(analysis: Analysis) -> list[FullEvaluationReason]:
     reasons = []
     if analysis.form is QueryForm.DESCRIBE:
-        reasons.append("DESCRIBE by another engine")
+        reasons.append(FullEvaluationReason.REMOTE_DESCRIBE)
     if analysis.features:
-        reasons.append("triple terms in another engine")
+        reasons.append(FullEvaluationReason.REMOTE_TRIPLE_TERMS)
     # In the tree of the shape, the IRI of a cast is a placeholder. Only the query's own tree tells a cast from an extension.
     if _calls_extension(analysis.nodes()) and _calls_extension(walk(analysis.parse().root)):
-        reasons.append("a function of another engine")
+        reasons.append(FullEvaluationReason.REMOTE_EXTENSION_FUNCTION)
     return reasons
 
 

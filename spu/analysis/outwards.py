@@ -17,20 +17,27 @@ one around it; from one group to the next only those variables go on by which a 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from heapq import heappop, heappush
 from itertools import count
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from triplewire.broker.sparql.tree import Alternative, Closure, Constant, Inverse, Link, Negated, Path
 
-if TYPE_CHECKING:
-    from .algebra import Context
-
-    # Predicates, None being any, with whether they lead from object to subject.
-    Predicates = tuple[tuple[Constant | None, bool], ...]
+# Predicates, None being any, with whether they lead from object to subject.
+Predicates = tuple[tuple[Constant | None, bool], ...]
 
 # Most subjects have one object of a predicate, and many objects many subjects.
 _TO_OBJECT, _TO_SUBJECT, _REPEATED = 1, 3, 3
+
+
+@dataclass(frozen=True, slots=True)
+class Context:
+    """Where patterns look: in the default graph, in one graph, or in each; `variable` where it is known outside."""
+
+    kind: str = "default"  # default | one | each
+    name: Constant | None = None
+    variable: str | None = None
 
 
 class Tie(NamedTuple):

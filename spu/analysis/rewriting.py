@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from triplewire.broker.sparql.tree import (
     MIRRORED_OPERATORS,
@@ -34,8 +34,7 @@ from triplewire.broker.sparql.tree import (
     variables_of,
 )
 
-if TYPE_CHECKING:
-    Change = tuple[int, int, str]
+Change = tuple[int, int, str]
 
 _NOTHING = " (1 AS ?something)"
 _SIMPLE_AGGREGATES = frozenset({"COUNT", "SUM", "AVG", "MIN", "MAX"})

@@ -28,9 +28,9 @@ from triplewire.broker.sparql.tree import (
 )
 
 from . import rewriting
-from .algebra import Context, Found, Pattern, Reader
+from .algebra import Found, Pattern, Reader
 from .occurrence import NotUnderstood
-from .outwards import Way, way
+from .outwards import Context, Way, way
 from .rewriting import Aggregate, Comparison, Text
 
 # What one triple pattern alone names may be a value that many have.
@@ -110,11 +110,11 @@ def template(shape: Shape, defaults: Prologue) -> Template | str:
     try:
         return _template(shape, defaults)
     except SparqlSyntaxError as error:
-        return f"not understood: {error.reason}"
+        return error.reason
     except NotUnderstood as reason:
-        return f"not understood: {reason}"
+        return str(reason)
     except (RecursionError, QueryTooComplex):
-        return "not understood: it is nested too deep"
+        return "the query is nested too deeply"
 
 
 def _template(shape: Shape, defaults: Prologue) -> Template:

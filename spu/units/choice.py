@@ -16,12 +16,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from pyoxigraph import Variable
 
 from triplewire.broker.model import Query, QueryForm
 from triplewire.spu.analysis.analysis import Analysis, Lifted
+from triplewire.spu.analysis.reasons import FullEvaluationReason
 
 from .construct import taken_apart
 from .constructed import ConstructedSpu
@@ -34,8 +35,7 @@ from .sliced import SlicedSpu, without_slice
 from .timed import TimedRows
 from .unit import Changes, Spu
 
-if TYPE_CHECKING:
-    Analyse = Callable[[Query], Analysis]
+Analyse = Callable[[Query], Analysis]
 
 # To evaluate the general query of very many cases is worth it for very many keys only.
 _WHOLE_SHAPE_IN_KEYS = 2000
@@ -47,7 +47,7 @@ class Choice(NamedTuple):
     """A unit, what it depends on, and the key that queries have which can share it."""
 
     key: Hashable
-    unit: Spu | ShapedSpu
+    unit: Spu
     analysis: Analysis
 
 
@@ -73,7 +73,7 @@ def chosen(analysis: Analysis, analyse: Analyse, most_rows: int) -> Choice | Non
         unit = _shaped(analysis.form, plain, None, analyse, most_rows)
         if unit is not None:
             return Choice(query, unit, plain)
-        if "LIMIT or OFFSET" in analysis.wellness:
+        if FullEvaluationReason.SLICE in analysis.wellness:
             return _sliced(analysis, analyse, most_rows)
     if analysis.form is QueryForm.CONSTRUCT and not analysis.fickle and _is_mostly_keyed(analysis):
         parts = taken_apart(query)

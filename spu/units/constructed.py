@@ -12,11 +12,12 @@ from typing import NamedTuple
 
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, QueryForm, Row
+from triplewire.spu.analysis.analysis import Analysis
 from triplewire.spu.cases import Case
 
 from .construct import TRIPLE_VARS, Template
 from .shaped import ShapedSpu
-from .unit import Changes
+from .unit import Changes, Strategy
 
 
 class Made(NamedTuple):
@@ -34,13 +35,14 @@ class ConstructedSpu(ShapedSpu):
     def __init__(self, query: Query, solutions: Query, template: Template, changes: Changes) -> None:
         """`solutions` is the query for what the template is filled with."""
         super().__init__(changes, (), QueryForm.CONSTRUCT)
+        self.strategy = Strategy.CONSTRUCTED
         self._query = query
         self._solutions = solutions
         self._template = template
         self._made: Made | None = None
         self._missed: list[tuple[Counter[Row], Counter[Row], Mapping[str, int]]] = []
 
-    def load(self, query: Query, case: Case, dataset: Dataset) -> Made:  # noqa: ARG002 - there is one case
+    def load(self, query: Query, instance: Case, dataset: Dataset) -> Made:  # noqa: ARG002 - there is one instance
         """See `ShapedSpu`."""
         if self._made is not None:
             return self._made
@@ -55,16 +57,16 @@ class ConstructedSpu(ShapedSpu):
         self._count(Counter(answer.rows), places, made.triples, made.seen, 1)
         return made
 
-    def take(self, case: Case, loaded: Made, dataset: Dataset) -> Bindings:  # noqa: ARG002 - there is one case
+    def take(self, instance: Case, state: Made, dataset: Dataset) -> Bindings:  # noqa: ARG002 - there is one instance
         """See `ShapedSpu`."""
         if self._made is None:
-            self._made = loaded
+            self._made = state
             missed, self._missed = self._missed, []
             for came, went, places in missed:
                 self._change(self._made, came, went, places)
         return Bindings(TRIPLE_VARS, tuple(self._made.triples))
 
-    def after(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
+    def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
         """See `ShapedSpu`."""
         came, went = self.way.after(delta, dataset)
         if self._made is None:
@@ -72,6 +74,10 @@ class ConstructedSpu(ShapedSpu):
             return {}
         change = self._change(self._made, came, went, self.way.places)
         return dict.fromkeys(self._cases.of((), {}), change) if change else {}
+
+    def describe(self, analysis: Analysis) -> str:
+        """Describe how the constructed triples are kept up to date."""
+        return f"the template filled with solutions that are {super().describe(analysis)}"
 
     def _change(
         self, made: Made, came: Counter[Row], went: Counter[Row], places: Mapping[str, int]

@@ -12,7 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from operator import itemgetter
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from pyoxigraph import Variable
 
@@ -28,12 +28,11 @@ from .keyed import Costs
 from .reached import TouchedKeys
 from .shaped import ShapedSpu, picker
 from .totals import Group, Measures
-from .unit import Changes
+from .unit import Changes, Strategy
 
-if TYPE_CHECKING:
-    Key: TypeAlias = tuple[Term | None, ...]
-    # How many solutions more, or less, there are with these values of what is aggregated.
-    Solutions: TypeAlias = Counter[Row]
+Key: TypeAlias = tuple[Term | None, ...]
+# How many solutions more, or less, there are with these values of what is aggregated.
+Solutions: TypeAlias = Counter[Row]
 
 # So many groups may be large ones, and are measured at once.
 _FEW = 64
@@ -67,9 +66,10 @@ class GroupedSpu(ShapedSpu):
         aggregates = general.aggregates
         self._measures = None if aggregates is None else Measures(aggregates)
         self.is_counted = aggregates is not None and all(one.function == "COUNT" for one in aggregates)
+        self.strategy = Strategy.COUNTED if self.is_counted else Strategy.GROUPED
         self._lifted = tuple(map(Variable, lifted))
         self._keys = tuple(key for key in keys if key.value not in lifted)
-        self.keys = keys
+        self._all_keys = keys
         self._given = tuple(key for key in self._keys if general.may_be_given([key]))
         given = (*self._lifted, *self._given)
         rows = general.asking(keys)
@@ -86,64 +86,72 @@ class GroupedSpu(ShapedSpu):
         self._missed: dict[Case, dict[Key, Solutions]] = {}
         self._costs = Costs()
 
-    def leave(self, case: Case) -> None:
+    def leave(self, instance: Case) -> None:
         """See `ShapedSpu`."""
-        super().leave(case)
-        self._kept.pop(case, None)
-        self._missed.pop(case, None)
+        super().leave(instance)
+        self._kept.pop(instance, None)
+        self._missed.pop(instance, None)
 
-    def load(self, query: Query, case: Case, dataset: Dataset) -> Loaded:
+    def load(self, query: Query, instance: Case, dataset: Dataset) -> Loaded:
         """See `ShapedSpu`."""
         try:
-            groups = {} if case in self._kept else self._all(case, dataset)
+            groups = {} if instance in self._kept else self._all(instance, dataset)
         except RequestError:
             dataset.evaluate(query)  # what is wrong is told of the sender's own text
             raise
         is_ordered = mentions(query.sparql, "ORDER") and parse_query(query.sparql).root.order
         return Loaded(groups, dataset.evaluate(query) if is_ordered else None)
 
-    def take(self, case: Case, loaded: Loaded, dataset: Dataset) -> Bindings:
+    def take(self, instance: Case, state: Loaded, dataset: Dataset) -> Bindings:
         """See `ShapedSpu`."""
-        if case not in self._kept:
-            self._kept[case] = loaded.groups
-            self._change(case, self._missed.pop(case, {}), dataset)
-        told = [row for group in self._kept[case].values() for row in group.rows]
-        if loaded.order is None:
-            return Bindings(case.names, tuple(told))
-        return _as_told(loaded.order, Counter(told), {key.value for key in self._keys})
+        if instance not in self._kept:
+            self._kept[instance] = state.groups
+            self._change(instance, self._missed.pop(instance, {}), dataset)
+        told = [row for group in self._kept[instance].values() for row in group.rows]
+        if state.order is None:
+            return Bindings(instance.names, tuple(told))
+        return _as_told(state.order, Counter(told), {key.value for key in self._keys})
 
-    def _all(self, case: Case, dataset: Dataset) -> dict[Key, Group]:
+    def _all(self, instance: Case, dataset: Dataset) -> dict[Key, Group]:
         """Many groups are measured one by one, when they change."""
-        found = {} if self.is_counted else self._evaluate(self._rows, case, [{}], dataset)
-        return self._evaluate(self._measured, case, [{}], dataset) if len(found) <= _FEW else found
+        found = {} if self.is_counted else self._evaluate(self._rows, instance, [{}], dataset)
+        return self._evaluate(self._measured, instance, [{}], dataset) if len(found) <= _FEW else found
 
-    def after(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
+    def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
         """See `ShapedSpu`."""
         if delta is None and isinstance(self.way, TouchedKeys):
             return self._anew(dataset)
         came, went = self.way.after(delta, dataset)
         changes = {}
-        for case, groups in self._groups(came, went).items():
-            if case not in self._kept:
-                missed = self._missed.setdefault(case, {})
+        for instance, groups in self._groups(came, went).items():
+            if instance not in self._kept:
+                missed = self._missed.setdefault(instance, {})
                 for key, solutions in groups.items():
                     missed.setdefault(key, Counter()).update(solutions)
                 continue
-            change = self._change(case, groups, dataset)
+            change = self._change(instance, groups, dataset)
             if change:
-                changes[case] = change
+                changes[instance] = change
         return changes
+
+    def describe(self, analysis: Analysis) -> str:
+        """Describe how the groups are kept up to date."""
+        keys = " ".join(map(str, self._all_keys))
+        if analysis.group_keys is None:
+            return f"kept by {keys}, and evaluated for those that are {self.way.words}"
+        method = "counted" if self.is_counted else f"by group, {keys}" if keys else "added up"
+        return f"{method}, of solutions that are {self.way.words}"
 
     def _anew(self, dataset: Dataset) -> dict[Case, BindingsDelta]:
         """Anything may have changed."""
         changes = {}
-        for case, kept in self._kept.items():
-            now = self._kept[case] = self._all(case, dataset)
+        for instance, kept in self._kept.items():
+            now = self._kept[instance] = self._all(instance, dataset)
             before, after = (
                 Counter(row for one in some.values() for row in one.rows) for some in (kept, now)
             )
-            if change := BindingsDelta.between(case.names, before, after):
-                changes[case] = change
+            if change := BindingsDelta.between(instance.names, before, after):
+                changes[instance] = change
         return changes
 
     def _groups(self, came: Counter[Row], went: Counter[Row]) -> dict[Case, dict[Key, Solutions]]:
@@ -158,16 +166,16 @@ class GroupedSpu(ShapedSpu):
             for row, count in rows.items():
                 key = tuple([None if place < 0 else row[place] for place in own])
                 value = tuple([None if place < 0 else row[place] for place in values])
-                for case in self._cases.of(row, places):
-                    found.setdefault(case, {}).setdefault(key, Counter())[value] += sign * count
+                for instance in self._cases.of(row, places):
+                    found.setdefault(instance, {}).setdefault(key, Counter())[value] += sign * count
         return found
 
-    def _change(self, case: Case, groups: dict[Key, Solutions], dataset: Dataset) -> BindingsDelta:
-        kept = self._kept[case]
+    def _change(self, instance: Case, groups: dict[Key, Solutions], dataset: Dataset) -> BindingsDelta:
+        kept = self._kept[instance]
         before = {key: kept[key].rows if key in kept else () for key in groups}
-        unknown = [key for key, solutions in groups.items() if not self._add(case, key, solutions)]
+        unknown = [key for key, solutions in groups.items() if not self._add(instance, key, solutions)]
         if unknown:
-            kept.update(self._now(case, unknown, dataset))
+            kept.update(self._now(instance, unknown, dataset))
         added: Counter[Row] = Counter()
         removed: Counter[Row] = Counter()
         for key, rows in before.items():
@@ -177,11 +185,11 @@ class GroupedSpu(ShapedSpu):
                 removed.update(rows)
             if not group.rows:
                 del kept[key]
-        return BindingsDelta(case.names, added - removed, removed - added)
+        return BindingsDelta(instance.names, added - removed, removed - added)
 
-    def _add(self, case: Case, key: Key, solutions: Solutions) -> bool:
+    def _add(self, instance: Case, key: Key, solutions: Solutions) -> bool:
         """Change a group by what has come and gone; false where the store has to be asked for it."""
-        measures, kept = self._measures, self._kept[case]
+        measures, kept = self._measures, self._kept[instance]
         if measures is None:
             return False
         group = kept.get(key)
@@ -196,47 +204,47 @@ class GroupedSpu(ShapedSpu):
                 for totals, term in zip(group.totals, value, strict=True):
                     totals.change(term, count)
         try:
-            self._tell(case, key, group, measures)
+            self._tell(instance, key, group, measures)
         except Unknown:
             return False
         return True
 
-    def _tell(self, case: Case, key: Key, group: Group, measures: Measures) -> None:
+    def _tell(self, instance: Case, key: Key, group: Group, measures: Measures) -> None:
         """Raises Unknown."""
         if not group.size and self._keys:
             group.rows = ()
             return
         names = (*(key.value for key in self._keys), *(one.column for one in measures.aggregates))
-        shown = picker(case.columns, {name: place for place, name in enumerate(names)})
+        shown = picker(instance.columns, {name: place for place, name in enumerate(names)})
         group.rows = (shown((*key, *measures.results(group))),)
 
-    def _now(self, case: Case, wanted: list[Key], dataset: Dataset) -> dict[Key, Group]:
+    def _now(self, instance: Case, wanted: list[Key], dataset: Dataset) -> dict[Key, Group]:
         """These groups as the store has them; of one that is gone, no rows."""
         began = time.perf_counter()
         if (self._given or not self._keys) and self._costs.is_worth(len(wanted)):
             places = [self._keys.index(key) for key in self._given]
             given = dict.fromkeys(tuple([key[place] for place in places]) for key in wanted)
             found = self._evaluate(
-                self._measured, case, [dict(zip(self._given, one, strict=True)) for one in given], dataset
+                self._measured, instance, [dict(zip(self._given, one, strict=True)) for one in given], dataset
             )
             self._costs.saw_keys(len(wanted), time.perf_counter() - began)
         else:
-            found = self._evaluate(self._measured, case, [{}], dataset)
+            found = self._evaluate(self._measured, instance, [{}], dataset)
             self._costs.saw_whole(time.perf_counter() - began)
         return {key: found.get(key) or Group() for key in wanted}
 
     def _evaluate(
-        self, asked: _Asked, case: Case, given: Sequence[Mapping[Variable, Term | None]], dataset: Dataset
+        self, asked: _Asked, instance: Case, given: Sequence[Mapping[Variable, Term | None]], dataset: Dataset
     ) -> dict[Key, Group]:
         """The groups with these keys; of none, all of them."""
-        constants = dict(zip(self._lifted, case.constants, strict=True))
+        constants = dict(zip(self._lifted, instance.constants, strict=True))
         known = [{**constants, **keys} for keys in given]
         if known[0]:
             answer = dataset.evaluate(asked.query, known, asked.as_values)  # type: ignore[arg-type]  # certain, so bound
         else:
             answer = dataset.evaluate(asked.whole)
         places = {name: place for place, name in enumerate(answer.vars)}
-        shown = picker(case.columns, places)
+        shown = picker(instance.columns, places)
         own = [places[key.value] for key in self._keys]
         rows: dict[Key, list[Row]] = {}
         for row in answer.rows:
@@ -245,7 +253,7 @@ class GroupedSpu(ShapedSpu):
         found = {key: self._group(tuple(map(shown, some)), some, measures) for key, some in rows.items()}
         if not self._keys and not found and self._measures is not None:
             found[()] = self._measures.nothing()
-            self._tell(case, (), found[()], self._measures)
+            self._tell(instance, (), found[()], self._measures)
         return found
 
     def _group(self, shown: tuple[Row, ...], rows: list[Row], measures: Measures | None) -> Group:

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Sequence
 from collections.abc import Set as AbstractSet
 from itertools import islice
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from pyoxigraph import Literal, NamedNode, Quad, Triple
 
@@ -29,12 +29,13 @@ from triplewire.broker.sparql.join_order import Position, pattern_score
 from triplewire.spu.analysis.analysis import BasicPattern
 from triplewire.spu.analysis.occurrence import Graphs
 
-if TYPE_CHECKING:
-    About: TypeAlias = dict[Term | None, list[tuple[Term, bool]]]
-    Slots: TypeAlias = list[Term | None]
-    Subject: TypeAlias = tuple[Term, GraphName]
-    # Changed quads by their subjects: predicate, object, and what they can be put into.
-    Changed: TypeAlias = dict[Subject, list[tuple[Term, Term, list["_Start"]]]]
+from .unit import Strategy
+
+About: TypeAlias = dict[Term | None, list[tuple[Term, bool]]]
+Slots: TypeAlias = list[Term | None]
+Subject: TypeAlias = tuple[Term, GraphName]
+# Changed quads by their subjects: predicate, object, and what they can be put into.
+Changed: TypeAlias = dict[Subject, list[tuple[Term, Term, list["_Start"]]]]
 
 # A subject's quads are read all at once, where there are no more, and several patterns are about it.
 _MUCH = 32
@@ -88,6 +89,8 @@ class _Start(NamedTuple):
 
 class JoinedRows:
     """See the module; keeps nothing between updates."""
+
+    strategy = Strategy.JOINED
 
     def __init__(self, pattern: BasicPattern, most_rows: int) -> None:
         """At most `most_rows` solutions come or go with one update."""

@@ -11,7 +11,6 @@ import time
 from collections import Counter
 from collections.abc import Collection, Mapping
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING
 
 from pyoxigraph import Variable
 
@@ -19,9 +18,9 @@ from triplewire.broker.model import Dataset, QuadDelta, Row, Term
 from triplewire.spu.analysis.analysis import Analysis
 
 from .reached import TooFar, keys_of
+from .unit import Strategy
 
-if TYPE_CHECKING:
-    Keys = dict[Variable, Term]
+Keys = dict[Variable, Term]
 
 # More are not even looked for; so many evaluations would take seconds.
 _MOST_KEYS = 20_000
@@ -31,6 +30,8 @@ _WEIGHT = 0.2  # of the last measurement
 
 class KeyedRows:
     """See the module; keeps nothing between updates but what evaluations cost."""
+
+    strategy = Strategy.KEYED
 
     def __init__(self, analysis: Analysis, whole_in_keys: int = WHOLE_IN_KEYS) -> None:
         keys = dict.fromkeys(key for one in analysis.occurrences for key in one.columns)

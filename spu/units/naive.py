@@ -1,7 +1,7 @@
-"""The unit that every other is measured by: evaluate the whole query again, compare the bags.
+"""The reference SPU, against which all others are tested: evaluate the whole query again, and compare the results.
 
-This is SEPA's method, with two corrections: an answer is a bag (a row that comes twice has come twice), and blank
-nodes compare by identity.
+This is SEPA's method with two corrections: results are a bag, in which a row can occur more than once, and blank nodes are
+compared by identity.
 """
 
 from __future__ import annotations
@@ -9,43 +9,55 @@ from __future__ import annotations
 from collections import Counter
 
 from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, Row
+from triplewire.spu.cases import ONLY_INSTANCE, Case
 
 from .construct import StableConstruct
+from .unit import Spu
 
 
-class NaiveSpu:
-    """Keeps the last answer; costs one evaluation for each update, and the answer's memory."""
+class NaiveSpu(Spu):
+    """SPU for any query, at the cost of one full evaluation per write and the memory for the results."""
 
-    def __init__(self, query: Query) -> None:
+    def __init__(self, query: Query, results: Bindings | None = None) -> None:
+        """Create the SPU. Pass `results` to continue from results that subscribers already have."""
         self._query = query
-        self._construct = StableConstruct.of(query)
-        self._answer: Bindings | None = None
-        self._bag: Counter[Row] = Counter()
+        self._stable_construct = StableConstruct.of(query)
+        self._results = results
+        self._result_bag: Counter[Row] | None = None  # cache of `_results.bag()`
 
     @property
-    def has_answer(self) -> bool:
-        """Whether anybody may have been told an answer."""
-        return self._answer is not None
+    def stored_results(self) -> Bindings | None:
+        """The results of the latest evaluation, or None before the first."""
+        return self._results
 
     def first(self, dataset: Dataset) -> Bindings:
-        """See `Spu`; evaluated once, so that NOW() or RAND() give every subscriber the same first results."""
-        if self._answer is None:
-            self._answer = self._evaluate(dataset)
-            self._bag = self._answer.bag()
-        return self._answer
+        """Return the stored results, evaluating the query only once so that RAND() gives all subscribers the same rows."""
+        if self._results is None:
+            self._results = self._evaluate(dataset)
+        return self._results
+
+    def after(self, delta: QuadDelta | None, dataset: Dataset) -> BindingsDelta:  # noqa: ARG002 - any delta needs a full evaluation
+        """Evaluate the query again, store the new results, and return how they differ from the previous ones."""
+        old_results, new_results = self._results, self._evaluate(dataset)
+        if old_results is not None and new_results.rows == old_results.rows:
+            return BindingsDelta(new_results.vars, Counter(), Counter())
+        old_bag = self._result_bag or (Counter() if old_results is None else old_results.bag())
+        self._results, self._result_bag = new_results, new_results.bag()
+        return BindingsDelta.between(new_results.vars, old_bag, self._result_bag)
+
+    def initial_results(self, query: Query, instance: Case, dataset: Dataset) -> Bindings:  # noqa: ARG002 - there is one instance
+        """Return the stored results for a new subscriber."""
+        return self.first(dataset)
 
     def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
-        """Nothing: the answer is kept."""
+        """Do nothing, because the old results are stored."""
 
-    def after(self, delta: QuadDelta | None, dataset: Dataset) -> BindingsDelta:  # noqa: ARG002 - any change is looked at
-        """See `Spu`."""
-        answer = self._evaluate(dataset)
-        if self._answer is not None and answer.rows == self._answer.rows:
-            return BindingsDelta(answer.vars, Counter(), Counter())
-        previous, self._answer, self._bag = self._bag, answer, answer.bag()
-        return BindingsDelta.between(answer.vars, previous, self._bag)
+    def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
+        """Evaluate the query again, and return the change of its results if there is one."""
+        change = self.after(delta, dataset)
+        return {ONLY_INSTANCE: change} if change else {}
 
     def _evaluate(self, dataset: Dataset) -> Bindings:
-        if self._construct is not None:
-            return self._construct.evaluate(dataset)
+        if self._stable_construct is not None:
+            return self._stable_construct.evaluate(dataset)
         return dataset.evaluate(self._query)

@@ -12,6 +12,8 @@ from triplewire.broker.model import Dataset, GraphName, Match, QuadDelta, Row, T
 from triplewire.spu.analysis.analysis import Analysis
 from triplewire.spu.analysis.occurrence import Hop, Walk
 
+from .unit import Strategy
+
 _NO_SUBJECT = (Literal, Triple)
 _MOST = 200_000  # terms on the way: about a tenth of a second
 
@@ -38,6 +40,7 @@ def keys_of(analysis: Analysis, delta: QuadDelta, match: Match, most: int) -> It
 class TouchedKeys:
     """The keys of the rows that a change can touch, each as a row; all patterns lead to one and the same."""
 
+    strategy = Strategy.KEYED
     words = "looked up"
 
     def __init__(self, analysis: Analysis, key: Variable) -> None:

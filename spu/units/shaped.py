@@ -2,7 +2,7 @@
 
 Nothing is kept between updates but, for ASK, whether it is true.  The rows of the general query that came and went are
 dealt to the cases by their constants.  A million cases cost one look for changes.  A query that shares with none is a
-case of itself.
+instance of itself.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping
 from itertools import chain
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TypeAlias
 
 from pyoxigraph import Literal, Variable
 
@@ -29,27 +29,23 @@ from triplewire.broker.model import (
 from triplewire.spu.analysis.analysis import Analysis
 from triplewire.spu.cases import Case, Cases
 
-from .unit import Changes
+from .unit import Changes, Spu
 
-if TYPE_CHECKING:
-    # The columns of a case, and their names.
-    Shown: TypeAlias = tuple[tuple[Variable | Term, ...], tuple[str, ...]]
+# The columns of a instance, and their names.
+Shown: TypeAlias = tuple[tuple[Variable | Term, ...], tuple[str, ...]]
 
 _TRUE, _FALSE = (Literal(True),), (Literal(False),)
 _BOOLEAN = ("boolean",)
-# Where a column is a constant, it is another for each case, and there is nothing to be had in common.
+# Where a column is a constant, it is another for each instance, and there is nothing to be had in common.
 _FEW = 16
 
 
-class ShapedSpu:
+class ShapedSpu(Spu):
     """The unit of a shape; what it is asked `before` an update is answered by `after` it, for each case."""
-
-    # Whether what `take` gives is the answer of now, where it has been known before.
-    keeps_answers = False
 
     def __init__(self, changes: Changes, lifted: tuple[str, ...], form: QueryForm) -> None:
         self.way = changes
-        # Whether a case can be followed before what it needs is `load`ed.
+        self.strategy = changes.strategy
         self.can_begin = form is not QueryForm.ASK
         self._form = form
         self._cases = Cases(lifted)
@@ -57,20 +53,6 @@ class ShapedSpu:
         self._picked: tuple[object, object, Callable[[Row], Row]] | None = None
         # Of ASK: the query, and whether it was true.
         self._truths: dict[Case, tuple[Query, bool]] = {}
-
-    def load(self, query: Query, case: Case, dataset: Dataset) -> Any:
-        """What has to be known of a case, as of one moment's dataset; on any thread.  Raises BrokerError.
-
-        Where it is of an earlier moment, the case must have been joined at that moment.
-        """
-        del case
-        return dataset.evaluate(query)
-
-    def take(self, case: Case, loaded: Any, dataset: Dataset) -> Bindings:
-        """Know it; the answer of that moment, or that of now where the unit `keeps_answers`.  Raises BrokerError."""
-        del case, dataset
-        assert isinstance(loaded, Bindings)
-        return loaded
 
     def case_of(self, analysis: Analysis, *, shared: bool) -> Case:
         """Which case a query is; one that does not share the unit with others is the only one."""
@@ -86,28 +68,28 @@ class ShapedSpu:
             return self._columns.setdefault(found, found)
         return self._columns.get(found, found)
 
-    def join(self, case: Case) -> None:
+    def join(self, instance: Case) -> None:
         """There is somebody who wants the case."""
-        self._cases.add(case)
+        self._cases.add(instance)
 
-    def leave(self, case: Case) -> None:
+    def leave(self, instance: Case) -> None:
         """Nobody wants it any more."""
-        self._cases.remove(case)
-        self._truths.pop(case, None)
+        self._cases.remove(instance)
+        self._truths.pop(instance, None)
 
-    def first(self, query: Query, case: Case, dataset: Dataset) -> Bindings:
+    def initial_results(self, query: Query, instance: Case, dataset: Dataset) -> Bindings:
         """The present answer of one case.  Raises BrokerError."""
-        answer = self.take(case, self.load(query, case, dataset), dataset)
+        answer = super().initial_results(query, instance, dataset)
         if self._form is QueryForm.ASK:
-            self._truths[case] = query, answer.rows == (_TRUE,)
+            self._truths[instance] = query, answer.rows == (_TRUE,)
         return answer
 
     def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
         """See `Spu`."""
         self.way.before(delta, dataset)
 
-    def after(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
-        """What the update just written changed, for each case that it changed.
+    def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
+        """What the update just written changed, for each instance that it changed.
 
         Raises:
             BrokerError: the query can no longer be evaluated.
@@ -118,45 +100,50 @@ class ShapedSpu:
         met = self._met(came, went)
         if self._form is QueryForm.ASK:
             changes = {
-                case: self._flipped(case, dataset, came=rows[0] < len(came)) for case, rows in met.items()
+                instance: self._flipped(instance, dataset, came=rows[0] < len(came))
+                for instance, rows in met.items()
             }
         else:
             changes = self._changes(met, [*came.items(), *went.items()], len(came))
-        return {case: change for case, change in changes.items() if change}
+        return {instance: change for instance, change in changes.items() if change}
+
+    def describe(self, analysis: Analysis) -> str:  # noqa: ARG002 - the row finder has the analysis
+        """Describe how the changed rows are found."""
+        return self.way.words
 
     def _met(self, *bags: Counter[Row]) -> dict[Case, list[int]]:
         """Which of the rows each case has, by their numbers."""
         places, cases_of = self.way.places, self._cases.of
         found: dict[Case, list[int]] = defaultdict(list)
         for number, row in enumerate(chain(*bags)):
-            for case in cases_of(row, places):
-                found[case].append(number)
+            for instance in cases_of(row, places):
+                found[instance].append(number)
         return found
 
     def _changes(
         self, met: dict[Case, list[int]], rows: list[tuple[Row, int]], came: int
     ) -> dict[Case, BindingsDelta]:
-        """What each case is told; those that show the same of the same rows, the same: it is encoded once.
+        """What each instance is told; those that show the same of the same rows, the same: it is encoded once.
 
         The first `came` of the rows have come, the others gone.
         """
         known: dict[tuple[int, ...], BindingsDelta] = {}
         found = {}
-        for case, mine in met.items():
-            key = (id(case.columns), *mine)
+        for instance, mine in met.items():
+            key = (id(instance.columns), *mine)
             change = known.get(key)
-            if change is None or change.vars is not case.names:
-                pick = self._picker(case.columns)
+            if change is None or change.vars is not instance.names:
+                pick = self._picker(instance.columns)
                 added, removed = new_bag(), new_bag()
                 for number in mine:
                     row, count = rows[number]
                     bag, row = added if number < came else removed, pick(row)
                     bag[row] = bag.get(row, 0) + count
                 if not added.keys().isdisjoint(removed.keys()):
-                    # Rows that differ in what the case does not show cancel each other.
+                    # Rows that differ in what the instance does not show cancel each other.
                     added, removed = added - removed, removed - added
-                change = known[key] = BindingsDelta(case.names, added, removed)
-            found[case] = change
+                change = known[key] = BindingsDelta(instance.names, added, removed)
+            found[instance] = change
         return found
 
     def _picker(self, columns: tuple[Variable | Term, ...]) -> Callable[[Row], Row]:
@@ -166,13 +153,13 @@ class ShapedSpu:
             last = self._picked = columns, places, picker(columns, places)
         return last[2]
 
-    def _flipped(self, case: Case, dataset: Dataset, *, came: bool) -> BindingsDelta:
-        query, was = self._truths[case]
+    def _flipped(self, instance: Case, dataset: Dataset, *, came: bool) -> BindingsDelta:
+        query, was = self._truths[instance]
         # Rows that went may have been the last ones; rows that came are there now.
         now = came or (was and dataset.evaluate(query).rows == (_TRUE,))
         if now == was:
             return BindingsDelta(_BOOLEAN, Counter(), Counter())
-        self._truths[case] = query, now
+        self._truths[instance] = query, now
         before, after = (_FALSE, _TRUE) if now else (_TRUE, _FALSE)
         return BindingsDelta(_BOOLEAN, Counter([after]), Counter([before]))
 

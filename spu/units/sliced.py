@@ -21,7 +21,7 @@ from triplewire.spu.cases import Case
 
 from .best import KEPT, Best, Unknown, kind_of
 from .shaped import ShapedSpu, picker
-from .unit import Changes
+from .unit import Changes, Strategy
 
 
 class Slice(NamedTuple):
@@ -64,6 +64,7 @@ class SlicedSpu(ShapedSpu):
     def __init__(self, query: Query, part: Slice, rows: Analysis, changes: Changes) -> None:
         """`rows` are those of which some are wanted, with the variable among their columns, and `changes` of them."""
         super().__init__(changes, (), QueryForm.SELECT)
+        self.strategy = Strategy.SLICED
         self._query = query
         self._slice = part
         order = f"{'DESC' if part.greatest else 'ASC'}(?{part.variable})"
@@ -75,7 +76,7 @@ class SlicedSpu(ShapedSpu):
         self._best: Best[Row] | None = None
         self._missed: Counter[Row] = Counter()
 
-    def load(self, query: Query, case: Case, dataset: Dataset) -> Loaded:
+    def load(self, query: Query, instance: Case, dataset: Dataset) -> Loaded:
         """See `ShapedSpu`."""
         if self._answer is not None:
             return Loaded(self._answer, None)
@@ -87,7 +88,7 @@ class SlicedSpu(ShapedSpu):
             if not isinstance(least, Literal) or least != greatest:
                 return Loaded(answer, None)
             places = {name: place for place, name in enumerate(found.vars)}
-            value, shown = places[self._slice.variable], picker(case.columns, places)
+            value, shown = places[self._slice.variable], picker(instance.columns, places)
             is_all = len(found.rows) < self._slice.limit + KEPT
             try:
                 floor = None if is_all else found.rows[-1][value]
@@ -98,16 +99,16 @@ class SlicedSpu(ShapedSpu):
                 return Loaded(answer, None)
         return Loaded(answer, best)
 
-    def take(self, case: Case, loaded: Loaded, dataset: Dataset) -> Bindings:
+    def take(self, instance: Case, state: Loaded, dataset: Dataset) -> Bindings:
         """See `ShapedSpu`."""
         if self._answer is None:
-            self._answer, self._best = loaded
+            self._answer, self._best = state
             missed, self._missed = self._missed, Counter()
             if missed:
-                self._answer = self._now(case, missed, dataset)
+                self._answer = self._now(instance, missed, dataset)
         return self._answer
 
-    def after(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
+    def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> dict[Case, BindingsDelta]:
         """See `ShapedSpu`."""
         came, went = self.way.after(delta, dataset)
         came.subtract(went)
@@ -117,27 +118,31 @@ class SlicedSpu(ShapedSpu):
         if not any(came.values()):  # where nothing was looked up yet, nobody knows the columns either
             return {}
         found = {}
-        for case in self._cases.of((), {}):  # the only one
-            before, self._answer = self._answer, self._now(case, came, dataset)
+        for instance in self._cases.of((), {}):  # the only one
+            before, self._answer = self._answer, self._now(instance, came, dataset)
             change = BindingsDelta.between(before.vars, before.bag(), self._answer.bag())
             if change:
-                found[case] = change
+                found[instance] = change
         return found
 
-    def _now(self, case: Case, rows: Counter[Row], dataset: Dataset) -> Bindings:
+    def describe(self, analysis: Analysis) -> str:
+        """Describe how the top rows are kept up to date."""
+        return f"the best rows are kept, of those that are {super().describe(analysis)}"
+
+    def _now(self, instance: Case, rows: Counter[Row], dataset: Dataset) -> Bindings:
         """The answer after so many more, or less, of these rows."""
         told = frozenset(() if self._answer is None else self._answer.rows)
         if self._best is not None:
             places = self.way.places
-            value, shown = places[self._slice.variable], picker(case.columns, places)
+            value, shown = places[self._slice.variable], picker(instance.columns, places)
             try:
                 # What has come first, so that nothing seems to be the last one.
                 for row, count in sorted(rows.items(), key=itemgetter(1), reverse=True):
                     if count:
                         self._best.change(row[value], shown(row), count)
-                return Bindings(case.names, tuple(self._best.first(self._slice.limit, told)))
+                return Bindings(instance.names, tuple(self._best.first(self._slice.limit, told)))
             except Unknown:
                 pass
         self._answer = None
-        answer, self._best = self.load(self._query, case, dataset)
+        answer, self._best = self.load(self._query, instance, dataset)
         return answer

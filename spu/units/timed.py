@@ -22,12 +22,15 @@ from triplewire.spu.numbers import OPERATORS
 
 from .joined import JoinedRows
 from .keyed import KeyedRows
+from .unit import Strategy
 
 _EMPTY = Store()
 
 
 class TimedRows:
     """See the module; keeps nothing between updates."""
+
+    strategy = Strategy.JOINED
 
     def __init__(self, joined: JoinedRows, whole: KeyedRows, conditions: tuple[Compared, ...]) -> None:
         """All that is `joined` and meets the conditions; the `whole` is for changes that are not known."""

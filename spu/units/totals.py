@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from pyoxigraph import Literal
 
@@ -18,8 +18,7 @@ from triplewire.spu.analysis.rewriting import Aggregate
 
 from .best import DECIMAL, ONE, SAFE, Best, Unknown, exact, kind_of
 
-if TYPE_CHECKING:
-    Extreme: TypeAlias = Best[Term]
+Extreme: TypeAlias = Best[Term]
 
 SUMS, EXTREMES = frozenset({"SUM", "AVG"}), frozenset({"MIN", "MAX"})
 _MOST_128 = 2**127 - 1

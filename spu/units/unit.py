@@ -1,65 +1,132 @@
-"""What every subscription processing unit is: the one question of the core, asked in two halves.
+"""The interface of all subscription processing units (SPUs).
 
-A unit holds one query for all the subscriptions to it.  Around each update that could touch the query the core asks it
-twice: `before` the write, so that a unit without a kept answer can look at the rows that will go, and `after` it, for
-what has changed.  A unit that keeps its answer has nothing to do before.  Whatever a unit's method, its deltas are
-those of `NaiveSpu` on the same inputs.
+An SPU computes how the results of a query change. Around each write that can affect the query, the core calls it twice:
+`before_write`, so that an SPU without stored results can read the rows that are about to disappear, and `after_write`, which
+returns the changes. Whatever its strategy, an SPU must return the same changes as `NaiveSpu`.
+
+An SPU can serve many queries that differ only in constants. Each is an *instance* of the SPU's query template, and changes
+are returned per instance. An SPU for a single query has a single instance.
+
+Most SPUs leave the search for changed rows to a `RowFinder`, and only derive their results from those rows.
 """
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Mapping
-from typing import Protocol
+from enum import Enum
+from typing import Any, Protocol
 
-from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Row
+from triplewire.broker.model import Bindings, BindingsDelta, Dataset, QuadDelta, Query, Row
+from triplewire.spu.analysis.analysis import Analysis
+from triplewire.spu.cases import ONLY_INSTANCE, Case
 
 
-class Spu(Protocol):
-    """One query's subscription processing unit; it lives on the core thread."""
+class Strategy(Enum):
+    """The ways of keeping results up to date, as `choice.py` describes them. The values are labels in metrics."""
 
-    def first(self, dataset: Dataset) -> Bindings:
-        """The present answer, in its order; asked at each subscribe.
+    JOINED = "joined"
+    KEYED = "keyed"
+    COUNTED = "counted"
+    GROUPED = "grouped"
+    SLICED = "sliced"
+    CONSTRUCTED = "constructed"
+    FULL = "whole"
+    BACKGROUND = "beside"
 
-        Raises:
-            BrokerError: the query can't be evaluated.
-        """
 
+class Spu(ABC):
+    """Base class of the objects that compute the changes of a query's results. All methods but `load` run on the core.
+
+    Every method that takes a dataset raises BrokerError if the query cannot be evaluated.
+
+    Attributes:
+        strategy: The way in which the SPU keeps results up to date.
+        can_load_in_background: Whether the SPU can compute an instance's changes while `load` is still running.
+        keeps_results: Whether `install` returns the current results, and not those of the dataset that `load` read.
+    """
+
+    strategy = Strategy.FULL
+    can_begin = False
+    keeps_answers = False
+
+    # --- writes -------------------------------------------------------------------------------------------------
+
+    @abstractmethod
     def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
-        """An update is about to be written: exactly `delta`, or None where the change is not known.
+        """Read the dataset before `delta` is written. The delta is None if it is unknown.
 
-        It may fail to be written: then `after` is not asked, and the next `before` starts anew.
+        If the write fails, `after_write` is not called, and the next call of this method starts afresh.
         """
 
-    def after(self, delta: QuadDelta | None, dataset: Dataset) -> BindingsDelta:
-        """What the update just written changed in the answer.
+    @abstractmethod
+    def after_write(self, delta: QuadDelta | None, dataset: Dataset) -> Mapping[Case, BindingsDelta]:
+        """Return the change of each instance whose results the write has changed. After an error the SPU is unusable."""
 
-        Raises:
-            BrokerError: the query can no longer be evaluated; the unit is of no more use.
+    # --- initial results ----------------------------------------------------------------------------------------
+
+    def initial_results(self, query: Query, instance: Case, dataset: Dataset) -> Bindings:
+        """Return the current results of an instance for a new subscriber, in the query's order."""
+        return self.take(instance, self.load(query, instance, dataset), dataset)
+
+    def load(self, query: Query, instance: Case, dataset: Dataset) -> Any:
+        """Read the state that the SPU needs for an instance, on any thread, and return it for `install`.
+
+        If `dataset` is a snapshot, the instance must have been added when the snapshot was taken.
         """
+        del instance
+        return dataset.evaluate(query)
+
+    def take(self, instance: Case, state: Any, dataset: Dataset) -> Bindings:
+        """Adopt the state that `load` returned, and return the instance's results."""
+        del instance, dataset
+        assert isinstance(state, Bindings)
+        return state
+
+    @property
+    def stored_results(self) -> Bindings | None:
+        """The results that all subscribers have, if a background evaluation can continue from them. Otherwise None."""
+        return None
+
+    # --- template instances -------------------------------------------------------------------------------------
+
+    def case_of(self, analysis: Analysis, *, shared: bool) -> Case:
+        """Return the instance that represents an analyzed query. `shared` is true if the SPU serves a query template."""
+        del analysis, shared
+        return ONLY_INSTANCE
+
+    def join(self, instance: Case) -> None:  # noqa: B027 - an SPU for a single query has nothing to do
+        """Start computing changes for an instance, which has got its first subscription."""
+
+    def leave(self, instance: Case) -> None:  # noqa: B027 - an SPU for a single query has nothing to do
+        """Stop computing changes for an instance, whose last subscription has ended."""
+
+    def describe(self, analysis: Analysis) -> str:
+        """Describe in one line how the SPU evaluates the analyzed query, for `/explain`."""
+        return analysis.describe_full_evaluation()
 
 
 class Changes(Protocol):
-    """Finds the rows of a query that come and go with an update, without keeping its answer; it lives on the core thread."""
+    """Finder of the rows that a write adds to and removes from a query's results, without storing the results.
+
+    `before_write` and `after_write` are called like those of an `Spu`, and raise the same errors.
+    """
 
     @property
     def places(self) -> Mapping[str, int]:
-        """Where each variable is in a row; where that changes, it is another mapping."""
+        """The index of each variable in a row. A change of the columns replaces the mapping with a new object."""
+
+    @property
+    def strategy(self) -> Strategy:
+        """The way in which the rows are found."""
 
     @property
     def words(self) -> str:
-        """How they are found, for people."""
+        """A description of how the rows are found, for `/explain`."""
 
     def before(self, delta: QuadDelta | None, dataset: Dataset) -> None:
-        """An update is about to be written: exactly `delta`, or None where the change is not known.
-
-        Raises:
-            BrokerError: the query can't be evaluated.
-        """
+        """Read the dataset before `delta` is written. The delta is None if it is unknown."""
 
     def after(self, delta: QuadDelta | None, dataset: Dataset) -> tuple[Counter[Row], Counter[Row]]:
-        """The rows that came, and those that went, with the update just written; a row may be in both, and cancels.
-
-        Raises:
-            BrokerError: the query can't be evaluated.
-        """
+        """Return the rows that the write added and the rows that it removed. A row in both bags cancels out."""

@@ -12,7 +12,7 @@ from triplewire.broker.model import Query
 from triplewire.jsap import Profile
 from triplewire.jsap.check_entries import sample_values
 from triplewire.spu.analysis.analysis import analyse
-from triplewire.spu.explanation import METHODS, explain, method
+from triplewire.spu.explanation import explain
 from triplewire.spu.units.choice import chosen
 from triplewire.spu.units.naive import NaiveSpu
 
@@ -92,5 +92,4 @@ def test_one_word_for_figures(text, word):
     analysis = analyse(Query(PROLOGUE + text))
     choice = chosen(analysis, analyse, 1000)
     unit = choice.unit if choice is not None else NaiveSpu(analysis.query)
-    assert method(unit) == word
-    assert word in METHODS
+    assert unit.strategy.value == word

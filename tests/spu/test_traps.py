@@ -20,6 +20,7 @@ from triplewire.spu.analysis import algebra, rewriting
 from triplewire.spu.analysis import template as templates
 from triplewire.spu.analysis.analysis import Analysis, Restricted
 from triplewire.spu.analysis.occurrence import Graphs
+from triplewire.spu.analysis.reasons import FullEvaluationReason
 from triplewire.spu.units import joined, shaped
 from triplewire.spu.units.grouped import GroupedSpu
 from triplewire.spu.units.joined import JoinedRows
@@ -108,7 +109,7 @@ def any_minus_has_keys(monkeypatch):
 
     def wrong(self, element_, found, context, given):
         element(self, element_, found, context, given)
-        found.reasons.pop("MINUS of what may share no variable", None)
+        found.reasons.pop(FullEvaluationReason.DISJOINT_MINUS, None)
 
     monkeypatch.setattr(algebra.Reader, "_element", wrong)
 

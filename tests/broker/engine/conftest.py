@@ -8,7 +8,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from triplewire.broker.engine import answer, scheduler
+from triplewire.broker.config import LimitsConfig
+from triplewire.broker.engine import answer, core_thread, write_queue
+from triplewire.broker.engine.core import Core
+from triplewire.broker.engine.subscriptions import Subscriptions
+
+from .scripted_spu import ScriptedSpu
 
 
 @pytest.fixture
@@ -23,7 +28,15 @@ async def advance(monkeypatch):
         nonlocal offset_s
         offset_s += seconds
 
-    for module in (answer, scheduler):
+    for module in (answer, core_thread, write_queue):
         monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=monotonic))
     monkeypatch.setattr(asyncio.get_running_loop(), "time", monotonic)
     return advance_by
+
+
+@pytest.fixture
+def scripted_core(memory):
+    """Return a core whose SPUs are `ScriptedSpu`s, and a dictionary of those SPUs by query."""
+    spus = {}
+    subscriptions = Subscriptions(LimitsConfig(), lambda query: spus.setdefault(query, ScriptedSpu(query)))
+    return Core(memory, subscriptions), spus

@@ -18,7 +18,7 @@ from support.random_updates import NUMBERS, Updates, wishes
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine import (
     background,
-    work,
+    background_tasks,
 )
 from triplewire.broker.errors import ShuttingDown, StoreError
 from triplewire.broker.model import Done, Query, Update
@@ -58,7 +58,7 @@ def test_what_is_told_adds_up(asked, seed):
 @given(st.lists(aggregates | aggregates | queries, min_size=1, max_size=5), st.integers(0, 2**32))
 def test_what_units_keep_is_loaded_and_taken_back(asked, seed):
     """From a moment that has passed; the core tries again at once."""
-    with patch.object(background, "_PATIENCE_S", 0.0):
+    with patch.object(background, "_FIRST_CORE_RETRY_DELAY_S", 0.0):
         play(asked, seed, PLAIN)
 
 
@@ -188,7 +188,7 @@ def given_away(world):
     world.impatience = 1.0
     write(world, "DELETE DATA { :a :p 1 }")
     (task,) = world.tasks
-    assert len(task.units) == 3
+    assert len(task.groups) == 3
     return task
 
 
@@ -201,7 +201,7 @@ def test_each_of_the_queries_that_are_given_away_has_its_time(given_away):
         return evaluate(*arguments)
 
     with (
-        patch.object(work, "time", SimpleNamespace(monotonic=lambda: clock[0])),
+        patch.object(background_tasks, "time", SimpleNamespace(monotonic=lambda: clock[0])),
         patch.object(CopiedDataset, "evaluate", slowly),
     ):
         given_away.run()
@@ -240,7 +240,7 @@ def test_units_that_are_given_away_at_once_share_a_process(world):
     """As after a large update; none of their subscriptions ends."""
     many_units(world)
     write(world, f"DELETE DATA {{ {' '.join(f':a :p{n} 1 .' for n in range(60))} }}")
-    assert (len(world.tasks), sum(len(task.units) for task in world.tasks)) == (10, 60)
+    assert (len(world.tasks), sum(len(task.groups) for task in world.tasks)) == (10, 60)
     write(world, "DELETE DATA { :a :p59 2 }")
     world.check()
 
@@ -261,9 +261,13 @@ def test_an_update_that_fails_keeps_no_earlier_change_back(world):
     world.impatience = 1.0
     write(world, "INSERT DATA { :a :p 1, 2 }")
     world.subscribe(Query("PREFIX : <http://example.org/> SELECT DISTINCT ?s { ?s :p ?o }"))
-    with patch.object(background, "_PATIENCE_S", 0.0):
+    with patch.object(background, "_FIRST_CORE_RETRY_DELAY_S", 0.0):
         write(world, "DELETE DATA { :a :p 1 }")
-        while not world.told or len(world.tasks) != 1 or not isinstance(world.tasks[0], work.FirstAnswer):
+        while (
+            not world.told
+            or len(world.tasks) != 1
+            or not isinstance(world.tasks[0], background_tasks.InitialResultsTask)
+        ):
             task = world.tasks.pop(0)
             task.run()
             world.take(Done(task))

@@ -47,7 +47,7 @@ def test_what_is_told_adds_up(seed, patience_s):
     """Whether the core follows a query, or others do, and whenever it changes hands."""
     world, rng = Clocked(seed), Random(seed)
     try:
-        with patch.object(background, "_PATIENCE_S", patience_s):
+        with patch.object(background, "_FIRST_CORE_RETRY_DELAY_S", patience_s):
             for _ in range(10):
                 world.take(Update(PROLOGUE + written(rng, world.now)))
             for _ in range(15):

@@ -62,9 +62,9 @@ def test_each_update_is_one_message_to_each_subscription_that_it_touches(core):
     assert set(told.values()) == {3}
 
 
-def test_messages_stand_in_the_order_of_the_subscriptions(doubles):
+def test_messages_stand_in_the_order_of_the_subscriptions(scripted_core):
     """Units in the order they came, and within a unit its subscriptions."""
-    core, _ = doubles
+    core, _ = scripted_core
     spuids = [
         subscribe(core, query, subscriber).spuid
         for query, subscriber in ((ALL, 1), (NEVER, 2), (ALL, 3), (NEVER, 1))
@@ -99,9 +99,9 @@ def test_no_change_is_no_message(core, update):
     assert message.sequence == 1
 
 
-def test_each_unit_is_asked_before_and_after(doubles):
+def test_each_unit_is_asked_before_and_after(scripted_core):
     """Once for one update, however many hold it, and never for reading requests."""
-    core, made = doubles
+    core, made = scripted_core
     spuid = subscribe(core).spuid
     subscribe(core, subscriber=2)
     core.handle(insert(1))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from support.cores import ALL, NEVER, Double, insert, subscribe, values
+from support.cores import ALL, NEVER, insert, subscribe, values
 from support.stores import EX, ask, embedded
 
 from triplewire.broker.config import LimitsConfig
@@ -28,6 +28,8 @@ from triplewire.broker.model import (
 )
 from triplewire.spu.units.naive import NaiveSpu
 
+from .scripted_spu import ScriptedSpu
+
 
 @pytest.mark.parametrize("where", ["before", "after"])
 @pytest.mark.parametrize(
@@ -38,12 +40,12 @@ from triplewire.spu.units.naive import NaiveSpu
         (RequestTooLarge("too many rows"), 413, "too many rows"),
     ],
 )
-def test_a_unit_that_fails_ends_its_own_subscriptions_only(doubles, where, error, status, description):
+def test_a_unit_that_fails_ends_its_own_subscriptions_only(scripted_core, where, error, status, description):
     """Each is told by alias and id; the update is carried out, the other units go on, and later updates too."""
-    core, made = doubles
+    core, made = scripted_core
     mine = [subscribe(core, ALL, subscriber, f"alias {subscriber}") for subscriber in (1, 2)]
     other = subscribe(core, NEVER, 1)
-    made[ALL].fails[where] = error
+    made[ALL].errors[where] = error
     outcome = core.handle(insert(1))
     failures = [
         (subscriber, message) for subscriber, message in outcome.messages if isinstance(message, Failure)
@@ -61,11 +63,11 @@ def test_a_unit_that_fails_ends_its_own_subscriptions_only(doubles, where, error
 
 
 @pytest.mark.parametrize(("error", "lines"), [(ValueError("why"), 1), (RequestTooLarge("rows"), 0)])
-def test_only_our_own_failures_are_logged(doubles, caplog, error, lines):
+def test_only_our_own_failures_are_logged(scripted_core, caplog, error, lines):
     """With the traceback; what a query does is its sender's affair."""
-    core, made = doubles
+    core, made = scripted_core
     subscribe(core)
-    made[ALL].fails["after"] = error
+    made[ALL].errors["after"] = error
     core.handle(insert(1))
     assert len(caplog.records) == lines
     assert all(record.exc_info[1] is error for record in caplog.records)
@@ -74,9 +76,11 @@ def test_only_our_own_failures_are_logged(doubles, caplog, error, lines):
 def test_who_subscribes_again_gets_a_new_unit(memory):
     """The one that failed is of no more use."""
     made = []
-    core = Core(memory, Subscriptions(LimitsConfig(), lambda query: made.append(Double(query)) or made[-1]))
+    core = Core(
+        memory, Subscriptions(LimitsConfig(), lambda query: made.append(ScriptedSpu(query)) or made[-1])
+    )
     subscribe(core)
-    made[0].fails["after"] = ValueError()
+    made[0].errors["after"] = ValueError()
     core.handle(insert(1))
     subscribe(core)
     assert len(made) == 2
@@ -103,14 +107,14 @@ def test_a_write_that_fails_tells_nobody(core, memory, write):
     assert (message.sequence, values(message.delta.added)) == (1, [2])
 
 
-def test_a_write_that_fails_does_not_end_a_unit_that_failed_before_it(doubles):
+def test_a_write_that_fails_does_not_end_a_unit_that_failed_before_it(scripted_core):
     """It is asked anew by the next update."""
-    core, made = doubles
+    core, made = scripted_core
     subscribe(core)
-    made[ALL].fails["before"] = ValueError()
+    made[ALL].errors["before"] = ValueError()
     with pytest.raises(BrokerError):
         core.handle(WRITES["syntax"])
-    del made[ALL].fails["before"]
+    del made[ALL].errors["before"]
     ((_, message),) = core.handle(insert(1)).messages
     assert isinstance(message, Notification)
 

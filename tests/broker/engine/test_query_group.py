@@ -9,14 +9,16 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from pyoxigraph import Literal
-from support.cores import Double
 from support.examples import examples
 from support.stores import EX, PROLOGUE, embedded
 
 from triplewire.broker.engine.query_group import QueryGroup
 from triplewire.broker.model import Query, Subscription, Update
 from triplewire.spu.analysis.analysis import analyse
+from triplewire.spu.cases import ONLY_INSTANCE
 from triplewire.spu.units.choice import chosen
+
+from .scripted_spu import ScriptedSpu
 
 ROOMS = ("a", "b", "c")
 QUERIES = {room: Query(f"{PROLOGUE} SELECT ?s {{ ?s :room :{room} }}") for room in ROOMS}
@@ -31,7 +33,7 @@ def shaped():
 
 def single():
     """A unit of one query, that has no cases."""
-    return QueryGroup(QUERIES["a"], Double(QUERIES["a"]))
+    return QueryGroup(QUERIES["a"], ScriptedSpu(QUERIES["a"]))
 
 
 def subscription(spuid, room="a", subscriber=1):
@@ -42,9 +44,9 @@ def subscription(spuid, room="a", subscriber=1):
 def joined(held, room, spuid, store=None):
     """Join as the core does; the case."""
     query = QUERIES[room]
-    case = held.case_of(query, analyse(query))
-    held.first(query, case, store or embedded())
-    held.join(subscription(spuid, room), case)
+    case = held.instance_for(analyse(query))
+    held.initial_results(query, case, store or embedded())
+    held.add_subscription(subscription(spuid, room), case)
     return case
 
 
@@ -52,7 +54,7 @@ def told(held, store, text):
     """Write an update; who hears of how many rows."""
     delta = store.apply(Update(PROLOGUE + text), lambda change: held.unit.before(change, store))
     found = {}
-    for change, subscriptions in held.changes(delta, store):
+    for change, subscriptions in held.after_write(delta, store):
         for one in subscriptions:
             assert one.spuid not in found
             found[one.spuid] = (change.added.total(), change.removed.total())
@@ -62,28 +64,28 @@ def told(held, store, text):
 def test_a_unit_without_cases():
     """All its subscriptions hear the same; there is nothing to be told about cases."""
     held, store = single(), embedded()
-    case = held.case_of(QUERIES["a"], None)
-    assert case is None
-    assert held.first(QUERIES["a"], case, store).vars == ("o",)
-    assert not held.cases
+    case = held.instance_for(analyse(QUERIES["a"]))
+    assert case is ONLY_INSTANCE
+    assert held.initial_results(QUERIES["a"], case, store).vars == ("o",)
+    assert not held.instances
     for spuid in ("one", "two", "three"):
-        held.join(subscription(spuid), case)
-    ((change, heard),) = held.changes(None, store)
+        held.add_subscription(subscription(spuid), case)
+    ((change, heard),) = held.after_write(None, store)
     assert change.added == Counter([(Literal(2),)])
     assert [one.spuid for one in heard] == ["one", "two", "three"]
     for spuid in ("two", "one", "three"):
-        assert held.cases
-        held.leave(spuid, case)
-    assert not held.cases
+        assert held.instances
+        held.remove_subscription(spuid, case)
+    assert not held.instances
     assert held.unit.calls == ["first", "after"]
 
 
 def test_a_unit_that_tells_nothing_wakes_nobody():
     """An answer that stays."""
     held = single()
-    held.unit.after = lambda *_: None
-    held.join(subscription("one"), None)
-    assert not list(held.changes(None, embedded()))
+    held.unit.after_write = lambda *_: {}
+    held.add_subscription(subscription("one"), ONLY_INSTANCE)
+    assert not list(held.after_write(None, embedded()))
 
 
 def test_each_case_hears_its_own_change():
@@ -97,7 +99,7 @@ def test_each_case_hears_its_own_change():
         "2": (1, 0),
     }
     assert told(held, store, "DELETE DATA { :x :room :b } ; INSERT DATA { :z :room :b }") == {"2": (1, 1)}
-    assert held.first(QUERIES["a"], cases["1"], store).bag().total() == 2
+    assert held.initial_results(QUERIES["a"], cases["1"], store).bag().total() == 2
 
 
 def test_a_case_that_somebody_left_is_heard_by_the_others():
@@ -106,9 +108,9 @@ def test_a_case_that_somebody_left_is_heard_by_the_others():
     case = joined(held, "a", "1", store)
     assert joined(held, "a", "2", store) == case
     joined(held, "b", "3", store)
-    held.leave("1", case)
+    held.remove_subscription("1", case)
     assert told(held, store, "INSERT DATA { :x :room :a }") == {"2": (1, 0)}
-    held.leave("2", case)
+    held.remove_subscription("2", case)
     assert told(held, store, "INSERT DATA { :y :room :a , :b }") == {"3": (1, 0)}
     joined(held, "a", "4", store)
     assert told(held, store, "INSERT DATA { :z :room :a }") == {"4": (1, 0)}
@@ -118,15 +120,15 @@ def test_a_case_that_somebody_left_is_heard_by_the_others():
 def test_the_unit_is_told_once_of_each_case(spuids):
     """When the first of its subscriptions comes, and when the last has gone."""
     held, calls = shaped(), []
-    case = held.case_of(QUERIES["a"], analyse(QUERIES["a"]))
+    case = held.instance_for(analyse(QUERIES["a"]))
     held.unit.join = lambda case: calls.append(("join", case))
     held.unit.leave = lambda case: calls.append(("leave", case))
     for spuid in spuids:
-        held.join(subscription(spuid), case)
+        held.add_subscription(subscription(spuid), case)
         assert calls == [("join", case)]
     for spuid in reversed(spuids):
         assert calls == [("join", case)]
-        held.leave(spuid, case)
+        held.remove_subscription(spuid, case)
     assert calls == [("join", case), ("leave", case)]
 
 
@@ -134,7 +136,7 @@ def test_one_subscription_stands_for_itself():
     """There can be a million cases: a dictionary for each would be half of the memory."""
     held = shaped()
     case = joined(held, "a", "1")
-    assert isinstance(held.cases[case], Subscription)
+    assert isinstance(held.instances[case], Subscription)
 
 
 def test_who_leaves_must_be_there():
@@ -143,24 +145,24 @@ def test_who_leaves_must_be_there():
     case = joined(held, "a", "1")
     joined(held, "a", "2")
     with pytest.raises(KeyError):
-        held.leave("3", case)
+        held.remove_subscription("3", case)
     with pytest.raises(KeyError):
-        held.leave("1", held.case_of(QUERIES["b"], analyse(QUERIES["b"])))
+        held.remove_subscription("1", held.instance_for(analyse(QUERIES["b"])))
     assert [one.spuid for one in held.subscriptions] == ["1", "2"]
 
 
 def test_an_example_is_one_of_the_queries_that_it_serves():
     """None where there is none."""
     held = shaped()
-    assert held.example is None
+    assert held.example_query is None
     case = joined(held, "b", "1")
-    assert held.example == QUERIES["b"]
+    assert held.example_query == QUERIES["b"]
     joined(held, "b", "2")
-    assert held.example == QUERIES["b"]
-    held.leave("1", case)
-    held.leave("2", case)
+    assert held.example_query == QUERIES["b"]
+    held.remove_subscription("1", case)
+    held.remove_subscription("2", case)
     joined(held, "c", "3")
-    assert held.example == QUERIES["c"]
+    assert held.example_query == QUERIES["c"]
 
 
 class Bookkeeping(RuleBasedStateMachine):
@@ -170,7 +172,7 @@ class Bookkeeping(RuleBasedStateMachine):
         super().__init__()
         self.held = shaped()
         self.store = embedded()
-        self.cases = {room: self.held.case_of(query, analyse(query)) for room, query in QUERIES.items()}
+        self.cases = {room: self.held.instance_for(analyse(query)) for room, query in QUERIES.items()}
         self.model = {}
         self.count = 0
 
@@ -185,7 +187,7 @@ class Bookkeeping(RuleBasedStateMachine):
     def leave(self, data):
         if self.model:
             spuid = data.draw(st.sampled_from(sorted(self.model)))
-            self.held.leave(spuid, self.cases[self.model.pop(spuid)])
+            self.held.remove_subscription(spuid, self.cases[self.model.pop(spuid)])
 
     @invariant()
     def agrees(self):
@@ -194,9 +196,10 @@ class Bookkeeping(RuleBasedStateMachine):
         }
         assert len(self.held.subscriptions) == len(self.model)
         assert all(
-            self.held.find(spuid, self.cases[room]).spuid == spuid for spuid, room in self.model.items()
+            self.held.get_subscription(spuid, self.cases[room]).spuid == spuid
+            for spuid, room in self.model.items()
         )
-        assert set(self.held.cases) == {self.cases[room] for room in self.model.values()}
+        assert set(self.held.instances) == {self.cases[room] for room in self.model.values()}
 
     @invariant()
     def all_and_no_others_hear(self):

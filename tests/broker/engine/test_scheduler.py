@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import threading
-import time
-from unittest.mock import Mock
 
 import pytest
 from support.cores import insert, values
@@ -13,8 +10,7 @@ from support.scheduling import Inbox, turn
 from support.stores import EX
 from support.streams import until
 
-from triplewire.broker.config import LimitsConfig
-from triplewire.broker.engine import scheduler
+from triplewire.broker.config import LimitsConfig, load
 from triplewire.broker.errors import (
     DeadlineExceeded,
     EngineError,
@@ -23,6 +19,7 @@ from triplewire.broker.errors import (
     UnknownSubscription,
 )
 from triplewire.broker.model import GraphEdit, GraphWrite, Unsubscribe, Update, Updated
+from triplewire.broker.server.app import open_store
 
 
 async def test_requests_are_carried_out_in_the_order_they_came(running):
@@ -65,58 +62,26 @@ async def test_a_flush_that_fails_is_its_subscriber_s_alone(running):
     assert other.flushed == 2
 
 
-async def test_without_python_s_lock_the_loop_never_waits_for_the_core(running, monkeypatch):
-    """Which begins at once, and keeps the order."""
-    monkeypatch.setattr(scheduler, "run_side_by_side", lambda: True)
-    monkeypatch.setattr(scheduler, "_EACH_S", 600)
-    monkeypatch.setattr(scheduler, "_TURN_S", 600)
+async def test_event_loop_does_not_wait_for_a_stalled_core(running):
     one = running()
     one.gate.clear()
     requests = [insert(number) for number in range(10)]
     waiting = [one.scheduler.queue(request) for request in requests]
-    await turn()
+    await until(lambda: one.scheduler.busy_s() > 0)
     assert not any(future.done() for future in waiting)
+    assert one.scheduler.unanswered_s() > 0
     one.gate.set()
     assert await asyncio.gather(*waiting) == [Updated()] * 10
     assert one.order == requests
 
 
-async def test_the_loop_waits_once_for_a_request_that_takes_long(running, monkeypatch):
-    """A request that does not end, as on a disk that stalls, holds up the loop for a moment; those behind it not at all."""
-    monkeypatch.setattr(scheduler, "run_side_by_side", lambda: False)
-    watched = Mock(wraps=threading)  # the event loop makes one lock for each wait
-    monkeypatch.setattr(scheduler, "threading", watched)
-    monkeypatch.setattr(scheduler, "_TURN_S", 600)
-    one = running()
-    one.gate.clear()
-    waiting = [one.submit(insert(0))]
-    await until(lambda: one.scheduler.busy_s() > scheduler._EACH_S)
-    for number in range(1, 10):
-        waiting.append(one.submit(insert(number)))
-        await turn()
-    assert watched.Lock.call_count == 1
-    assert not any(task.done() for task in waiting)
-    one.gate.set()
-    assert await asyncio.gather(*waiting) == [Updated()] * 10
-
-
-@pytest.mark.parametrize(("turn_s", "is_all"), [(600, True), (0.1, False)])
-async def test_the_loop_waits_for_short_requests_as_long_as_a_turn_may_take(
-    running, monkeypatch, turn_s, is_all
-):
-    """Together they take longer than one may."""
-    monkeypatch.setattr(scheduler, "run_side_by_side", lambda: False)
-    monkeypatch.setattr(scheduler, "_TURN_S", turn_s)
-    one = running()
-    monkeypatch.setattr(one.scheduler, "busy_s", lambda: 0.0)  # every request counts as short
-    one.store.dataset.listen(lambda _: time.sleep(scheduler._EACH_S))
-    if not is_all:
-        one.gate.clear()
-    waiting = [one.scheduler.queue(insert(number)) for number in range(60)]
-    await asyncio.sleep(0)
-    assert {future.done() for future in waiting} == {is_all}
-    one.gate.set()
-    assert await asyncio.gather(*waiting) == [Updated()] * 60
+async def test_response_waits_for_the_sync_if_fsync_is_always(running, tmp_path):
+    store = open_store(load(overrides=[f"store.data={tmp_path}", "journal.fsync=always"]))
+    one = running(store=store)
+    await one.scheduler.queue(insert(1))
+    assert store.dataset.kept.journal.statistics().unsynced_bytes == 0
+    await one.scheduler.close()
+    store.close()
 
 
 async def test_the_queue_is_bounded(running):

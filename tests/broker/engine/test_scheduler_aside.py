@@ -13,7 +13,7 @@ from support.scheduling import Inbox, turn
 from support.stores import embedded
 
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
-from triplewire.broker.engine import scheduler as module
+from triplewire.broker.engine import write_queue
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.model import (
@@ -82,8 +82,8 @@ async def test_who_waits_for_first_results_keeps_no_publisher_out(waiting):
 async def test_a_core_that_waits_for_first_results_is_not_stuck(waiting):
     """It would answer at once, if anybody asked."""
     scheduler, _, _ = waiting
-    later = module.time.monotonic() + 100
-    with patch.object(module, "time", SimpleNamespace(monotonic=lambda: later)):
+    later = write_queue.time.monotonic() + 100
+    with patch.object(write_queue, "time", SimpleNamespace(monotonic=lambda: later)):
         assert scheduler.unanswered_s() == 0
         update = asyncio.ensure_future(scheduler.submit(insert(1)))
         await asyncio.sleep(0)

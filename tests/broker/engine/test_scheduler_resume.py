@@ -352,7 +352,7 @@ async def test_a_lost_subscription_that_fails_is_forgotten(running):
     client = Client(one)
     first = await client.subscribe()
     await client.cut()
-    held = one.scheduler._core._subscriptions._by_id[first.spuid][0]
+    held = one.scheduler._core._subscriptions._groups_by_spuid[first.spuid][0]
     held.unit.before = lambda *_: 1 / 0
     await one.scheduler.submit(insert(1))
 

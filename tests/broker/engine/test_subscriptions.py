@@ -14,6 +14,8 @@ from triplewire.broker.errors import TooManyRequests, UnknownSubscription
 from triplewire.broker.model import QuadDelta, Query, Resume, Subscribe
 from triplewire.spu.analysis.analysis import analyse
 
+from .scripted_spu import ScriptedSpu
+
 ONE, TWO = Query("ASK { 1 }"), Query("ASK { 2 }")
 
 
@@ -25,7 +27,7 @@ def subscribe(held, query, subscriber, alias=None):
 
 def subscriptions(**limits):
     """None yet, with units that know only their query."""
-    return Subscriptions(LimitsConfig(**limits), unit=lambda query: [query])
+    return Subscriptions(LimitsConfig(**limits), unit=ScriptedSpu)
 
 
 def test_equal_queries_share_a_unit():
@@ -36,7 +38,7 @@ def test_equal_queries_share_a_unit():
     subscribe(held, TWO, 2)
     assert (len(held), held.units) == (4, 2)
     assert held.unit_of(Query(ONE.sparql))[0] is held.unit_of(ONE)[0]
-    assert held.unit_of(ONE)[0].unit == [ONE]
+    assert held.unit_of(ONE)[0].unit.query == ONE
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,10 @@ import pytest
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, Variable
 
 from triplewire.broker.model import QuadDelta, Query, QueryForm
+from triplewire.broker.sparql.tree import VOLATILE_FUNCTIONS
 from triplewire.jsap import Profile
 from triplewire.spu.analysis import Graphs, analyse
+from triplewire.spu.analysis.reasons import FullEvaluationReason
 from triplewire.spu.analysis.template import template
 
 EX = "http://e/"
@@ -142,26 +144,30 @@ def test_the_keys_of_each_occurrence(text, expected):
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("SELECT * { ?s :p ?o } LIMIT 1", "LIMIT or OFFSET"),
-        ("SELECT REDUCED ?s { ?s :p ?o }", "REDUCED"),
-        ("SELECT * { ?s :p ?o { SELECT ?s { ?s :q ?x } OFFSET 1 } }", "LIMIT or OFFSET"),
-        ("SELECT * { ?s :p ?o BIND(RAND() AS ?t) }", "RAND()"),
-        ("SELECT * { ?s :p ?o SERVICE <urn:x> { ?s ?p ?o } }", "SERVICE"),
-        ("SELECT (COUNT(*) AS ?n) { ?s :p ?o }", "an aggregate without group keys"),
+        ("SELECT * { ?s :p ?o } LIMIT 1", FullEvaluationReason.SLICE),
+        ("SELECT REDUCED ?s { ?s :p ?o }", FullEvaluationReason.REDUCED),
+        ("SELECT * { ?s :p ?o { SELECT ?s { ?s :q ?x } OFFSET 1 } }", FullEvaluationReason.SLICE),
+        ("SELECT * { ?s :p ?o BIND(RAND() AS ?t) }", FullEvaluationReason.RAND),
+        ("SELECT * { ?s :p ?o SERVICE <urn:x> { ?s ?p ?o } }", FullEvaluationReason.SERVICE),
+        ("SELECT (COUNT(*) AS ?n) { ?s :p ?o }", FullEvaluationReason.UNGROUPED_AGGREGATE),
         (
             "SELECT ?s (SAMPLE(?o) AS ?x) { ?s :p ?o } GROUP BY ?s",
-            "SAMPLE depends on the order of evaluation",
+            FullEvaluationReason.SAMPLE,
         ),
-        ("DESCRIBE :a", "DESCRIBE"),
-        ("SELECT * { ?s :p ?o LATERAL { ?s :q ?x } }", "not understood: LATERAL"),
-        ("SELECT * { ?s :p ?o {| :q ?x |} }", "not understood: a reifier or an annotation"),
+        *(
+            (f"SELECT ({name}() AS ?x) {{ ?s :p ?o }}", FullEvaluationReason[name])
+            for name in sorted(VOLATILE_FUNCTIONS)
+        ),
+        ("DESCRIBE :a", FullEvaluationReason.DESCRIBE),
+        ("SELECT * { ?s :p ?o LATERAL { ?s :q ?x } }", FullEvaluationReason.NOT_UNDERSTOOD),
+        ("SELECT * { ?s :p ?o {| :q ?x |} }", FullEvaluationReason.NOT_UNDERSTOOD),
     ],
 )
 def test_why_a_query_is_evaluated_fully(text, reason):
     found = of(text)
 
     assert reason in found.wellness
-    assert found.explain_rows().startswith("full: ")
+    assert found.explain_rows().startswith(f"full: {reason.value}")
     assert not any(o.keys for o in found.occurrences)
 
 

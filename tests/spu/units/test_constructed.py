@@ -88,10 +88,10 @@ class Alone:
         self.unit.join(self.case)
 
     def first(self, store):
-        return self.unit.first(self.query, self.case, store)
+        return self.unit.initial_results(self.query, self.case, store)
 
     def after(self, delta, store):
-        return self.unit.after(delta, store).get(self.case) or BindingsDelta(
+        return self.unit.after_write(delta, store).get(self.case) or BindingsDelta(
             self.case.names, Counter(), Counter()
         )
 

@@ -87,7 +87,7 @@ def test_what_was_loaded_a_while_ago_is_taken_up_to_date(data, text, updates, lo
         if number == loaded_after:
             bag = unit.take(case, loaded, store).bag()
         delta = store.apply(Update(PROLOGUE + update), lambda delta: unit.before(delta, store))
-        change = unit.after(delta, store).get(case)
+        change = unit.after_write(delta, store).get(case)
         if bag is None:
             assert change is None, "nobody has heard anything"
         elif change is not None:

@@ -101,7 +101,7 @@ def test_what_was_loaded_a_while_ago_is_taken_up_to_date(data, updates):
     loaded = unit.load(query, case, store)
     for update in updates:
         delta = store.apply(Update(f"{PROLOGUE} {update}"), lambda delta: unit.before(delta, store))
-        assert not unit.after(delta, store), "nobody has heard anything"
+        assert not unit.after_write(delta, store), "nobody has heard anything"
     check(unit.take(case, loaded, store).bag(), text, "DESC(?v)", 3, store)
 
 

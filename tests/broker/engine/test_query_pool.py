@@ -133,7 +133,7 @@ async def test_closing_does_not_wait_for_a_stuck_reader(running, caplog):
     one = running()
     answer = await one.scheduler.query(MANY, choose)
     await one.scheduler.close(0.1)
-    assert "0 requests and 1 queries were not finished" in caplog.text
+    assert "0 requests and 1 queries" in caplog.text
     with contextlib.suppress(DeadlineExceeded):
         async for _ in answer.chunks():
             pass

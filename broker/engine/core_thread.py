@@ -1,0 +1,217 @@
+"""The core thread: runs queued requests one at a time, and returns their outcomes to the event loop in the same order.
+
+    event loop --submit--> core thread --> [sync thread] --on_finished--> event loop
+
+Jobs run first in, first out. The exception is a bulk job, which yields to ordinary jobs for up to
+`scheduler.bulk_wait_s`.
+
+If the store must be durable before a response is sent, outcomes pass through a sync thread. That thread syncs once for all
+jobs that the core completed during the previous sync (group commit), so the core never waits for the disk.
+
+The threads share only deques and single-writer counters, so this module needs no lock.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import TypeVar
+
+from triplewire.broker.config import SchedulerConfig
+from triplewire.broker.errors import (
+    BrokerError,
+    DeadlineExceeded,
+    EngineError,
+    Overloaded,
+    StoreError,
+    without_frames,
+)
+from triplewire.broker.model import Done, Leave, Outcome, Replay, Request, SubscriberId, Tick, Updated
+from triplewire.broker.runtime.threads import Workers
+from triplewire.broker.store.embedded import Store
+from triplewire.broker.telemetry import metrics
+from triplewire.broker.telemetry.tracing import Course
+
+from .answer import call_on
+from .core import Core
+
+log = logging.getLogger("triplewire.broker.scheduler")
+
+_RequestT = TypeVar("_RequestT")
+_ResultT = TypeVar("_ResultT")
+
+# The broker makes these requests itself, and its state would be inconsistent if one were dropped.
+_REQUESTS_WITHOUT_TIMEOUT = (Leave, Replay, Done, Tick)
+_THREAD_EXIT_TIMEOUT_S = 1.0
+
+
+@dataclass(slots=True)
+class CoreJob:
+    """A request for the core, with the future through which its sender receives the result."""
+
+    request: Request
+    future: asyncio.Future[Updated | None]
+    admitted_at: float
+    trace: Course | None = None
+    resumes_from: SubscriberId | None = None  # the lost connection whose subscription the request resumes
+    sync_error: BrokerError | None = None  # fails the sender; subscribers are notified regardless
+
+
+class CoreThread:
+    """The thread that runs the core, and the optional thread that syncs the store after it.
+
+    Attributes:
+        finished_jobs: The jobs that are ready for delivery, each with its outcome or error, in the core's order.
+    """
+
+    def __init__(
+        self, core: Core, store: Store, config: SchedulerConfig, on_finished: Callable[[], None]
+    ) -> None:
+        """Start the threads. `on_finished` is called on the event loop, and must empty `finished_jobs`."""
+        self._core = core
+        self._store = store
+        self._config = config
+        self._on_finished = on_finished
+        self._loop = asyncio.get_running_loop()
+        self._thread = Workers(1, "core")
+        self._sync_thread = Workers(1, "sync") if store.answers_when_synced else None
+        # Both count ordinary jobs. The event loop writes the first, and the core thread the second.
+        self._submitted_count = self._started_count = 0
+        self._bulk_jobs: deque[CoreJob] = deque()
+        self._unsynced_jobs: deque[tuple[CoreJob, Outcome | BrokerError]] = deque()
+        self.finished_jobs: deque[tuple[CoreJob, Outcome | BrokerError]] = deque()
+        self._is_wakeup_pending = False
+        self._busy_since: float | None = None
+        self.wait_seconds = metrics.seconds("core_wait_seconds", "Time that a request waits for the core")
+        self.work_seconds = metrics.seconds("core_work_seconds", "Time that the core spends on a request")
+
+    def submit(self, job: CoreJob, *, bulk: bool) -> None:
+        """Hand a job from the event loop to the core thread."""
+        if bulk:
+            self._bulk_jobs.append(job)
+            self._thread.submit(self._run_bulk_job)
+        else:
+            self._submitted_count += 1
+            self._thread.submit(partial(self._run_ordinary_job, job))
+
+    def busy_seconds(self) -> float:
+        """Return the seconds that the core thread has spent on its current job, or 0 if it is idle."""
+        busy_since = self._busy_since
+        return 0.0 if busy_since is None else time.monotonic() - busy_since
+
+    async def stop(self) -> None:
+        """Let the threads finish their queued jobs and exit, waiting briefly for each."""
+        for thread in (self._thread, self._sync_thread):
+            if thread is not None:
+                thread.stop()
+                await asyncio.to_thread(thread.join, _THREAD_EXIT_TIMEOUT_S)
+
+    # --- on the core thread -------------------------------------------------------------------------------------
+
+    def _run_ordinary_job(self, job: CoreJob) -> None:
+        self._started_count += 1
+        self._run_job(job)
+
+    def _run_bulk_job(self) -> None:
+        """Run the oldest bulk job, or move it behind the ordinary jobs if it can still wait."""
+        if (
+            self._submitted_count > self._started_count
+            and time.monotonic() < self._bulk_jobs[0].admitted_at + self._config.bulk_wait_s
+        ):
+            self._thread.submit(self._run_bulk_job)
+        else:
+            self._run_job(self._bulk_jobs.popleft())
+
+    def _run_job(self, job: CoreJob) -> None:
+        started_at = self._busy_since = time.monotonic()
+        waited_s = started_at - job.admitted_at
+        outcome = self._execute(job, waited_s)
+        self._busy_since = None
+        self.wait_seconds.observe(waited_s)
+        self.work_seconds.observe(time.monotonic() - started_at)
+        if self._sync_thread is None:
+            self.finished_jobs.append((job, outcome))
+            self._wake_event_loop()
+        else:
+            self._unsynced_jobs.append((job, outcome))
+            self._sync_thread.submit(self._sync_jobs)
+
+    def _execute(self, job: CoreJob, waited_s: float) -> Outcome | BrokerError:
+        """Pass a job's request to the core, unless it has timed out in the queue."""
+        if job.trace is not None:
+            job.trace.done("wait")
+        timeout_s = self._config.timeout_s
+        if waited_s > timeout_s and not isinstance(job.request, _REQUESTS_WITHOUT_TIMEOUT):
+            return DeadlineExceeded(f"the request waited more than {timeout_s} s (scheduler.timeout_s)")
+        if job.trace is None:
+            return call_core(self._core.handle, job.request)
+        return call_core(partial(self._core.handle, trace=job.trace), job.request)
+
+    # --- on the sync thread -------------------------------------------------------------------------------------
+
+    def _sync_jobs(self) -> None:
+        """Sync the store once for all jobs that the core has completed so far, and mark them finished."""
+        job_count = len(self._unsynced_jobs)
+        if not job_count:
+            return
+        sync_error = self._sync_store()
+        for _ in range(job_count):
+            job, outcome = self._unsynced_jobs.popleft()
+            if job.trace is not None:
+                job.trace.done("sync")
+            is_write = isinstance(outcome, Outcome) and outcome.reply is not None
+            if is_write and not isinstance(job.request, Replay):
+                job.sync_error = sync_error
+            self.finished_jobs.append((job, outcome))
+        self._wake_event_loop()
+
+    def _sync_store(self) -> BrokerError | None:
+        """Make the store's writes durable. Return the error for their senders if that fails."""
+        try:
+            self._store.sync()
+        except Overloaded as error:  # another broker became the writer, and the writes here are rolled back
+            return without_frames(error)
+        except Exception as error:  # the senders must get a response, and later jobs must still be synced
+            log.log(
+                logging.ERROR, "cannot sync the store: %s", error, exc_info=not isinstance(error, StoreError)
+            )
+            return without_frames(
+                StoreError(f"the update was applied, but may not survive a loss of power: {error}")
+            )
+        return None
+
+    # --- back to the event loop ---------------------------------------------------------------------------------
+
+    def _wake_event_loop(self) -> None:
+        """Schedule a call of `on_finished`, unless one is already pending."""
+        if not self._is_wakeup_pending:
+            self._is_wakeup_pending = True
+            call_on(self._loop, self._on_wakeup)
+
+    def _on_wakeup(self) -> None:
+        # Reset the flag first. Otherwise a job that finishes during the delivery could be left in the deque.
+        self._is_wakeup_pending = False
+        self._on_finished()
+
+
+def call_core(handle: Callable[[_RequestT], _ResultT], request: _RequestT) -> _ResultT | BrokerError:
+    """Call a method of the core, and return any exception as the error to report to the request's sender."""
+    try:
+        return handle(request)
+    except BrokerError as error:
+        if isinstance(error, EngineError):
+            # A store error, such as a full disk, repeats with every request and needs no traceback.
+            is_bug = not isinstance(error, StoreError)
+            log.log(logging.ERROR, "%s request failed: %s", type(request).__name__, error, exc_info=is_bug)
+        return without_frames(error)
+    except MemoryError:
+        log.error("%s request failed: out of memory", type(request).__name__)  # noqa: TRY400 - the traceback is arbitrary
+        return StoreError("there is not enough memory; the request was not carried out")
+    except BaseException:  # a panic in Oxigraph is a BaseException, and must not end the thread
+        log.exception("%s request failed", type(request).__name__)
+        return EngineError("internal error: the request was not carried out")

@@ -1,0 +1,78 @@
+"""The inline fast path: applying a short update on the event loop instead of the core thread.
+
+Handing an update to the core thread and back costs more than applying a typical small update. So while the write queue is
+empty, the scheduler first tries the update inline. The same core code runs on both paths, and gives the same outcome.
+
+The event loop must never block, and the cost of an update is not known in advance. An attempt is therefore optimistic, and
+is abandoned before anything changes if one of these conditions fails:
+
+1. The store is in memory and has no journal, because a disk can stall.
+2. The text is short, and updates of the same shape were not abandoned recently.
+3. No other thread holds the store's lock.
+4. The planner needs nothing that could be slow. In inline mode the store raises `NotAtOnce` instead of starting such work.
+5. The update affects few query groups.
+6. The SPUs need no evaluation that could be slow before the write. Again the store raises `NotAtOnce`.
+
+After the last check inline mode ends, and the update runs to completion as it would on the core thread. An abandoned
+update takes the general path from the beginning.
+
+This is the only module of the engine that switches the store's inline mode or handles `NotAtOnce`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sized
+
+from triplewire.broker.errors import NotAtOnce
+from triplewire.broker.model import Outcome, Update
+from triplewire.broker.sparql.budget import Rests, form_of
+from triplewire.broker.store.embedded import Store
+
+_MAX_INLINE_UPDATE_CHARS = 4096
+_MAX_INLINE_QUERY_GROUPS = 4
+
+
+class InlinePolicy:
+    """The rules that decide whether an update may run on the event loop."""
+
+    def __init__(self, store: Store, apply_update: Callable[[Update, InlinePolicy], Outcome]) -> None:
+        """Create the policy. `apply_update` runs with the store's lock held, and must call both checks before it writes."""
+        self._store = store
+        self._store_lock = store.quiet
+        self._apply_update = apply_update
+        self._store_supports_inline = store.hurry(hurried=False)
+        # An abandoned attempt wastes its planning, so shapes that were abandoned are skipped for a while.
+        self._cooldowns = Rests()
+
+    def try_update(self, update: Update) -> Outcome | None:
+        """Apply an update on the calling thread. Return None, with nothing changed, if the update could be slow."""
+        text, cooldowns = update.sparql, self._cooldowns
+        if not self._store_supports_inline or len(text) > _MAX_INLINE_UPDATE_CHARS:
+            return None
+        shape = form_of(text) if cooldowns else None
+        if (shape is not None and cooldowns.rests(shape)) or not self._store_lock.acquire(timeout=0):
+            return None
+        try:
+            self._store.hurry(hurried=True)
+            outcome = self._apply_update(update, self)
+        except NotAtOnce:  # the update may well be short, if an evaluation has just not been timed yet
+            cooldowns.begin(form_of(text), certain=False)
+            return None
+        finally:
+            self._store.hurry(hurried=False)
+            self._store_lock.release()
+        if shape is not None:
+            cooldowns.end(shape)
+        return outcome
+
+    def check_affected_groups(self, groups: Sized) -> None:
+        """Abandon the attempt if the update affects too many query groups."""
+        if len(groups) > _MAX_INLINE_QUERY_GROUPS:
+            raise NotAtOnce
+
+    def check_prepared_groups(self, errors: Iterable[Exception | None]) -> None:
+        """Abandon the attempt if the store refused an SPU's evaluation. Otherwise end inline mode for the write."""
+        for error in errors:
+            if isinstance(error, NotAtOnce):
+                raise error
+        self._store.hurry(hurried=False)

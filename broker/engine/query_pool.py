@@ -1,0 +1,106 @@
+"""The query pool: reader threads that evaluate queries independently of the write queue.
+
+Queries do not change the dataset, so they need no place in the order of updates. Each query occupies one of
+`scheduler.readers` threads until its results are sent, and at most `scheduler.reader_queue_size` more queries wait for a
+thread. The thread asks the store, which usually forwards the query to a reader process. The serialized results return to
+the event loop through a `ResultStream`, which also enforces the limits on time and size.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+
+from triplewire.broker.config import LimitsConfig, SchedulerConfig
+from triplewire.broker.errors import TooManyRequests
+from triplewire.broker.model import Bindings, Query, QueryForm
+from triplewire.broker.runtime.threads import Workers
+from triplewire.broker.store.embedded import Store
+from triplewire.broker.telemetry import metrics
+from triplewire.broker.wire.media import AnswerFormat
+
+from .answer import Answer
+from .counters import Statistics
+
+
+class QueryPool:
+    """Bounded pool of reader threads for queries. All methods run on the event loop.
+
+    Attributes:
+        drained: An event that is set while no query is pending.
+    """
+
+    def __init__(
+        self, store: Store, config: SchedulerConfig, limits: LimitsConfig, statistics: Statistics
+    ) -> None:
+        self._store = store
+        self._config = config
+        self._limits = limits
+        self._statistics = statistics
+        self._reader_threads = Workers(config.readers, "reader")
+        self._pending_streams: set[Answer] = set()
+        self.drained = asyncio.Event()
+        self.drained.set()
+
+    @property
+    def pending_count(self) -> int:
+        """The number of queries that are running or waiting for a reader thread."""
+        return len(self._pending_streams)
+
+    async def query(
+        self, query: Query, choose_format: Callable[[QueryForm], AnswerFormat], *, compress: bool
+    ) -> Answer:
+        """Evaluate a query on a reader thread, and return its result stream once the first bytes are ready."""
+        stream = Answer(
+            self._limits.query_s,
+            wait_s=self._config.timeout_s,
+            limit_bytes=self._limits.answer_bytes,
+            compress=compress,
+        )
+        self._submit(stream, lambda: self._store.answer(query, choose_format, stream.sink))
+        self._statistics.queries += 1
+        await stream.started()
+        return stream
+
+    def query_inline(self, query: Query) -> Bindings | None:
+        """Evaluate a simple lookup query without a thread. Return None for other queries, or if the store is busy."""
+        started_at = time.monotonic()
+        results = self._store.look_up(query)
+        if results is not None:
+            self._statistics.queries += 1
+            metrics.QUERY_SECONDS.observe(time.monotonic() - started_at)
+        return results
+
+    async def has_graph(self, graph: str) -> bool:
+        """Check on a reader thread whether a named graph exists."""
+        results: list[bool] = []
+        stream = Answer(self._limits.query_s, wait_s=self._config.timeout_s)
+        self._submit(stream, lambda: results.append(self._store.has_graph(graph, stream.sink.check)))
+        await stream.finished()
+        return results[0]
+
+    def stop(self) -> None:
+        """Cancel the pending queries and let the reader threads exit."""
+        for stream in list(self._pending_streams):
+            stream.close()
+        self._reader_threads.stop()
+
+    def _submit(self, stream: Answer, evaluate: Callable[[], None]) -> None:
+        """Queue `evaluate` for a reader thread, or raise TooManyRequests if the pool is full."""
+        if self.pending_count >= self._config.readers + self._config.reader_queue_size:
+            self._statistics.refused += 1
+            raise TooManyRequests(
+                f"Too many pending queries: {self.pending_count} (scheduler.reader_queue_size)"
+            )
+        self._pending_streams.add(stream)
+        self.drained.clear()
+        started_at = time.monotonic()
+        stream.when_done(lambda: self._on_query_done(stream, started_at))
+        self._reader_threads.submit(lambda: stream.run(evaluate))
+
+    def _on_query_done(self, stream: Answer, started_at: float) -> None:
+        metrics.QUERY_SECONDS.observe(time.monotonic() - started_at)
+        self._pending_streams.discard(stream)
+        if not self._pending_streams:
+            self.drained.set()

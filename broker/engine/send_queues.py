@@ -1,0 +1,124 @@
+"""The send queues of all subscribers: the last step of the general path, where the core's messages reach the gates."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+
+from triplewire.broker.errors import TooManyRequests
+from triplewire.broker.model import CoreMessage, Notification, Resumed, Subscribe, SubscriberId
+from triplewire.broker.telemetry.tracing import Course
+
+from .resumable import LostConnections, SendQueue
+
+log = logging.getLogger("triplewire.broker.scheduler")
+
+# Up to this many notifications of one update are sent before its response. More would delay the response, and are
+# cheaper to send together with those of the next updates.
+_MAX_FLUSHED_MESSAGES = 8
+
+
+class SendQueues:
+    """Registry of the send queues of open connections, used on the event loop.
+
+    An exception from one send queue is logged, and affects neither the other subscribers nor the publisher.
+    """
+
+    def __init__(self, max_connections: int, lost_connections: LostConnections) -> None:
+        self._max_connections = max_connections
+        self.lost_connections = lost_connections
+        self._open: dict[SubscriberId, SendQueue] = {}
+        self._last_subscriber_id = 0
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def add(self, send_queue: SendQueue) -> SubscriberId:
+        """Register a send queue under a new subscriber ID, or raise TooManyRequests if `limits.sockets` is reached."""
+        if len(self._open) >= self._max_connections:
+            raise TooManyRequests(f"there are {len(self._open)} connections (limits.sockets)")
+        self._last_subscriber_id += 1
+        self._open[self._last_subscriber_id] = send_queue
+        return self._last_subscriber_id
+
+    def remove(self, subscriber: SubscriberId) -> SendQueue | None:
+        """Unregister a subscriber and return its send queue, or None if it was not registered."""
+        return self._open.pop(subscriber, None)
+
+    def put_all(self, messages: Sequence[tuple[SubscriberId, CoreMessage]], trace: Course | None) -> None:
+        """Queue the messages that one request produced, and send them immediately if they are few."""
+        if trace is not None:
+            trace.go_on()
+        for subscriber, message in messages:
+            self.put(subscriber, message)
+            if trace is not None:
+                _trace_message(trace, message)
+        if len(messages) <= _MAX_FLUSHED_MESSAGES:
+            for subscriber, _ in messages:
+                self._flush(subscriber)
+
+    def put(self, subscriber: SubscriberId, message: CoreMessage) -> None:
+        """Queue a message for an open or lost connection. Drop the message if the subscriber has left."""
+        send_queue = self._open.get(subscriber)
+        if send_queue is None:
+            send_queue = self.lost_connections.inbox(subscriber)
+        if send_queue is None or isinstance(message, Resumed):
+            return
+        try:
+            send_queue.put(message)
+            if not isinstance(message, Notification) and message.spuid is not None:
+                self.lost_connections.ended(message.spuid)
+        except Exception:
+            log.exception("cannot queue a message for subscriber %d", subscriber)
+
+    def put_subscribe_response(self, request: Subscribe, response: CoreMessage) -> bool:
+        """Queue the initial results of a subscription, or the changes that a resumed subscription missed.
+
+        Returns:
+            False if the missed changes are no longer known, so that the subscription must start again.
+        """
+        if isinstance(response, Resumed):
+            missed_delta = self.lost_connections.hand_over(response.spuid, response.sequence)
+            if missed_delta is None:
+                return False
+            response = Notification(response.spuid, response.alias, response.sequence + 1, missed_delta)
+        elif request.resume is not None:
+            self.lost_connections.ended(request.resume.spuid)
+        if request.resumable and isinstance(response, Notification):
+            self._start_resumable(request, response)
+        else:
+            self.put(request.subscriber, response)
+        return True
+
+    def _start_resumable(self, request: Subscribe, response: Notification) -> None:
+        send_queue = self._open.get(request.subscriber)
+        if send_queue is None:
+            return
+        try:
+            send_queue.begin(response)
+            self.lost_connections.own(response.spuid, request.subscriber, request.client)
+        except Exception:
+            log.exception("cannot queue a message for subscriber %d", request.subscriber)
+
+    def _flush(self, subscriber: SubscriberId) -> None:
+        send_queue = self._open.get(subscriber)
+        try:
+            if send_queue is not None:
+                send_queue.flush()
+        except Exception:
+            log.exception("cannot send a message to subscriber %d", subscriber)
+
+    def close(self) -> None:
+        """Drop the lost connections, and tell each open send queue that no more messages will come."""
+        self.lost_connections.close()
+        for send_queue in list(self._open.values()):
+            send_queue.finish()
+
+
+def _trace_message(trace: Course, message: CoreMessage) -> None:
+    """Record a span for a message that was just queued, or dropped because its connection has closed."""
+    if isinstance(message, Notification):
+        row_counts = {"added": message.delta.added.total(), "removed": message.delta.removed.total()}
+        trace.done("notification", spuid=message.spuid, sequence=message.sequence, **row_counts)
+    else:
+        trace.done("message", kind=type(message).__name__)
