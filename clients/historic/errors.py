@@ -5,12 +5,8 @@ from __future__ import annotations
 import difflib
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ClientError
-
-if TYPE_CHECKING:
-    from triplewire.clients.historic.parts.report import Report
 
 
 class HistoryError(ClientError):
@@ -23,14 +19,6 @@ class NoJava(HistoryError):
 
 class SourceError(HistoryError):
     """A source can't be read: nothing at its path, an unknown format, a column that its mapping names is not there."""
-
-
-class TooManyRejected(HistoryError):
-    """More rows broke than the limit allows: nothing can be loaded; `report` has what is known of the run."""
-
-    def __init__(self, description: str, report: Report) -> None:
-        super().__init__(description)
-        self.report = report
 
 
 class MappingError(HistoryError):

@@ -23,14 +23,14 @@ from triplewire.clients.historic.parts.parts import (
     write_records,
 )
 from triplewire.clients.historic.parts.quarantine import Quarantine
-from triplewire.clients.historic.parts.report import Limit, Report
+from triplewire.clients.historic.parts.report import Limit, Report, TooManyRejected
 from triplewire.clients.historic.parts.sorting import REJECTED, Sample, fraction_of
 from triplewire.clients.historic.sources.csv_layout import wanted_of
 from triplewire.clients.historic.sources.sources import table_of
 from triplewire.clients.historic.sources.table import Table
 from triplewire.clients.historic.sources.unpacked import unpacked
 
-from .errors import SourceError, TooManyRejected
+from .errors import SourceError
 from .plan import Mapping
 
 QUARANTINE: Final = "quarantine"

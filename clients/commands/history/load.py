@@ -13,12 +13,12 @@ import click
 from click.core import ParameterSource
 
 from triplewire.clients.commands.help import example
-from triplewire.clients.historic.errors import HistoryError, MappingError, TooManyRejected
+from triplewire.clients.historic.errors import HistoryError, MappingError
 from triplewire.clients.historic.loading.loading import open_parts
 from triplewire.clients.historic.loading.resume import Inputs, bytes_of, fingerprint, short_hash, state_folder
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import PartsError, is_local
-from triplewire.clients.historic.parts.report import Limit, Report
+from triplewire.clients.historic.parts.report import Limit, Report, TooManyRejected
 from triplewire.clients.historic.plan import Mapping
 from triplewire.clients.prefixes import escaped
 

@@ -114,14 +114,15 @@ class SparkChoice:
         """
         try:
             # Most commands need no Spark
-            from triplewire.clients.historic.spark.session import is_running, spark_session  # noqa: PLC0415
+            from triplewire.clients.historic.spark.internals import is_spark_running  # noqa: PLC0415
+            from triplewire.clients.historic.spark.session import spark_session  # noqa: PLC0415
         except ModuleNotFoundError as error:
             if (error.name or "").split(".")[0] not in {"pyspark", "py4j", "pandas", "pyarrow", "numpy"}:
                 raise
             raise click.ClickException(
                 f"this needs Spark, and {error.name} is not installed: pip install 'triplewire[spark]'"
             ) from error
-        is_ours = not is_running()
+        is_ours = not is_spark_running()
         session = spark_session(self.master, "triplewire history", dict(self.settings), is_short=is_short)
         if is_ours:
             click.get_current_context().call_on_close(session.stop)

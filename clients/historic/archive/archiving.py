@@ -17,6 +17,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812
 from pyspark.sql.streaming.query import StreamingQuery
 
+from triplewire.broker.runtime.backoff import Backoff
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.change_rows import QUAD
 from triplewire.clients.historic.journal.options import JournalOptions
@@ -29,7 +30,8 @@ log = logging.getLogger("triplewire.clients.historic")
 
 _TRIES: Final = 3
 _LOOK_S: Final = 1
-_AWAY_S: Final = (1.0, 30.0)  # the first and the longest wait for a broker that has gone away
+_FIRST_RETRY_DELAY_S: Final = 1.0
+_MAX_RETRY_DELAY_S: Final = 30.0
 # Sorted by the predicate first, a query for a few predicates of a day reads their row groups only.
 _ORDER: Final = ("day", "predicate", "object", "subject", "sequence")
 _FILE_ROWS: Final = 2_000_000
@@ -67,7 +69,7 @@ class Archiving:
                 self._begin()
                 self._once()
             return
-        wait_s = _AWAY_S[0]
+        backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False)
         while not stopped.is_set():
             began = time.monotonic()
             try:
@@ -78,7 +80,9 @@ class Archiving:
                     if stopped.is_set():
                         self._once()
             except OriginAway as error:
-                wait_s = _AWAY_S[0] if time.monotonic() - began > _AWAY_S[1] else min(2 * wait_s, _AWAY_S[1])
+                if time.monotonic() - began > _MAX_RETRY_DELAY_S:
+                    backoff.reset()
+                wait_s = backoff.next_s()
                 log.warning("= %s; once more in %.0f s", error, wait_s)
                 stopped.wait(wait_s)
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import reduce
 from operator import or_
-from typing import Final, TypeAlias
+from typing import Final
 
 from pyspark.sql import Column
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
@@ -15,12 +15,10 @@ from pyspark.sql import types as T  # noqa: N812 - likewise
 from triplewire.clients.historic.lexical import XSD
 from triplewire.clients.historic.plan import Moment, Number, Reading, Reason
 
-from .moments import moment, moment_of, spelled
+from .moments import Keep, moment, moment_of, spelled
 from .numbers_read import DECIMAL, DOUBLES, decimal, double, inline_double, integer, kind, multiplied, plain
 
 Flag = tuple[Reason, Column]
-Keep: TypeAlias = "Callable[[int, str, Column], Column]"
-"""Makes a named column of something that is used often, in a step; later steps may use it, steps before can't."""
 _INTEGRAL: Final = (T.ByteType, T.ShortType, T.IntegerType, T.LongType)
 _FLOATING: Final = (T.FloatType, T.DoubleType)
 _DATE_TIME: Final = f"{XSD}dateTime"

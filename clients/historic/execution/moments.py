@@ -6,9 +6,10 @@ The session's zone is UTC, so a text without an offset is cast to what its clock
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import TYPE_CHECKING, Final
+from typing import Final, TypeAlias
 
 from pyspark.sql import Column
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
@@ -18,8 +19,8 @@ from triplewire.clients.historic.plan import Moment
 from .numbers_read import SPACE
 from .time_patterns import EPOCHS, ISO, ISO_END_OF_DAY, ISO_SPELLINGS, OFFSET, end_of_day, relaxed
 
-if TYPE_CHECKING:
-    from .cells import Keep
+Keep: TypeAlias = Callable[[int, str, Column], Column]
+"""Makes a named column of something that is used often, in a step; later steps may use it, steps before can't."""
 
 _ZONED: Final = rf":[0-9.]+{OFFSET}\z"
 # Most texts that are not canonical: they need no look at all the other spellings.

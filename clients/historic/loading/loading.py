@@ -97,14 +97,14 @@ def fetch_with(spark: SparkSession, directory: str) -> Fetch:
     """Copies files of that directory (HDFS, S3, ...) to this machine; one that is not there is a FileNotFoundError."""
     from py4j.protocol import Py4JJavaError  # noqa: PLC0415 - parts in a folder are loaded without Spark
 
+    from triplewire.clients.historic.spark.internals import get_hadoop_configuration, get_jvm  # noqa: PLC0415
+
     def fetch(name: str, to: Path) -> None:
-        # No public way leads to Hadoop's file systems
-        java = spark._jvm  # noqa: SLF001
-        assert java is not None
+        java = get_jvm(spark)
         there = java.org.apache.hadoop.fs.Path(directory.rstrip("/"), name)
         here = java.org.apache.hadoop.fs.Path(to.resolve().as_uri())
         try:
-            system = there.getFileSystem(spark._jsc.hadoopConfiguration())  # noqa: SLF001
+            system = there.getFileSystem(get_hadoop_configuration(spark))
             # The raw local file system: no .crc file beside the copy
             system.copyToLocalFile(False, there, here, True)
         except Py4JJavaError as error:

@@ -74,7 +74,6 @@ class ProgressFile:
         """
         document = {"manifest": self._manifest, "destination": self._destination, **asdict(position)}
         write_atomically(self.path, f"{json.dumps(document)}\n".encode(), private=True)
-        _sync_folder(self.path.parent)
 
 
 def progress_file(
@@ -115,14 +114,6 @@ def short_hash(text: str) -> str:
 
 def _is_count(value: object) -> bool:
     return isinstance(value, int) and not isinstance(value, bool) and value >= 0
-
-
-def _sync_folder(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def fingerprint(mapping: Path, sources: Iterable[str], *more: str) -> str:

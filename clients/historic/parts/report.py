@@ -124,3 +124,11 @@ class Limit:
         if self.count is not None:
             return f"{self.count} rows"
         return f"{self.share:.6%}".rstrip("0%").rstrip(".") + "%" if self.share is not None else "no limit"
+
+
+class TooManyRejected(HistoryError):
+    """More rows broke than the limit allows: nothing can be loaded; `report` has what is known of the run."""
+
+    def __init__(self, description: str, report: Report) -> None:
+        super().__init__(description)
+        self.report = report

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TypeAlias
 
 from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, parse
 
@@ -11,10 +10,8 @@ from triplewire.broker.wire.marked_text import decoded
 from triplewire.clients.historic.errors import MappingError, Problem, near
 from triplewire.clients.historic.lexical import RDF
 
-from .vocabulary import IGNORED, OF_TRIPLES_MAPS, PROPERTIES, UNSUPPORTED, word
+from .vocabulary import IGNORED, OF_TRIPLES_MAPS, PROPERTIES, UNSUPPORTED, Term, word
 from .yarrrml import SUFFIXES, triples_of
-
-Term: TypeAlias = NamedNode | BlankNode | Literal
 
 
 class Document:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pyoxigraph import Literal
 
@@ -16,10 +15,8 @@ from triplewire.clients.historic.errors import Problem, near
 from triplewire.clients.historic.plan import Source
 from triplewire.clients.historic.references import json_path
 
+from .document import Node
 from .vocabulary import word
-
-if TYPE_CHECKING:
-    from .document import Node
 
 _FORMULATIONS = {
     "CSV": "csv",

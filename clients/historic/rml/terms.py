@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from pyoxigraph import BlankNode, NamedNode
 
@@ -25,12 +24,9 @@ from triplewire.clients.historic.plan import (
 )
 from triplewire.clients.historic.references import json_path, template
 
+from .document import Node
 from .sources import unquoted
-from .vocabulary import word
-
-if TYPE_CHECKING:
-    from .document import Node, Term
-
+from .vocabulary import Term, word
 
 _EXPRESSIONS = ("reference", "column", "template", "constant")
 _TYPES: dict[str, tuple[TermType, Encoding]] = {

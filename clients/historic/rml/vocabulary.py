@@ -6,6 +6,12 @@ listed here, so that a misspelt word is an error and not a triple that nobody lo
 
 from __future__ import annotations
 
+from typing import TypeAlias
+
+from pyoxigraph import BlankNode, Literal, NamedNode
+
+Term: TypeAlias = NamedNode | BlankNode | Literal
+
 CSVW = "http://www.w3.org/ns/csvw#"
 RML = "http://w3id.org/rml/"
 _SAME = (

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import product
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import quote
 
 import yaml
@@ -21,12 +21,9 @@ from triplewire.clients.historic.lexical import SCHEME
 from triplewire.clients.historic.short_mapping.names import PREFIXES, whole_iri
 from triplewire.clients.historic.short_mapping.table import Table, listed
 
-from .vocabulary import CSVW, RML, UNSUPPORTED
+from .vocabulary import CSVW, RML, UNSUPPORTED, Term
 
-if TYPE_CHECKING:
-    from .document import Term
-
-    Triple = tuple[Term, NamedNode, Term]
+Triple = tuple[Term, NamedNode, Term]
 
 SUFFIXES: Final = frozenset((".yml", ".yaml", ".yarrrml"))
 _TYPE: Final = f"{PREFIXES['rdf']}type"

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import codecs
-from typing import Any, Final
+from typing import Final
 
 from pyspark.errors import IllegalArgumentException
 from pyspark.sql import SparkSession
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import Source
+from triplewire.clients.historic.spark.internals import get_jvm
 
 UTF_8: Final = "UTF-8"
 LOST: Final = "\ufffd"
@@ -56,11 +57,9 @@ def is_single_byte(name: str) -> bool:
 
 
 def _is_known(spark: SparkSession, name: str) -> bool:
-    # No public way leads to Java's charsets.
-    java: Any = spark._jvm  # noqa: SLF001
     try:
         codecs.lookup(name)
-        java.java.nio.charset.Charset.forName(name)
+        get_jvm(spark).java.nio.charset.Charset.forName(name)
     except (LookupError, IllegalArgumentException):
         return False
     return True

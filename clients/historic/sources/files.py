@@ -17,6 +17,7 @@ from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
 
 from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.spark.internals import create_lines_frame, get_hadoop_configuration, get_jvm
 
 from .table import BLOCK, FILE, PLACE
 
@@ -56,7 +57,7 @@ def _absolute(spark: SparkSession, path: str) -> str:
     if (
         path.startswith("{")
         or _SCHEME.match(path)
-        or not _settings(spark).get("fs.defaultFS").startswith("file:")
+        or not get_hadoop_configuration(spark).get("fs.defaultFS").startswith("file:")
     ):
         return path
     there = Path.cwd() / path
@@ -100,19 +101,11 @@ def text_lines(spark: SparkSession, uris: list[str], *columns: Column) -> DataFr
     )
 
 
-def _java(spark: SparkSession) -> Any:
-    return spark._jvm  # noqa: SLF001 - no public way leads to Hadoop's file systems
-
-
-def _settings(spark: SparkSession) -> Any:
-    return spark._jsc.hadoopConfiguration()  # noqa: SLF001 - likewise
-
-
 def _located(spark: SparkSession, uri: str) -> tuple[Any, Any]:
     """Hadoop's file system and path of a file."""
-    java = _java(spark)
+    java = get_jvm(spark)
     path = java.org.apache.hadoop.fs.Path(java.java.net.URI(uri))
-    return path.getFileSystem(_settings(spark)), path
+    return path.getFileSystem(get_hadoop_configuration(spark)), path
 
 
 def start_of(spark: SparkSession, uri: str) -> bytes:
@@ -121,15 +114,15 @@ def start_of(spark: SparkSession, uri: str) -> bytes:
     Raises:
         SourceError: it can't be read, or has no line end in its first MiB.
     """
-    java = _java(spark)
+    java = get_jvm(spark)
     out = java.java.io.ByteArrayOutputStream()
     copy = java.org.apache.commons.io.IOUtils.copyLarge
     try:
         system, path = _located(spark, uri)
         with closing(system.open(path)) as stream:
-            codec = java.org.apache.hadoop.io.compress.CompressionCodecFactory(_settings(spark)).getCodec(
-                path
-            )
+            codec = java.org.apache.hadoop.io.compress.CompressionCodecFactory(
+                get_hadoop_configuration(spark)
+            ).getCodec(path)
             unpacked = codec.createInputStream(stream) if codec else stream
             is_all = copy(unpacked, out, 0, _START) < _START
             start = bytes(out.toByteArray())
@@ -200,17 +193,13 @@ def sampled_lines(
     ]
     if not lines:
         return None
-    java = _java(spark)
-    # Cut into lines over there: each call to Java takes longer than many lines.
-    told = java.java.util.regex.Pattern.compile("\n").splitAsStream("\n".join(lines)).toList()
-    frame = spark._jsparkSession.createDataset(told, java.org.apache.spark.sql.Encoders.STRING())  # noqa: SLF001 - a frame that is not of Python's making needs no task
     nowhere = [F.lit(0).cast("bigint").alias(name) for name in (BLOCK, PLACE)]
-    return DataFrame(frame.toDF(), spark).select("value", F.lit("").alias(FILE), *nowhere)
+    return create_lines_frame(spark, lines).select("value", F.lit("").alias(FILE), *nowhere)
 
 
 def _pieces(spark: SparkSession, stretches: Sequence[tuple[str, int]], length: int) -> list[bytes]:
     """What stands at some places, from the byte before each on; in one answer of Java's, as large ones are slow to come."""
-    java = _java(spark)
+    java = get_jvm(spark)
     copy = java.org.apache.commons.io.IOUtils.copyLarge
     out = java.java.io.ByteArrayOutputStream()
     ends = [0]

@@ -4,26 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any
 
 from py4j.protocol import Py4JJavaError
+from pyspark.sql import SparkSession
 
 from triplewire.clients.historic.errors import HistoryError
 
-if TYPE_CHECKING:
-    from pyspark.sql import SparkSession
+from .internals import get_hadoop_configuration, get_jvm
 
 
 class Folder:
     """A directory wherever Spark can write; a path without a scheme is of Spark's default file system."""
 
     def __init__(self, spark: SparkSession, path: str) -> None:
-        # No public way leads to Hadoop's file systems.
-        self._java = cast("Any", spark._jvm)  # noqa: SLF001
+        self._java = get_jvm(spark)
         self.path = path.rstrip("/") or "/"
         with self._errors("opened"):
             self._folder: Any = self._java.org.apache.hadoop.fs.Path(self.path)
-            self._system = self._folder.getFileSystem(spark._jsc.hadoopConfiguration())  # noqa: SLF001
+            self._system = self._folder.getFileSystem(get_hadoop_configuration(spark))
 
     @property
     def uri(self) -> str:

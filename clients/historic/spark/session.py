@@ -13,20 +13,15 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from pyspark import SparkContext
 from pyspark.sql import DataFrame, SparkSession
 
+from .internals import cache_function_lookups, is_jvm_running
 from .java import java_home
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
 Session: TypeAlias = SparkSession  # for those who must not name pyspark
-
-
-def is_running() -> bool:
-    """A context is there, and has not been stopped."""
-    return SparkContext._active_spark_context is not None  # noqa: SLF001 - no other way to know
 
 
 NO_SETTINGS: Final[Mapping[str, str]] = MappingProxyType({})
@@ -48,7 +43,6 @@ _LAPTOP: Final = {
     "spark.driver.bindAddress": "127.0.0.1",
     "spark.driver.host": "127.0.0.1",
 }
-_FUNCTIONS: Final = "org.apache.spark.sql.functions"
 _JAVA_OPTIONS: Final = "spark.driver.extraJavaOptions"
 _EXECUTOR_JAVA_OPTIONS: Final = "spark.executor.extraJavaOptions"
 # A mapping with many rules becomes one long method, and Java never compiles those of more than 8,000 bytes unless it is told.
@@ -95,7 +89,7 @@ def spark_session(
     Raises:
         NoJava: no Java of 17 or newer is there; says how to get one.
     """
-    if not _java_runs():
+    if not is_jvm_running():
         _choose_programs(master)
     builder = SparkSession.builder.appName(name)
     if master:
@@ -107,26 +101,8 @@ def spark_session(
         warnings.simplefilter("ignore", FutureWarning)
         meanwhile.submit(import_module, "pyspark.testing.utils")
         session = builder.getOrCreate()
-    _remember_functions(session)
+    cache_function_lookups(session)
     return session
-
-
-def _remember_functions(session: SparkSession) -> None:
-    """PySpark asks Java for the class and for the method at each call of a function: half of all that a plan asks."""
-    java = session._jvm  # noqa: SLF001 - no other way to it
-    if java is not None and _FUNCTIONS not in vars(java):
-        setattr(java, _FUNCTIONS, _Remembered(getattr(java, _FUNCTIONS)))
-
-
-class _Remembered:
-    """A class of Java's, whose members are looked up once."""
-
-    def __init__(self, original: object) -> None:
-        self._original = original
-
-    def __getattr__(self, name: str) -> object:
-        found = vars(self)[name] = getattr(self._original, name)
-        return found
 
 
 def session_settings(master: str, settings: Mapping[str, str], *, is_short: bool = False) -> dict[str, str]:
@@ -149,11 +125,6 @@ def session_settings(master: str, settings: Mapping[str, str], *, is_short: bool
         chosen[_JAVA_OPTIONS] = f"{ours} {theirs}".strip()
     chosen[_EXECUTOR_JAVA_OPTIONS] = f"{_LONG_METHODS} {chosen.get(_EXECUTOR_JAVA_OPTIONS, '')}".strip()
     return chosen
-
-
-def _java_runs() -> bool:
-    """Whether this process has its Java already: another session's, or spark-submit's."""
-    return SparkContext._gateway is not None or "PYSPARK_GATEWAY_PORT" in os.environ  # noqa: SLF001  # no other way to know
 
 
 def _choose_programs(master: str) -> None:

@@ -8,9 +8,9 @@ import json
 import pytest
 from pyoxigraph import RdfFormat, parse
 
-from triplewire.clients.historic.errors import HistoryError, SourceError, TooManyRejected
+from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.mapping_run import RunSettings, run
-from triplewire.clients.historic.parts.report import Limit
+from triplewire.clients.historic.parts.report import Limit, TooManyRejected
 from triplewire.clients.historic.plan import (
     Constant,
     Lookup,
