@@ -12,9 +12,9 @@ def spark(tmp_path_factory):
     return shared_session(tmp_path_factory)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def large_input_settings(spark):
-    """Turn on, for one module, the code generation and the optimizations that only large inputs get."""
+    """Turn on, for one test, the code generation and the optimizations that only large inputs get."""
     keys = (
         "spark.sql.adaptive.enabled",
         "spark.sql.codegen.factoryMode",

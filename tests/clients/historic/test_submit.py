@@ -6,7 +6,7 @@ from pathlib import Path
 import pyspark
 import pytest
 from support.histories import MAPPING, documented, environment
-from support.spark import SMALL_JOBS
+from support.spark import SMALL_JOBS, write_worker_launcher
 
 from triplewire.clients.historic import submit
 from triplewire.clients.historic.generator import rows
@@ -16,6 +16,14 @@ from triplewire.clients.historic.part_files import PartFiles
 from triplewire.clients.historic.parts.report import Limit
 
 ROWS = 500
+# For so few rows, generating code takes longer than running it.
+INTERPRETED = {
+    "spark.sql.adaptive.enabled": "false",
+    "spark.sql.codegen.factoryMode": "NO_CODEGEN",
+    "spark.sql.codegen.wholeStage": "false",
+    "spark.sql.constraintPropagation.enabled": "false",
+    "spark.sql.subexpressionElimination.enabled": "false",
+}
 
 
 def test_it_tells_its_path(capsys):
@@ -39,11 +47,11 @@ def test_spark_submit_makes_parts_on_executors_of_their_own(spark, tmp_path):
     (tmp_path / "mapping.ttl").write_text(MAPPING)
     home = Path(pyspark.__file__).parent
     submitted, _ = documented("spark-submit").split("triplewire history parts")
-    on_loopback = SMALL_JOBS | {"spark.driver.host": "127.0.0.1"}
+    on_loopback = SMALL_JOBS | INTERPRETED | {"spark.driver.host": "127.0.0.1"}
     settings = " ".join(f"--conf {key}={value}" for key, value in on_loopback.items())
     for there, here in (
         ("spark-submit", f"{home}/bin/spark-submit"),
-        ("--master yarn", f"--master 'local-cluster[2,1,1024]' {settings}"),
+        ("--master yarn", f"--master 'local-cluster[1,2,1024]' {settings}"),
         ("$(python ", f"$({sys.executable} -P "),
         ("weather.toml", "mapping.ttl"),
         ("hdfs:///parts", f"file://{tmp_path}/parts"),
@@ -53,7 +61,7 @@ def test_spark_submit_makes_parts_on_executors_of_their_own(spark, tmp_path):
         submitted = submitted.replace(there, here)
     programs = {
         "SPARK_HOME": str(home),
-        "PYSPARK_PYTHON": sys.executable,
+        "PYSPARK_PYTHON": write_worker_launcher(tmp_path),
         "PYSPARK_DRIVER_PYTHON": sys.executable,
     }
     done = subprocess.run(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 import io
 import json
+import shutil
 
 import pytest
 from support.archives import broker_at
@@ -52,97 +53,101 @@ def measure(broker):
     observe(broker, 3, "2020-05-04T11:30:00Z", 30.5)
 
 
-def test_an_archive_is_asked(tmp_path, capsys):
-    """Observations as they were measured, and by the hour; and what replaced what."""
-    data, archive = tmp_path / "data", tmp_path / "archive"
+@pytest.fixture(scope="module")
+def archived_broker(tmp_path_factory):
+    """A running broker with four observations and one replaced value, its archive, and a copy that no test changes."""
+    folder = tmp_path_factory.mktemp("archived")
+    data, archive = folder / "data", folder / "archive"
     with broker_at(data) as broker:
         measure(broker)
         replaced(broker, 1)
         replaced(broker, 2)
         assert history("archive", "--data", data, "--out", archive, "--once") == 0
-        capsys.readouterr()
+        shutil.copytree(archive, folder / "copy")
+        yield broker, archive, folder / "copy"
 
-        asked = ["query", "--archive", archive, "--sensor", SENSOR, "--from", "2020-05-04T10:00:00Z"]
-        assert history(*asked, "--to", "2020-05-04T11:00:00Z", "--format", "json") == 0
-        found = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
-        assert [(row["time"], row["value"]) for row in found] == [
-            ("2020-05-04T10:00:00Z", 20.0),
-            ("2020-05-04T10:20:00Z", 22.0),
-            ("2020-05-04T10:59:00Z", 21.0),
-        ]
-        assert history(*asked, "--every", "hour", "--format", "csv") == 0
-        table = list(csv.DictReader(io.StringIO(capsys.readouterr().out)))
-        assert [(row["min"], row["max"], row["mean"], row["count"], row["last"]) for row in table] == [
-            ("20.0", "22.0", "21.0", "3", "21.0"),
-            ("30.5", "30.5", "30.5", "1", "30.5"),
-        ]
-        place = ["--subject", "http://example.org/room", "--predicate", "http://example.org/heat"]
-        assert history("query", "--archive", archive, *place, "--from", "2020-01-01", "--format", "csv") == 0
-        assert [row["value"] for row in csv.DictReader(io.StringIO(capsys.readouterr().out))] == ["1", "2"]
-        assert (
-            history(
-                "query",
-                "--archive",
-                archive,
-                *place,
-                "--from",
-                "2020-01-01",
-                "--as-of",
-                "now",
-                "--format",
-                "table",
-            )
-            == 0
+
+def test_an_archive_is_asked(archived_broker, capsys):
+    """Observations as they were measured, and by the hour; and what replaced what."""
+    _, _, archive = archived_broker
+    asked = ["query", "--archive", archive, "--sensor", SENSOR, "--from", "2020-05-04T10:00:00Z"]
+    assert history(*asked, "--to", "2020-05-04T11:00:00Z", "--format", "json") == 0
+    found = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
+    assert [(row["time"], row["value"]) for row in found] == [
+        ("2020-05-04T10:00:00Z", 20.0),
+        ("2020-05-04T10:20:00Z", 22.0),
+        ("2020-05-04T10:59:00Z", 21.0),
+    ]
+    assert history(*asked, "--every", "hour", "--format", "csv") == 0
+    table = list(csv.DictReader(io.StringIO(capsys.readouterr().out)))
+    assert [(row["min"], row["max"], row["mean"], row["count"], row["last"]) for row in table] == [
+        ("20.0", "22.0", "21.0", "3", "21.0"),
+        ("30.5", "30.5", "30.5", "1", "30.5"),
+    ]
+    place = ["--subject", "http://example.org/room", "--predicate", "http://example.org/heat"]
+    assert history("query", "--archive", archive, *place, "--from", "2020-01-01", "--format", "csv") == 0
+    assert [row["value"] for row in csv.DictReader(io.StringIO(capsys.readouterr().out))] == ["1", "2"]
+    assert (
+        history(
+            "query",
+            "--archive",
+            archive,
+            *place,
+            "--from",
+            "2020-01-01",
+            "--as-of",
+            "now",
+            "--format",
+            "table",
         )
-        assert capsys.readouterr().out.splitlines()[1].split()[-2:] == ["2", "6"]
+        == 0
+    )
+    assert capsys.readouterr().out.splitlines()[1].split()[-2:] == ["2", "6"]
 
 
-def test_rollups_come_back(tmp_path):
+def test_rollups_come_back(archived_broker, tmp_path):
     """As observations with their provenance; a second time changes nothing, but for an observation that came late."""
-    data, archive = tmp_path / "data", tmp_path / "archive"
-    with broker_at(data) as broker:
-        measure(broker)
-        assert history("archive", "--data", data, "--out", archive, "--once") == 0
-        roll = ["rollup", "--archive", archive, "--url", broker.http, "--from", "2020-05-04", "--grace", "0s"]
-        roll += ["--statistic", "mean", "--statistic", "count", "--base", "http://example.org/"]
-        assert history(*roll) == 0
-        wanted = (
-            SOSA
-            + PROV
-            + (
-                "SELECT ?begin ?how ?v { ?o sosa:madeBySensor :s ; sosa:observedProperty :heat ; sosa:hasSimpleResult ?v ;"
-                " sosa:usedProcedure ?how ; sosa:phenomenonTime [ time:hasBeginning [ time:inXSDDateTimeStamp ?begin ] ] ;"
-                " prov:wasDerivedFrom ?archive ; prov:wasGeneratedBy [ prov:used :s, ?archive ] }"
-            )
+    broker, archive, _ = archived_broker
+    roll = ["rollup", "--archive", archive, "--url", broker.http, "--from", "2020-05-04", "--grace", "0s"]
+    roll += ["--statistic", "mean", "--statistic", "count", "--base", "http://example.org/"]
+    assert history(*roll) == 0
+    wanted = (
+        SOSA
+        + PROV
+        + (
+            "SELECT ?begin ?how ?v { ?o sosa:madeBySensor :s ; sosa:observedProperty :heat ; sosa:hasSimpleResult ?v ;"
+            " sosa:usedProcedure ?how ; sosa:phenomenonTime [ time:hasBeginning [ time:inXSDDateTimeStamp ?begin ] ] ;"
+            " prov:wasDerivedFrom ?archive ; prov:wasGeneratedBy [ prov:used :s, ?archive ] }"
         )
-        mean, count = (
-            "http://example.org/procedure/mean-of-hour",
-            "http://example.org/procedure/count-of-hour",
-        )
-        there = rows(broker, wanted)
-        assert there == sorted(
-            [
-                f"2020-05-04T10:00:00Z,{mean},21",
-                f"2020-05-04T10:00:00Z,{count},3",
-                f"2020-05-04T11:00:00Z,{mean},30.5",
-                f"2020-05-04T11:00:00Z,{count},1",
-            ]
-        )
-        before = journal(broker)["last_sequence"]
-        assert history(*roll) == 0
-        assert journal(broker)["last_sequence"] == before
+    )
+    mean, count = (
+        "http://example.org/procedure/mean-of-hour",
+        "http://example.org/procedure/count-of-hour",
+    )
+    there = rows(broker, wanted)
+    assert there == sorted(
+        [
+            f"2020-05-04T10:00:00Z,{mean},21",
+            f"2020-05-04T10:00:00Z,{count},3",
+            f"2020-05-04T11:00:00Z,{mean},30.5",
+            f"2020-05-04T11:00:00Z,{count},1",
+        ]
+    )
+    before = journal(broker)["last_sequence"]
+    assert history(*roll) == 0
+    assert journal(broker)["last_sequence"] == before
 
-        observe(broker, 4, "2020-05-04T10:30:00Z", 41.0)
-        assert history("archive", "--url", broker.http, "--out", archive, "--once") == 0
-        assert history(*roll) == 0
-        assert rows(broker, wanted)[:2] == sorted(
-            [f"2020-05-04T10:00:00Z,{mean},26", f"2020-05-04T10:00:00Z,{count},4"]
-        )
-        assert len(rows(broker, wanted)) == 4
+    observe(broker, 4, "2020-05-04T10:30:00Z", 41.0)
+    assert history("archive", "--url", broker.http, "--out", archive, "--once") == 0
+    assert history(*roll) == 0
+    assert rows(broker, wanted)[:2] == sorted(
+        [f"2020-05-04T10:00:00Z,{mean},26", f"2020-05-04T10:00:00Z,{count},4"]
+    )
+    assert len(rows(broker, wanted)) == 4
 
-        parts = tmp_path / "parts"
-        assert history(*roll, "--out", parts) == 0
-        assert json.loads((parts / "manifest.json").read_text())["parts"]
+    parts = tmp_path / "parts"
+    assert history(*roll, "--out", parts) == 0
+    assert json.loads((parts / "manifest.json").read_text())["parts"]
 
 
 @pytest.mark.parametrize(

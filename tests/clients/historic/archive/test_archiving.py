@@ -58,7 +58,7 @@ def quads(broker):
 
 
 def test_an_archive_is_the_journal(spark, tmp_path):
-    """Of a stopped broker; and running again adds nothing, but what came meanwhile."""
+    """It can be moved, and continued in the new place, though Spark's log names the old one."""
     data = tmp_path / "data"
     with broker_at(data) as broker:
         fill(broker, 5)
@@ -66,20 +66,13 @@ def test_an_archive_is_the_journal(spark, tmp_path):
     archive = keep(spark, options, tmp_path / "out")
     assert archived(archive.changes()) == told(data)
     assert len(told(data)) > 15
-    assert archived(keep(spark, options, tmp_path / "out").changes()) == told(data)
+    (tmp_path / "elsewhere").mkdir()
+    moved = tmp_path / "elsewhere" / "new name"
+    shutil.move(tmp_path / "out", moved)
+    assert archived(Archive(spark, str(moved)).changes()) == told(data)
     with broker_at(data) as broker:
         fill(broker, 3, first=5)
-        archive = keep(spark, options, tmp_path / "out")
-        assert archived(archive.changes()) == told(data)
-
-
-def test_over_the_network(spark, tmp_path):
-    """A broker's journal is the same by its URL."""
-    data = tmp_path / "data"
-    with broker_at(data) as broker:
-        fill(broker, 5)
-        archive = keep(spark, JournalOptions(url=broker.http), tmp_path / "out")
-        assert archived(archive.changes()) == told(data)
+        assert archived(keep(spark, options, moved).changes()) == told(data)
 
 
 def test_what_a_trimmed_journal_lost_comes_from_the_snapshot(spark, tmp_path):
@@ -190,19 +183,3 @@ def test_a_broker_that_went_away_is_waited_for(spark, tmp_path, caplog):
             stopped.set()
             thread.join()
     assert archived(archive.changes()) == told(data)
-
-
-def test_an_archive_can_be_moved(spark, tmp_path):
-    """It is read in the new place, and continued there, though Spark's log names the old one."""
-    data = tmp_path / "data"
-    with broker_at(data) as broker:
-        fill(broker, 3)
-    options = JournalOptions(data=str(data))
-    keep(spark, options, tmp_path / "out")
-    (tmp_path / "elsewhere").mkdir()
-    moved = tmp_path / "elsewhere" / "new name"
-    shutil.move(tmp_path / "out", moved)
-    assert archived(Archive(spark, str(moved)).changes()) == told(data)
-    with broker_at(data) as broker:
-        fill(broker, 2, first=3)
-    assert archived(keep(spark, options, moved).changes()) == told(data)

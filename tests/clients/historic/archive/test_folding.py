@@ -28,7 +28,6 @@ def test_days_that_are_over_become_few_files(spark, tmp_path):
     data, out = tmp_path / "data", tmp_path / "out"
     archive = Archive(spark, str(out))
     append(data, YESTERDAY, 5)
-    keep(archive, data, compact=False)
     append(data, YESTERDAY, 5)
     keep(archive, data, compact=True)
     manifest = archive.whole()
@@ -40,12 +39,13 @@ def test_days_that_are_over_become_few_files(spark, tmp_path):
     assert archive.whole() == manifest, "today is not over"
     assert archived(archive.changes()) == told(data)
     assert len(list(out.glob("days/day=*/generation=1/*.parquet"))) == 1
-    keep(archive, data, compact=False)
     second = fold(archive, archive.whole())
     assert second.folded == (0, 1, 2)
     assert not (out / "live/00000001").exists()
     assert (out / "live/00000002").exists(), "who has just read the manifest before can still read on"
     assert archived(archive.changes()) == told(data)
+    with pytest.raises(HistoryError, match="another process"):
+        fold(archive, manifest)
 
 
 def test_folding_that_is_cut_short_is_done_again(spark, tmp_path):
@@ -60,15 +60,3 @@ def test_folding_that_is_cut_short_is_done_again(spark, tmp_path):
     keep(archive, data, compact=True)
     assert archive.whole().folded == (0, 1)
     assert archived(archive.changes()) == told(data)
-
-
-def test_another_process_is_noticed(spark, tmp_path):
-    """A generation is begun by one process only."""
-    data = tmp_path / "data"
-    archive = Archive(spark, str(tmp_path / "out"))
-    append(data, YESTERDAY, 1)
-    keep(archive, data, compact=False)
-    before = archive.whole()
-    fold(archive, before)
-    with pytest.raises(HistoryError, match="another process"):
-        fold(archive, before)

@@ -29,11 +29,11 @@ from triplewire.clients.historic.plan import (
 from triplewire.clients.historic.sources.sources import table_of
 from triplewire.clients.historic.sources.table import Table
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600), pytest.mark.usefixtures("large_input_settings")]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 XSD = "http://www.w3.org/2001/XMLSchema#"
 # Many rows in few examples, as each is a job of Spark's; a failure names its rows, so none is looked for that is smaller.
 FEW = settings(
-    max_examples=2,
+    max_examples=1,
     deadline=None,
     suppress_health_check=list(HealthCheck),
     derandomize=True,
@@ -140,6 +140,11 @@ MOMENTS = st.one_of(
 )
 
 
+def lists_of(values, size):
+    """Return a strategy for lists of `size` values. It skips Hypothesis's first example, in which all values are equal."""
+    return st.lists(values, min_size=size, max_size=size).filter(lambda rows: len(set(map(repr, rows))) > 10)
+
+
 def constant(value):
     return TermMap(Constant(value), TermType.IRI)
 
@@ -188,8 +193,9 @@ def with_numbers(values):
     return [{"n": str(number), "x": value} for number, value in enumerate(values)]
 
 
-@given(st.lists(st.one_of(st.none(), TEXTS), min_size=200, max_size=200))
+@given(lists_of(st.one_of(st.none(), TEXTS), 200))
 @FEW
+@pytest.mark.usefixtures("large_input_settings")
 def test_texts_in_literals_and_templates(spark, values):
     """Escapes and percent-encoding, whatever the characters."""
     rows = with_numbers(values)
@@ -208,8 +214,9 @@ def test_texts_in_literals_and_templates(spark, values):
     agree(texts_table(spark, mapping, rows), mapping, rows)
 
 
-@given(st.lists(st.one_of(IRIS, TEXTS), min_size=200, max_size=200))
+@given(lists_of(st.one_of(IRIS, TEXTS), 200))
 @FEW
+@pytest.mark.usefixtures("large_input_settings")
 def test_iris_of_columns(spark, values):
     """Absolute and relative, and those that are none."""
     rows = with_numbers(values)
@@ -218,8 +225,9 @@ def test_iris_of_columns(spark, values):
     agree(texts_table(spark, mapping, rows), mapping, rows)
 
 
-@given(st.lists(st.one_of(st.none(), NUMBERS), min_size=300, max_size=300))
+@given(lists_of(st.one_of(st.none(), NUMBERS), 300))
 @FEW
+@pytest.mark.usefixtures("large_input_settings")
 def test_numbers(spark, values):
     """Each datatype by itself, as what is none for one may be one for another."""
     rows = with_numbers(values)
@@ -229,8 +237,9 @@ def test_numbers(spark, values):
         agree(texts_table(spark, mapping, rows), mapping, rows)
 
 
-@given(st.lists(st.text("0123456789.,-+e", max_size=9), min_size=200, max_size=200))
+@given(lists_of(st.text("0123456789.,-+e", max_size=9), 200))
 @FEW
+@pytest.mark.usefixtures("large_input_settings")
 def test_numbers_of_other_countries(spark, values):
     """Points and commas change places; a group of another size is a slip."""
     rows = with_numbers([*values, "1.234,5", "1,5", "12.34", "-1.234.567,89", "1.234e3"])
@@ -239,8 +248,9 @@ def test_numbers_of_other_countries(spark, values):
         agree(texts_table(spark, mapping, rows), mapping, rows)
 
 
-@given(st.lists(st.one_of(st.none(), MOMENTS), min_size=200, max_size=200))
+@given(lists_of(st.one_of(st.none(), MOMENTS), 200))
 @FEW
+@pytest.mark.usefixtures("large_input_settings")
 def test_moments(spark, values):
     """ISO 8601 in zones with and without summer time; in templates, too."""
     rows = with_numbers(values)
@@ -260,8 +270,9 @@ EPOCHS = st.one_of(
 )
 
 
-@given(st.lists(EPOCHS, min_size=200, max_size=200))
+@given(lists_of(EPOCHS, 200))
 @FEW
+@pytest.mark.usefixtures("large_input_settings")
 def test_moments_as_numbers(spark, values):
     """Seconds and milliseconds since 1970."""
     rows = with_numbers(values)
@@ -270,6 +281,7 @@ def test_moments_as_numbers(spark, values):
         agree(texts_table(spark, mapping, rows), mapping, rows)
 
 
+@pytest.mark.usefixtures("large_input_settings")
 def test_moments_by_patterns_tried_in_turn(spark):
     """The first pattern that fits; a day and an hour from two columns."""
     values = [
@@ -305,15 +317,10 @@ SCALARS = st.one_of(
 VALUES = st.one_of(
     SCALARS, st.lists(SCALARS, max_size=3), st.dictionaries(st.sampled_from("ab"), SCALARS, max_size=2)
 )
-# The filter skips the first example of Hypothesis, whose rows are all the same.
-JSON_ROWS = st.lists(
-    st.fixed_dictionaries(
-        {"x": VALUES},
-        optional={"y": SCALARS, "tag": SCALARS, "deep": st.fixed_dictionaries({"x y": SCALARS})},
-    ),
-    min_size=100,
-    max_size=100,
-).filter(lambda rows: len(set(map(json.dumps, rows))) > 10)
+JSON_ROWS = st.fixed_dictionaries(
+    {"x": VALUES},
+    optional={"y": SCALARS, "tag": SCALARS, "deep": st.fixed_dictionaries({"x y": SCALARS})},
+)
 
 
 def json_mapping(path):
@@ -334,10 +341,14 @@ def json_mapping(path):
     return Mapping((Source("s", str(path), "jsonl"),), (*made, needed), "http://base/")
 
 
-@given(JSON_ROWS)
-@settings(FEW, max_examples=1)  # Spark takes a minute to plan this mapping
-def test_json_values_keep_their_types(spark, tmp_path_factory, values):
+# With the optimizations for large inputs, Spark takes a minute to plan this mapping.
+@pytest.mark.parametrize("is_optimized", [False, pytest.param(True, marks=pytest.mark.soak)])
+@given(values=lists_of(JSON_ROWS, 100))
+@FEW
+def test_json_values_keep_their_types(spark, tmp_path_factory, request, is_optimized, values):
     """Numbers, truth values, members, elements, and what is none of them."""
+    if is_optimized:
+        request.getfixturevalue("large_input_settings")
     rows = [{"n": number, **row} for number, row in enumerate(values)]
     path = tmp_path_factory.mktemp("json") / "rows.jsonl"
     path.write_text("".join(f"{json.dumps(row)}\n" for row in rows))

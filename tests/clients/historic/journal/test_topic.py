@@ -14,6 +14,7 @@ from foreign.installs import install, run
 from pyoxigraph import Literal, NamedNode, Quad
 from support.kafka import RunningKafka
 from support.requirements import program
+from support.spark import write_worker_launcher
 
 from triplewire.broker.journal.quad_lines import WRITER
 from triplewire.broker.journal.record import Record, encode
@@ -78,8 +79,9 @@ def records():
     yield Record.of(QuadDelta(frozenset([new]), frozenset([old])), 2, 1_700_000_000_500, "")
 
 
-async def test_spark_reads_what_brokers_wrote(tmp_path):
+async def test_spark_reads_what_brokers_wrote(tmp_path, monkeypatch):
     """At once and as a stream, the rows are those of the journal's own source; what was given up is not there."""
+    monkeypatch.setenv("PYSPARK_PYTHON", write_worker_launcher(tmp_path))
     jars = source_jars()
     kafka = RunningKafka.start(tmp_path / "kafka")
     try:
