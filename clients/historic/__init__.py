@@ -1,4 +1,5 @@
-"""Years of observations: sensor files become RDF by Spark, and the journal becomes an archive.
+"""Bulk import of sensor files with Spark, and the Parquet archive of a broker's journal.
 
-Needs the extra `spark`; nothing outside this package imports pyspark, and of this package only what runs on Spark does.
+This package needs the extra `spark`. No other package imports pyspark, and here only the modules that run on
+Spark do.
 """

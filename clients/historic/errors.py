@@ -1,4 +1,4 @@
-"""The errors of imports and archives, and a collector of what is wrong with a mapping; each message says what and where."""
+"""Exceptions of imports and archives, and a collector for the problems of a mapping."""
 
 from __future__ import annotations
 
@@ -10,56 +10,56 @@ from triplewire.broker.errors import ClientError
 
 
 class HistoryError(ClientError):
-    """Something that whoever runs a load can mend: a file, a setting, a missing part."""
+    """Base class of import and archive errors that the user can fix, such as a bad file, a bad setting or a missing part."""
 
 
 class NoJava(HistoryError):
-    """Spark needs a Java that is not there, or the one named is too old."""
+    """Spark cannot start, because Java is missing or too old."""
 
 
 class SourceError(HistoryError):
-    """A source can't be read: nothing at its path, an unknown format, a column that its mapping names is not there."""
+    """A source cannot be read: its path is empty, its format is unknown, or it lacks a column that the mapping uses."""
 
 
 class MappingError(HistoryError):
-    """A mapping can't be used; the message names the file, and for each problem the part and what is wrong with it."""
+    """A mapping is invalid. The message names the file and, for each problem, the location and the cause."""
 
 
 class Problem(Exception):
-    """One thing that is wrong, on its way to the list of them; never leaves the readers of mappings."""
+    """One mistake in a mapping. A `ProblemCollector` catches this exception, so it never leaves the mapping parsers."""
 
 
 class Problems:
-    """Collects what is wrong with the mapping at `place`, to tell all of it at once, each with its part of the document."""
+    """Collects all problems of one mapping file, so that a single error reports them with their locations."""
 
-    def __init__(self, place: str) -> None:
-        self._place = place
-        self._found: list[str] = []
+    def __init__(self, file_name: str) -> None:
+        self._place = file_name
+        self._messages: list[str] = []
 
-    def add(self, part: str, problem: object) -> None:
-        """Keep what is wrong with this part of the document; the same is kept once."""
-        line = f"{part}: {problem}" if part else str(problem)
-        if line not in self._found:
-            self._found.append(line)
+    def add(self, location: str, problem: object) -> None:
+        """Record a problem at a location in the document, unless it is already recorded."""
+        message = f"{location}: {problem}" if location else str(problem)
+        if message not in self._messages:
+            self._messages.append(message)
 
     @contextmanager
-    def within(self, part: str) -> Iterator[None]:
-        """A Problem ends the block, and is kept as one of this part."""
+    def within(self, location: str) -> Iterator[None]:
+        """Catch a `MappingProblem` that the block raises, and record it at `location`."""
         try:
             yield
         except Problem as problem:
-            self.add(part, problem)
+            self.add(location, problem)
 
     def raise_if_any(self) -> None:
-        """Raise all that was found as one MappingError."""
-        if len(self._found) == 1:
-            raise MappingError(f"{self._place}: {self._found[0]}")
-        if self._found:
-            lines = "".join(f"\n  {line}" for line in self._found)
-            raise MappingError(f"{self._place}: {len(self._found)} problems{lines}")
+        """Raise one `MappingError` that lists all recorded problems, if there are any."""
+        if len(self._messages) == 1:
+            raise MappingError(f"{self._place}: {self._messages[0]}")
+        if self._messages:
+            lines = "".join(f"\n  {message}" for message in self._messages)
+            raise MappingError(f"{self._place}: {len(self._messages)} problems{lines}")
 
 
-def near(name: str, known: Iterable[str]) -> str:
-    """What may have been meant, as the end of a sentence: `; did you mean b, c?`."""
-    close = difflib.get_close_matches(name, sorted(known), n=3, cutoff=0.6)
-    return f"; did you mean {', '.join(close)}?" if close else ""
+def near(name: str, valid_names: Iterable[str]) -> str:
+    """Return a message suffix such as `; did you mean b, c?`, or an empty string if no valid name is similar."""
+    close_matches = difflib.get_close_matches(name, sorted(valid_names), n=3, cutoff=0.6)
+    return f"; did you mean {', '.join(close_matches)}?" if close_matches else ""

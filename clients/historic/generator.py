@@ -1,6 +1,7 @@
-"""Made-up sensor data for volume: stations that measure several properties, one row for each moment and property.
+"""Generates synthetic sensor data as CSV, with one row for each station, property and time.
 
-The same rows, seed and share of broken ones give the same bytes.  A row at a time, so that any number fits.
+The same row count, seed and share of broken rows give the same bytes. Rows are streamed, so any number fits
+in memory.
 """
 
 from __future__ import annotations
@@ -11,16 +12,16 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from random import Random
 
-HEADER = "station,property,value,unit,time\n"
-_START = datetime(2015, 1, 1, tzinfo=UTC)
-_STEP = timedelta(minutes=10)
-_ZONES = tuple(timezone(timedelta(minutes=minutes)) for minutes in (0, 60, -300, 345))
-_STATIONS = 100
+CSV_HEADER = "station,property,value,unit,time\n"
+_START_TIME = datetime(2015, 1, 1, tzinfo=UTC)
+_MEASUREMENT_INTERVAL = timedelta(minutes=10)
+_STATION_ZONES = tuple(timezone(timedelta(minutes=minutes)) for minutes in (0, 60, -300, 345))
+_STATION_COUNT = 100
 
 
 @dataclass(frozen=True, slots=True)
-class Property:
-    """What is measured: a daily wave around a mean, in a unit."""
+class SyntheticProperty:
+    """A measured property whose value follows a daily sine wave around a mean."""
 
     name: str
     unit: str
@@ -29,13 +30,13 @@ class Property:
 
 
 PROPERTIES = (
-    Property("temperature", "°C", 11.0, 9.0),
-    Property("humidity", "%", 65.0, 20.0),
-    Property("pressure", "hPa", 1013.0, 8.0),
-    Property("wind", "m/s", 4.0, 3.0),
+    SyntheticProperty("temperature", "°C", 11.0, 9.0),
+    SyntheticProperty("humidity", "%", 65.0, 20.0),
+    SyntheticProperty("pressure", "hPa", 1013.0, 8.0),
+    SyntheticProperty("wind", "m/s", 4.0, 3.0),
 )
 
-# Each takes the five cells of a good row, and makes one wrong thing of them.
+# Each function takes the five cells of a valid row and introduces one error.
 BREAKAGES: dict[str, Callable[[list[str]], list[str]]] = {
     "no number": lambda row: [*row[:2], "n/a", *row[3:]],
     "two points": lambda row: [*row[:2], "1.2.3", *row[3:]],
@@ -53,30 +54,41 @@ BREAKAGES: dict[str, Callable[[list[str]], list[str]]] = {
 
 
 def rows(count: int, seed: int = 1, broken: float = 0.0) -> Iterator[str]:
-    """The header and so many lines of CSV; `broken` is the share of rows with one thing wrong, of all kinds in turn.
+    """Yield the header and `count` lines of CSV. `broken` is the share of rows with an error; the kinds of error alternate.
 
     Raises:
-        ValueError: the share is not within 0 and 1.
+        ValueError: `broken` is not between 0 and 1.
     """
     if not 0.0 <= broken <= 1.0:
-        raise ValueError(f"the share of broken rows is {broken}; it is within 0 and 1")
-    rng = Random(seed)  # noqa: S311 - reproducible is what it has to be
-    kinds = tuple(BREAKAGES.values())
-    breaks = 0
-    yield HEADER
+        raise ValueError(f"the share of broken rows is {broken}; it must be between 0 and 1")
+    rng = Random(seed)  # noqa: S311 - the output must be reproducible
+    corruptions = tuple(BREAKAGES.values())
+    broken_count = 0
+    yield CSV_HEADER
     for number in range(count):
-        row = _row(number, rng)
+        row = _generate_row(number, rng)
         if broken and rng.random() < broken:
-            row = kinds[breaks % len(kinds)](row)
-            breaks += 1
+            row = corruptions[broken_count % len(corruptions)](row)
+            broken_count += 1
         yield ",".join(row) + "\n"
 
 
-def _row(number: int, rng: Random) -> list[str]:
-    moment, place = divmod(number, _STATIONS * len(PROPERTIES))
-    station, which = divmod(place, len(PROPERTIES))
-    measured = PROPERTIES[which]
-    time = (_START + moment * _STEP).astimezone(_ZONES[station % len(_ZONES)])
-    day = math.sin((moment % 144) / 144 * math.tau)
-    value = max(measured.mean + measured.swing * day + rng.gauss(0.0, 0.5), 0.0 if which else -60.0)
-    return [f"S{station:03}", measured.name, f"{value:.2f}", measured.unit, time.isoformat()]
+def _generate_row(number: int, rng: Random) -> list[str]:
+    time_index, series_index = divmod(number, _STATION_COUNT * len(PROPERTIES))
+    station, property_index = divmod(series_index, len(PROPERTIES))
+    measured_property = PROPERTIES[property_index]
+    time = (_START_TIME + time_index * _MEASUREMENT_INTERVAL).astimezone(
+        _STATION_ZONES[station % len(_STATION_ZONES)]
+    )
+    daily_wave = math.sin((time_index % 144) / 144 * math.tau)
+    value = max(
+        measured_property.mean + measured_property.swing * daily_wave + rng.gauss(0.0, 0.5),
+        0.0 if property_index else -60.0,
+    )
+    return [
+        f"S{station:03}",
+        measured_property.name,
+        f"{value:.2f}",
+        measured_property.unit,
+        time.isoformat(),
+    ]

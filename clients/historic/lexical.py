@@ -1,6 +1,7 @@
-"""How terms are spelled: the usual namespaces, and regular expressions for IRIs and language tags.
+"""Common namespaces, and regular expressions for IRIs and language tags.
 
-Python and Java (Spark's `rlike`) read them alike; characters beyond ASCII stand as themselves, as the two escape them differently.
+The expressions mean the same in Python and in Java (Spark's `rlike`). Non-ASCII characters appear literally,
+because the two languages escape them differently.
 """
 
 from __future__ import annotations
@@ -15,36 +16,36 @@ UCSCHAR = "\u00a0-\ud7ff\uf900-\ufdcf\ufdf0-\uffef" + "".join(
 PRIVATE = "\ue000-\uf8ff\U000f0000-\U000ffffd\U00100000-\U0010fffd"
 
 UNRESERVED = r"A-Za-z0-9._~\-"
-"""RFC 3986 2.3, the inside of a character class."""
+"""The `unreserved` characters of RFC 3986 2.3, for use inside a character class."""
 
 IUNRESERVED = UNRESERVED + UCSCHAR
-"""RFC 3987 2.2, likewise."""
+"""The `iunreserved` characters of RFC 3987 2.2, for use inside a character class."""
 
 SCHEME = r"[A-Za-z][A-Za-z0-9+.\-]*:"
-"""What an absolute IRI begins with."""
+"""Matches the scheme and colon that start an absolute IRI."""
 
 _ESCAPED = "%[0-9A-Fa-f]{2}"
 _SUB_DELIMITERS = "!$&'()*+,;="
 _NAME = f"(?:[{IUNRESERVED}{_SUB_DELIMITERS}]|{_ESCAPED})*"
 GROUPS = "[0-9A-Fa-f]{1,4}(?::[0-9A-Fa-f]{1,4})"
-# The common spellings; those with an IPv4 address at their end, or with :: for a single group, are refused.
-_IP_6 = rf"\[(?:{GROUPS}{{7}}|(?!(?:[^:\]]*:){{8}})(?:{GROUPS}*)?::(?:{GROUPS}*)?)\]"
-_AUTHORITY = f"(?:(?:[{IUNRESERVED}{_SUB_DELIMITERS}:]|{_ESCAPED})*@)?(?:{_IP_6}|{_NAME})(?::[0-9]*)?"
+# Accepts the common forms. It rejects a trailing IPv4 address, and a :: that replaces a single group.
+_IPV6_HOST = rf"\[(?:{GROUPS}{{7}}|(?!(?:[^:\]]*:){{8}})(?:{GROUPS}*)?::(?:{GROUPS}*)?)\]"
+_AUTHORITY = f"(?:(?:[{IUNRESERVED}{_SUB_DELIMITERS}:]|{_ESCAPED})*@)?(?:{_IPV6_HOST}|{_NAME})(?::[0-9]*)?"
 _PATH = f"(?:[{IUNRESERVED}{_SUB_DELIMITERS}:@/]|{_ESCAPED})*"
 _QUERY = f"(?:[{IUNRESERVED}{PRIVATE}{_SUB_DELIMITERS}:@/?]|{_ESCAPED})*"
 _FRAGMENT = f"(?:[{IUNRESERVED}{_SUB_DELIMITERS}:@/?]|{_ESCAPED})*"
 
 IRI = f"^{SCHEME}(?://{_AUTHORITY}(?:/{_PATH})?|(?!//){_PATH})(?:\\?{_QUERY})?(?:#{_FRAGMENT})?$"
-"""An absolute IRI (RFC 3987 2.2), without line breaks behind it: use Python's `fullmatch`."""
+"""Matches an absolute IRI (RFC 3987 2.2). Use `fullmatch` in Python, so that a trailing line feed is rejected."""
 
 LANGUAGE_TAG = r"^(?:[A-Za-z]{2,3}(?:-[A-Za-z0-9]{1,8})*|[xXiI](?:-[A-Za-z0-9]{1,8})+)$"
-"""BCP 47 (RFC 5646 2.1) in shape; languages of 4 to 8 letters are none that was ever registered (`english`)."""
+"""Matches the syntax of BCP 47 (RFC 5646 2.1), except languages of 4 to 8 letters (`english`): none is registered."""
 
 
 def genid(base_iri: str) -> str:
-    """What stands before a blank node's percent-encoded label: `https://host/.well-known/genid/`, at the root (RFC 8615).
+    """Return the prefix of the IRIs that replace blank nodes, such as `https://host/.well-known/genid/` (RFC 8615).
 
-    Blank nodes become IRIs, so that rows that are loaded twice meet themselves (RDF 1.1 Concepts 3.5).
+    Blank nodes become IRIs so that loading the same rows twice adds nothing (RDF 1.1 Concepts 3.5).
     """
     scheme, separator, rest = base_iri.partition("://")
     root = f"{scheme}://{rest.partition('/')[0]}/" if separator else base_iri

@@ -1,4 +1,4 @@
-"""Runs a mapping on Spark: from its sources to parts, or to a preview of the first rows."""
+"""Runs a mapping on Spark, to write parts or to preview the first rows."""
 
 from __future__ import annotations
 
@@ -33,14 +33,20 @@ from triplewire.clients.historic.sources.unpacked import unpacked
 from .errors import SourceError
 from .plan import Mapping
 
-QUARANTINE: Final = "quarantine"
+QUARANTINE_FOLDER: Final = "quarantine"
 _PREVIEW_ROWS: Final = 1000
-_MOST_SHOWN: Final = 10
+_MAX_PREVIEW_REJECTIONS: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
 class RunSettings:
-    """`quarantine` is where rejected rows go, `OUT/quarantine` where it is not named; `max_rejected` how many there may be."""
+    """Settings of a mapping run.
+
+    Attributes:
+        quarantine: Folder for rejected rows. The default is `OUT/quarantine`.
+        max_rejected: Limit on rejected rows, above which the run fails.
+        parts: Settings for writing the parts.
+    """
 
     quarantine: str | None = None
     max_rejected: Limit = field(default_factory=Limit)
@@ -54,43 +60,50 @@ def run(
     out: str,
     settings: RunSettings | None = None,
 ) -> Report:
-    """Maps all sources and leaves parts with a manifest below `out`; `paths` replace those of sources, by name.
+    """Map all sources, and write parts and a manifest into `out`. `paths` overrides the paths of sources by name.
 
     Raises:
-        SourceError: a source is not there or not as the mapping says, before anything is written.
-        TooManyRejected: more rows broke than the limit allows: there is no manifest, so nothing can be loaded; the
-            quarantine is there, and the error's `report` tells the rest.
-        HistoryError: `out` has parts already, or can't be written.
+        SourceError: A source is missing or does not match the mapping. Nothing was written.
+        TooManyRejected: The rejected rows exceed the limit. No manifest was written, so nothing can be
+            loaded. The quarantine exists, and the error's `report` has the details.
+        HistoryError: `out` already has parts, or cannot be written.
     """
     settings = settings or RunSettings()
-    mapping = _with_paths(mapping, paths)
-    place = settings.quarantine or f"{out.rstrip('/')}/{QUARANTINE}"
-    with unpacked(mapping) as ready:
-        tables = _tables_of(spark, ready)
-        sample = _sample(tables, ready)
-        written = write_records(_records(tables, tables, ready), out, settings.parts, sample)
-        quarantine = Quarantine(spark, written, list(tables.values()))
-        rejected, reasons = quarantine.counts()
-        broken: dict[str, Any] = {"rejected": rejected, "reasons": reasons}
-        if rejected:
-            quarantine.write(place)
-            broken |= {"quarantine": place, "examples": quarantine.examples(place)}
-    written.drop(REJECTED)  # they are in the quarantine now
-    parts, report = summary(spark, written)
-    rows = report.rows + rejected
+    mapping = _override_source_paths(mapping, paths)
+    quarantine_path = settings.quarantine or f"{out.rstrip('/')}/{QUARANTINE_FOLDER}"
+    with unpacked(mapping) as unpacked_mapping:
+        tables = _open_tables(spark, unpacked_mapping)
+        sample = _sample_records(tables, unpacked_mapping)
+        output = write_records(
+            _build_all_records(tables, tables, unpacked_mapping), out, settings.parts, sample
+        )
+        quarantine = Quarantine(spark, output, list(tables.values()))
+        rejected_count, reasons = quarantine.counts()
+        rejection_fields: dict[str, Any] = {"rejected": rejected_count, "reasons": reasons}
+        if rejected_count:
+            quarantine.write(quarantine_path)
+            rejection_fields |= {
+                "quarantine": quarantine_path,
+                "examples": quarantine.examples(quarantine_path),
+            }
+    output.drop(REJECTED)  # The quarantine has them now.
+    parts, report = summary(spark, output)
+    row_count = report.rows + rejected_count
     notes = tuple(note for table in tables.values() for note in table.notes)
-    if not settings.max_rejected.allows(rejected, rows):
-        why = f"{rejected} of {rows} rows broke, over the limit of {settings.max_rejected}"
-        raise TooManyRejected(why, Report(rows=rows, notes=notes, **broken))
-    finish(written, Manifest(parts, mapping_hash(mapping), tuple(source.path for source in mapping.sources)))
-    return replace(report, rows=rows, notes=(*notes, *report.notes), **broken)
+    if not settings.max_rejected.allows(rejected_count, row_count):
+        message = (
+            f"{rejected_count} of {row_count} rows were rejected, over the limit of {settings.max_rejected}"
+        )
+        raise TooManyRejected(message, Report(rows=row_count, notes=notes, **rejection_fields))
+    finish(output, Manifest(parts, mapping_hash(mapping), tuple(source.path for source in mapping.sources)))
+    return replace(report, rows=row_count, notes=(*notes, *report.notes), **rejection_fields)
 
 
-def _with_paths(mapping: Mapping, paths: Mappings[str, str]) -> Mapping:
-    """The mapping with other paths for some of its sources.
+def _override_source_paths(mapping: Mapping, paths: Mappings[str, str]) -> Mapping:
+    """Return the mapping with the paths of the named sources replaced.
 
     Raises:
-        SourceError: it has no source of such a name.
+        SourceError: The mapping has no source with one of the names.
     """
     names = [source.name for source in mapping.sources]
     if unknown := [name for name in paths if name not in names]:
@@ -99,14 +112,16 @@ def _with_paths(mapping: Mapping, paths: Mappings[str, str]) -> Mapping:
     return replace(mapping, sources=sources)
 
 
-def _tables_of(spark: SparkSession, mapping: Mapping) -> dict[str, Table]:
-    """The sources that are used: those with rules or asked for by joins, and those that are RDF already."""
-    used = {rule.source for rule in mapping.rules} | {rule.join.parent for rule in mapping.rules if rule.join}
+def _open_tables(spark: SparkSession, mapping: Mapping) -> dict[str, Table]:
+    """Open the sources that have rules, are the parent of a join, or are already RDF."""
+    used_names = {rule.source for rule in mapping.rules} | {
+        rule.join.parent for rule in mapping.rules if rule.join
+    }
     tables = {}
     for source in mapping.sources:
         if source.format in RDF_FORMATS:
             tables[source.name] = rdf_table(spark, source)
-        elif source.name in used:
+        elif source.name in used_names:
             table = table_of(spark, source, wanted_of(mapping, source.name))
             tables[source.name] = with_repeated_hours(table, mapping)
     if not tables:
@@ -114,8 +129,10 @@ def _tables_of(spark: SparkSession, mapping: Mapping) -> dict[str, Table]:
     return tables
 
 
-def _records(tables: Mappings[str, Table], parents: Mappings[str, Table], mapping: Mapping) -> DataFrame:
-    """The records of each table, and those of its joins with the `parents`."""
+def _build_all_records(
+    tables: Mappings[str, Table], parents: Mappings[str, Table], mapping: Mapping
+) -> DataFrame:
+    """Return the records of all `tables`, including their joins with `parents`."""
     frames = []
     for table in tables.values():
         if table.source.format in RDF_FORMATS:
@@ -123,57 +140,61 @@ def _records(tables: Mappings[str, Table], parents: Mappings[str, Table], mappin
             continue
         rows = apply_rules(table, mapping)
         frames += [records(rows), *joined(rows, dict(parents), mapping.base_iri)]
-    return reduce(lambda one, other: one.unionByName(other), frames)
+    return reduce(lambda left, right: left.unionByName(right), frames)
 
 
-def _sample(tables: Mappings[str, Table], mapping: Mapping) -> Sample | None:
-    """What becomes of some rows; each of them is joined with all that it belongs to."""
+def _sample_records(tables: Mappings[str, Table], mapping: Mapping) -> Sample | None:
+    """Map a sample of the rows, joined with the complete parent tables. Return None if the input is too small to sample."""
     fraction = fraction_of(sum(table.bytes for table in tables.values()))
     if not fraction:
         return None
     sampled = {name: table.sampled(fraction) for name, table in tables.items()}
-    return Sample(_records(sampled, tables, mapping), fraction)
+    return Sample(_build_all_records(sampled, tables, mapping), fraction)
 
 
 @dataclass(frozen=True, slots=True)
-class Preview:
-    """Quads of the first subjects, and of the rows looked at those that would be rejected."""
+class MappingPreview:
+    """The quads of the first few subjects, and the rejected rows among the first rows of each source."""
 
     quads: tuple[str, ...]
     rejected: tuple[dict[str, Any], ...]
     notes: tuple[str, ...]
 
     def problems(self) -> list[str]:
-        """Lines for people."""
+        """Return the notes and the first rejected rows as lines for the terminal."""
         lines = [
             f"  {'; '.join(row['why']) or ', '.join(row['reasons'])}: {row['raw'][:80]}"
-            for row in self.rejected[:_MOST_SHOWN]
+            for row in self.rejected[:_MAX_PREVIEW_REJECTIONS]
         ]
-        told = [f"{len(self.rejected)} of the first {_PREVIEW_ROWS:,} rows would be rejected"]
-        return [*self.notes, *told, *lines]
+        heading = [f"{len(self.rejected)} of the first {_PREVIEW_ROWS:,} rows would be rejected"]
+        return [*self.notes, *heading, *lines]
 
 
-def preview(spark: SparkSession, mapping: Mapping, paths: Mappings[str, str], subjects: int = 4) -> Preview:
-    """What a mapping makes of the first rows of each source, without writing anything; rules that join sources are left out.
+def preview(
+    spark: SparkSession, mapping: Mapping, paths: Mappings[str, str], subjects: int = 4
+) -> MappingPreview:
+    """Map the first rows of each source without writing anything. Rules with a join are skipped.
 
     Raises:
-        SourceError: a source is not there or not as the mapping says.
+        SourceError: A source is missing or does not match the mapping.
     """
     quads: list[str] = []
     rejected: list[dict[str, Any]] = []
     notes: list[str] = []
-    with unpacked(_with_paths(mapping, paths)) as ready:
-        for table in _tables_of(spark, ready).values():
+    with unpacked(_override_source_paths(mapping, paths)) as unpacked_mapping:
+        for table in _open_tables(spark, unpacked_mapping).values():
             if table.source.format in RDF_FORMATS:
-                made = rdf_records(table, mapping.base_iri)
+                record_frame = rdf_records(table, mapping.base_iri)
             else:
-                made = records(apply_rules(table.first(_PREVIEW_ROWS), ready))
+                record_frame = records(apply_rules(table.first(_PREVIEW_ROWS), unpacked_mapping))
             notes += table.notes
-            found: dict[str, list[str]] = {}
-            for subject, lines in made.select(SUBJECT, QUADS).limit(50 * _PREVIEW_ROWS).collect():
+            lines_by_subject: dict[str, list[str]] = {}
+            for subject, lines in record_frame.select(SUBJECT, QUADS).limit(50 * _PREVIEW_ROWS).collect():
                 if subject is not None and subject.startswith("{"):
                     rejected.append(json.loads(subject))
-                elif lines and (subject in found or len(found) < subjects):
-                    found.setdefault(subject, []).extend(lines.split("\n"))
-            quads += [line for one in found.values() for line in dict.fromkeys(one)]
-    return Preview(tuple(quads), tuple(rejected), tuple(notes))
+                elif lines and (subject in lines_by_subject or len(lines_by_subject) < subjects):
+                    lines_by_subject.setdefault(subject, []).extend(lines.split("\n"))
+            quads += [
+                line for subject_lines in lines_by_subject.values() for line in dict.fromkeys(subject_lines)
+            ]
+    return MappingPreview(tuple(quads), tuple(rejected), tuple(notes))

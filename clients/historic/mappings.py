@@ -1,4 +1,4 @@
-"""A mapping from a file, by its ending: `.toml` is the form for observations, `.yml` YARRRML, all else RML or R2RML in Turtle."""
+"""Reads a mapping file in any supported language."""
 
 from __future__ import annotations
 
@@ -11,9 +11,11 @@ from .plan import Mapping
 
 
 def read_mapping(path: Path, base_iri: str = "http://localhost/") -> Mapping:
-    """The plan of a mapping's file; a form has its base in it, and `base_iri` is for RML.
+    """Parse a mapping file into a plan: `.toml` is a short mapping, `.yml` is YARRRML, and any other file is RML or R2RML.
+
+    `base_iri` does not apply to a short mapping, which declares its own base.
 
     Raises:
-        MappingError: it can't be read, or something in it is wrong.
+        MappingError: The file cannot be read or is invalid.
     """
     return read_observation_form(path) if path.suffix.lower() == ".toml" else read_rml(path, base_iri)

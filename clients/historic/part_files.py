@@ -1,6 +1,6 @@
-"""Reads the parts that a mapping made: a directory of N-Quads files, and `manifest.json`, which names them in order.
+"""Reads the output of a mapping: a directory of N-Quads files (parts), and `manifest.json`, which lists them in order.
 
-The directory may be anywhere that Spark can write; what is not a folder here is fetched by a `Fetch`, one part at a time.
+The directory may be anywhere that Spark can write. A `FetchFile` function downloads remote parts one at a time.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ from urllib.parse import unquote, urlsplit
 from .errors import HistoryError
 
 MANIFEST = "manifest.json"
-# A name and a few numbers for each part: what is larger is no manifest.
-_LARGEST_MANIFEST = 256 * 1024 * 1024
+# A manifest has only a name and a few numbers for each part, so a larger file cannot be one.
+_MAX_MANIFEST_BYTES = 256 * 1024 * 1024
 Fetch: TypeAlias = "Callable[[str, Path], None]"
-"""Copies the directory's file of a name to a path here; raises OSError or HistoryError."""
+"""Copies the directory's file with the given name to a local path. Raises OSError or HistoryError."""
 
 
 class PartsError(HistoryError):
-    """A directory has no parts, or they are not what its manifest says."""
+    """A directory has no parts, or its parts do not match the manifest."""
 
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """One file: its path below the directory, and how many lines and bytes of N-Quads it has before compression."""
+    """Manifest entry of one part: its relative path, and its number of lines and uncompressed bytes."""
 
     name: str
     lines: int
@@ -39,19 +39,19 @@ class Part:
 
 
 class PartFiles:
-    """The parts in a directory; `hash` tells this manifest from any other."""
+    """The parts in one directory. `manifest_hash` identifies this set of parts."""
 
     def __init__(self, directory: str, fetch: Fetch | None = None) -> None:
-        """Reads the manifest; `fetch` is for directories that are not here (`is_local`).
+        """Read the manifest. `fetch` is needed if the directory is not local (see `is_local_path`).
 
         Raises:
-            PartsError: there is none, or it is not one.
+            PartsError: The manifest is missing or invalid.
         """
         self.directory = directory
         self._fetch = fetch
         try:
-            with self._file(MANIFEST) as path, path.open("rb") as file:
-                data = file.read(_LARGEST_MANIFEST)
+            with self._local_file(MANIFEST) as path, path.open("rb") as file:
+                data = file.read(_MAX_MANIFEST_BYTES)
         except FileNotFoundError as error:
             raise PartsError(
                 f"{directory}: there is no {MANIFEST}, which is written last: its parts were never finished"
@@ -61,33 +61,33 @@ class PartFiles:
 
     @property
     def lines(self) -> int:
-        """Of all parts together."""
+        """The number of lines in all parts."""
         return sum(part.lines for part in self.parts)
 
     @property
     def size(self) -> int:
-        """The bytes of all parts together, before compression."""
+        """The uncompressed size of all parts."""
         return sum(part.bytes for part in self.parts)
 
     @contextmanager
     def open(self, part: Part) -> Iterator[IO[bytes]]:
-        """The part's lines, as bytes.
+        """Open a part as a binary file of decompressed lines.
 
         Raises:
-            PartsError: it is not there, or can't be decompressed; also while it is read.
+            PartsError: The part is missing or cannot be decompressed. Reading the file can also raise this.
         """
         try:
-            with self._file(part.name) as path, _decompressed(path) as lines:
+            with self._local_file(part.name) as path, _open_decompressed(path) as lines:
                 yield lines
         except (FileNotFoundError, EOFError, gzip.BadGzipFile) as error:
-            raise PartsError(f"{self.directory}/{part.name} is not as its manifest says: {error}") from error
+            raise PartsError(f"{self.directory}/{part.name} does not match its manifest: {error}") from error
 
-    def stream(self, told: Callable[[int], None]) -> IO[bytes]:
-        """All parts as one file; `told` hears of the bytes that were read."""
-        return cast("IO[bytes]", _Stream(self, told))
+    def stream(self, on_read: Callable[[int], None]) -> IO[bytes]:
+        """Return all parts as one binary file. `on_read` receives the size of each read."""
+        return cast("IO[bytes]", _ConcatenatedParts(self, on_read))
 
     @contextmanager
-    def _file(self, name: str) -> Iterator[Path]:
+    def _local_file(self, name: str) -> Iterator[Path]:
         if self._fetch is None:
             yield local_path(self.directory) / name
             return
@@ -97,12 +97,12 @@ class PartFiles:
             yield copy
 
 
-class _Stream:
-    """A file of files, read one after the other."""
+class _ConcatenatedParts:
+    """Read-only binary file that concatenates all parts."""
 
-    def __init__(self, files: PartFiles, told: Callable[[int], None]) -> None:
-        self._chunks = self._read(files)
-        self._told = told
+    def __init__(self, files: PartFiles, on_read: Callable[[int], None]) -> None:
+        self._chunks = self._iter_chunks(files)
+        self._on_read = on_read
         self._rest = b""
 
     def read(self, size: int = -1) -> bytes:
@@ -110,11 +110,11 @@ class _Stream:
         size = len(self._rest) if size < 0 else size
         data, self._rest = self._rest[:size], self._rest[size:]
         if data:
-            self._told(len(data))
+            self._on_read(len(data))
         return data
 
     @staticmethod
-    def _read(files: PartFiles) -> Iterator[bytes]:
+    def _iter_chunks(files: PartFiles) -> Iterator[bytes]:
         for part in files.parts:
             with files.open(part) as lines:
                 while chunk := lines.read(1 << 16):
@@ -122,34 +122,36 @@ class _Stream:
 
 
 def is_local(directory: str) -> bool:
-    """Whether it is a folder of this machine: no URL, or one of `file:`."""
+    """Return whether a path is on this machine, that is, a plain path or a `file:` URL."""
     scheme = urlsplit(directory).scheme
-    # A drive's letter is no scheme.
+    # A single letter is a Windows drive and not a scheme.
     return len(scheme) < 2 or scheme == "file"
 
 
 def local_path(directory: str) -> Path:
-    """The folder that a local directory is."""
-    parts = urlsplit(directory)
-    return Path(unquote(parts.path)) if parts.scheme == "file" else Path(directory)
+    """Convert a plain path or a `file:` URL to a `Path`."""
+    url_parts = urlsplit(directory)
+    return Path(unquote(url_parts.path)) if url_parts.scheme == "file" else Path(directory)
 
 
-def _parts(data: bytes, where: str) -> tuple[Part, ...]:
+def _parts(data: bytes, location: str) -> tuple[Part, ...]:
     try:
         document = json.loads(data)
         return tuple(_part(entry) for entry in document["parts"])
     except (ValueError, RecursionError, KeyError, TypeError) as error:
-        raise PartsError(f"{where} is no manifest of parts: {type(error).__name__} {error!s:.200}") from error
+        raise PartsError(
+            f"{location} is not a valid manifest of parts: {type(error).__name__} {error!s:.200}"
+        ) from error
 
 
 def _part(entry: dict[str, Any]) -> Part:
     name, lines, size = entry["name"], entry["lines"], entry["bytes"]
     if not isinstance(name, str) or not isinstance(lines, int) or not isinstance(size, int):
-        raise TypeError("a part has a name, lines and bytes")
+        raise TypeError("a part must have a name, lines and bytes")
     if Path(name).is_absolute() or ".." in Path(name).parts:
         raise ValueError(f"the part {name!r:.100} is not in its directory")
     return Part(name, lines, size)
 
 
-def _decompressed(path: Path) -> IO[bytes]:
+def _open_decompressed(path: Path) -> IO[bytes]:
     return cast("IO[bytes]", gzip.open(path)) if path.suffix == ".gz" else path.open("rb")

@@ -1,11 +1,13 @@
-r"""What a mapping says, whatever language it was written in: rows of sources become quads.
+r"""The mapping plan: a language-independent description of how source rows become quads.
 
-RML, R2RML and the short form for observations are read into this; Spark carries it out (`clients/historic/execution/execution.py`).  A plan is data:
-it has no behaviour and knows no engine, so that it can be carried out by another, row by row, and compared: the
-reference evaluator is tests/support/plain_mapping.py, RML's test cases tests/support/rml_case.py.
+RML, R2RML, YARRRML and short mappings are all parsed into a plan, which Spark executes
+(`execution/execution.py`). A plan is pure data and does not depend on an engine, so the tests can also
+execute it row by row and compare the results. The reference evaluator is tests/support/plain_mapping.py, and
+tests/support/rml_case.py runs RML's test cases.
 
-What comes out are lines in the canonical form of N-Quads (RDF 1.2 N-Quads, section 3): in literals `\b \t \n \f \r \" \\`,
-other controls, U+007F, U+FFFE and U+FFFF as `\u00XX` in capitals, all else as it is; no datatype where it is xsd:string.
+The output is canonical N-Quads (RDF 1.2 N-Quads, section 3). Literals escape `\b \t \n \f \r \" \\`, and
+write other control characters, U+007F, U+FFFE and U+FFFF as `\uXXXX` with uppercase digits. All other
+characters are unescaped. The datatype xsd:string is omitted.
 """
 
 from __future__ import annotations
@@ -16,9 +18,10 @@ from typing import TypeAlias
 
 
 class TermType(StrEnum):
-    """What a term map makes (R2RML 7.4).
+    """The kind of RDF term that a term map produces (R2RML 7.4).
 
-    A blank node is written as the IRI of `lexical.genid()` (RDF 1.1 Concepts 3.5), so that loading twice changes nothing.
+    A blank node is written as an IRI with the prefix `lexical.skolem_iri_prefix()` (RDF 1.1 Concepts 3.5), so
+    that loading twice changes nothing.
     """
 
     IRI = "iri"
@@ -27,32 +30,36 @@ class TermType(StrEnum):
 
 
 class Encoding(StrEnum):
-    """What is percent-encoded of a value in a template that makes an IRI: each byte of UTF-8, capital hex digits."""
+    """The characters that are percent-encoded in the values of an IRI template, as UTF-8 with uppercase hex digits."""
 
-    IRI = "iri"  # all but iunreserved of RFC 3987 2.2, so that letters of any script stay (R2RML 7.3)
-    URI = "uri"  # all but unreserved of RFC 3986 2.3 (RML: termType rml:URI)
-    NONE = "none"  # nothing (RML: termType rml:UnsafeIRI); what is no IRI then breaks the row
+    IRI = "iri"  # All but iunreserved (RFC 3987 2.2), so letters of any script stay (R2RML 7.3).
+    URI = "uri"  # All but unreserved (RFC 3986 2.3). RML: termType rml:URI.
+    NONE = "none"  # No characters; an invalid IRI rejects the row. RML: termType rml:UnsafeIRI.
 
 
 @dataclass(frozen=True, slots=True)
 class Constant:
-    """The same text for each row."""
+    """An expression whose text is the same in every row."""
 
     value: str
 
 
 @dataclass(frozen=True, slots=True)
 class Reference:
-    """A column of the row, or a path into it: `a.b` of JSON.
+    """An expression that reads a column of the row, or a path into a JSON row such as `a.b`.
 
-    `path` is that path in steps: a member's name, an element's index from 0, or None for each element (`[*]`), which gives
-    a term for each value, and so a quad for each combination; it is empty where `name` is a column.  A missing member is
-    null; an object or an array where a value should be breaks the row (not a value).
-    `reading` is done before a value goes into a template or a table: the same moment gives the same text.
-    `joined` is for one value in several columns, a day and an hour: it is their texts and what stands between them, null
-    where one of them is null; `name` is then the template of it, and no column.
-    `missing` are texts and numbers that stand there where there is no value, as `-999`: they are null.  Letter case and
-    white space don't matter, numbers are compared by value, and a source's own NaN is null where there are any.
+    Attributes:
+        name: The column name, the path as written, or the template of a joined value.
+        path: The steps of a path, or empty for a column. A step is a member name, a 0-based index, or None
+            for all elements (`[*]`), which gives a term for each value and a quad for each combination. A
+            missing member is null. An object or array in place of a value rejects the row.
+        value_format: Parsing that is applied before the value enters a template or lookup, so that equal
+            instants give equal texts.
+        joined_parts: The columns and separators of a value that spans several columns, such as a date and a
+            time. The value is null if any of the columns is null.
+        missing_markers: Texts and numbers that mean "no value", such as `-999`, and are read as null. Case
+            and whitespace are ignored, and numbers are compared by value. If there are any markers, a native
+            NaN is also null.
     """
 
     name: str
@@ -64,14 +71,14 @@ class Reference:
 
 @dataclass(frozen=True, slots=True)
 class Template:
-    """Texts and references in turn; values in IRIs are percent-encoded (R2RML 7.3).  One null makes it null."""
+    """An expression that concatenates texts and values. Values in IRIs are percent-encoded (R2RML 7.3). Any null gives null."""
 
     parts: tuple[str | Reference | Lookup, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Lookup:
-    """What `table` (name, text) has for a value, exactly; null stays null, what it does not have breaks the row."""
+    """An expression that translates a value by exact match in `table`. Null stays null; an unknown value rejects the row."""
 
     of: Reference
     table: tuple[tuple[str, str], ...]
@@ -81,27 +88,33 @@ Expression: TypeAlias = Constant | Reference | Template | Lookup
 
 
 def references_in(expression: Expression | str | None) -> list[Reference]:
-    """The references that an expression reads, in order."""
+    """Return the references that an expression reads, in order."""
     parts = expression.parts if isinstance(expression, Template) else (expression,)
-    read = [part for part in parts if isinstance(part, Reference | Lookup)]
-    return [part.of if isinstance(part, Lookup) else part for part in read]
+    value_parts = [part for part in parts if isinstance(part, Reference | Lookup)]
+    return [part.of if isinstance(part, Lookup) else part for part in value_parts]
 
 
 @dataclass(frozen=True, slots=True)
 class Number:
-    r"""A text is read as a number, and written in the canonical form of its datatype; what is none breaks the row.
+    r"""Instruction to parse a text as a number and write it in its datatype's canonical form. An invalid number rejects the row.
 
-    White space around it is dropped (space, tab, CR, LF).  `grouping` stands between groups of three digits, or nowhere: `1,5` is no number
-    where it is a comma.  Then, with a point, by XSD 1.1 part 2, E.1:
-    - xsd:integer and what derives from it: `[+-]?[0-9]+(\.0*)?`, of any length; "-007.0" is "-7", "-0" is "0".
-    - xsd:decimal: `[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)`, of any length, no exponent; "020.50" is "20.5", "20.0" is "20".
-    - xsd:double, xsd:float: that with an exponent `([eE][+-]?[0-9]+)?`, or `INF`, `+INF`, `-INF`, `NaN` (XSD's spelling only); "20.50" is
-      "2.05E1", 0 is "0.0E0", -0 "-0.0E0"; beyond the largest double is no number.  Digits are the fewest that mean the
-      same double: where the text has 15 or less, they are its own.
-    A datatype None is xsd:integer for digits alone, else the first of the two others that the text is.  A number of the
-    source's own (JSON's, Parquet's) is taken by its value: 5.0 is an integer, 5.5 none, and for xsd:decimal there are at most
-    18 digits after the point, rounded half up.  Truth values are no numbers.
-    A `factor` multiplies what was read, exactly: `0.1` for tenths of a degree.
+    Surrounding spaces, tabs, CR and LF are ignored. `grouping` must separate groups of exactly three digits
+    or be absent, so `1,5` is invalid if `grouping` is a comma. After the `decimal` separator is replaced by a
+    point, XSD 1.1 part 2, E.1 applies:
+
+    - xsd:integer and its subtypes: `[+-]?[0-9]+(\.0*)?`, of any length. "-007.0" becomes "-7", and "-0" becomes "0".
+    - xsd:decimal: `[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)`, of any length and without an exponent. "020.50" becomes
+      "20.5", and "20.0" becomes "20".
+    - xsd:double and xsd:float: a decimal with an optional exponent `([eE][+-]?[0-9]+)?`, or exactly `INF`,
+      `+INF`, `-INF` or `NaN`. "20.50" becomes "2.05E1", 0 becomes "0.0E0", and -0 becomes "-0.0E0". An
+      overflow is invalid. The result has the fewest digits that identify the double; a text with at most 15
+      digits keeps them.
+
+    Without a datatype, plain digits are an xsd:integer, and any other number is an xsd:decimal if possible
+    and otherwise an xsd:double. A native number (JSON, Parquet) is taken by value: 5.0 is a valid integer and
+    5.5 is not, and an xsd:decimal is rounded half up to 18 fractional digits. Booleans are not numbers.
+
+    `factor` multiplies the value exactly, for example by `0.1` for tenths of a degree.
     """
 
     decimal: str = "."
@@ -111,16 +124,22 @@ class Number:
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    r"""A text is read as a moment, and written as xsd:dateTime in UTC; what is none, or never was, breaks the row.
+    r"""Instruction to parse a text as a time and write it as xsd:dateTime in UTC. An invalid or nonexistent time rejects the row.
 
-    `formats` are Spark's datetime patterns, tried in turn; none: ISO 8601, and `epoch_s`/`epoch_ms` count from 1970.
-    `zone` is where the clock hung, for texts without an offset: of the two hours that bear one name in autumn the first
-    is meant, and the hour that spring leaves out never was.  "" is no zone: such texts stay without an offset.
-    White space around is dropped.  ISO 8601 is `yyyy-MM-dd` alone (midnight), or with `T` or a space and `HH:mm`, `HH:mm:ss` or
-    `HH:mm:ss.S` (1 to 9 digits), and then nothing, `Z`, `+HH`, `+HHmm` or `+HH:mm` (at most 14:00).  24:00 and second 60 are
-    impossible, and so is what is not in the years 0001 to 9999 (UTC).  `epoch_s` is `-?[0-9]+(\.[0-9]+)?`, `epoch_ms` `-?[0-9]+`.
-    Written is XSD 1.1's canonical form: `2026-11-28T09:30:00Z`, with a fraction where it is not zero, without zeros at its
-    end; digits behind the sixth are cut off.  A number of the source's own counts for `epoch_s` and `epoch_ms`.
+    `formats` are Spark datetime patterns, which are tried in order, or `epoch_s` and `epoch_ms`, which count
+    from 1970. No formats means ISO 8601.
+
+    `zone` applies to texts without an offset. A time in the hour that repeats in autumn means the first
+    occurrence, and a time in the hour that is skipped in spring does not exist. If `zone` is empty, such
+    texts stay without an offset.
+
+    Surrounding whitespace is ignored. ISO 8601 is `yyyy-MM-dd` alone (midnight), or followed by `T` or a
+    space and `HH:mm`, `HH:mm:ss` or `HH:mm:ss.S` (1 to 9 digits), and optionally by `Z`, `+HH`, `+HHmm` or
+    `+HH:mm` (at most 14:00). 24:00 is the next midnight. Second 60 and years outside 0001 to 9999 (UTC) are
+    invalid. `epoch_s` is `-?[0-9]+(\.[0-9]+)?` and `epoch_ms` is `-?[0-9]+`; both also accept native numbers.
+
+    The result has the canonical form of XSD 1.1, such as `2026-11-28T09:30:00Z`. A fraction is truncated to
+    six digits and has no trailing zeros.
     """
 
     formats: tuple[str, ...] = ()
@@ -132,14 +151,21 @@ Reading: TypeAlias = Number | Moment
 
 @dataclass(frozen=True, slots=True)
 class TermMap:
-    """How one position of a quad is made (R2RML 6); `type` of an IRI resolves against the mapping's base.
+    """Description of how one term of a quad is produced from a row (R2RML 6).
 
-    `datatype` and `language` are of literals; without either the source's own type decides where it has one (RML's
-    natural mapping: JSON's numbers and truth values, Parquet's types), else it is a string.  An int is xsd:integer, a float
-    xsd:double, true and false xsd:boolean, each in the canonical form of `Number`, which is also the value's text in templates.
-    They may come from the row; null makes the term null, and they are looked at only where there is a value.
-    `reading` is of a Reference (not of parts of templates; `Reference.reading` is theirs).
-    A text that does not begin with a scheme (`[A-Za-z][A-Za-z0-9+.-]*:`) is put behind the base, as it is (R2RML 7.3); datatypes too.
+    `datatype` and `language` apply to literals. If neither is set, the source's own type decides (RML's
+    natural mapping for JSON and Parquet), and otherwise the literal is a string. An integer is xsd:integer, a
+    float is xsd:double, and true and false are xsd:boolean. Each has the canonical form of `NumberFormat`,
+    which templates also use.
+
+    The datatype or language may come from the row. It is evaluated only if there is a value, and null makes
+    the term null.
+
+    `value_format` applies if the expression is a `Reference`. The parts of a template have their own
+    `Reference.value_format`.
+
+    An IRI or datatype that does not start with a scheme (`[A-Za-z][A-Za-z0-9+.-]*:`) is appended to the base
+    unchanged (R2RML 7.3).
     """
 
     expression: Expression
@@ -147,21 +173,22 @@ class TermMap:
     datatype: str | Reference | Template | None = None
     language: Expression | None = None
     reading: Reading | None = None
-    base: str | None = None  # for the mapping's (RML: rml:baseIRI)
+    base: str | None = None  # Overrides the mapping's base. RML: rml:baseIRI.
     encoding: Encoding = Encoding.IRI
 
 
 def constant_iri(iri: str) -> TermMap:
-    """The same IRI for each row."""
+    """Return a term map that produces the same IRI for every row."""
     return TermMap(Constant(iri), TermType.IRI)
 
 
 @dataclass(frozen=True, slots=True)
 class Join:
-    """The object is made of rows of another source that agree in all of these (child, parent); none: of all rows.
+    """A join that takes a rule's object from the rows of the `parent` source that match in all (child, parent) key pairs.
 
-    They are compared as texts, a template's without percent-encoding; null agrees with nothing.  A parent's row whose subject is
-    null or broken is passed over; other rules that break it do not matter here.
+    Without key pairs, every parent row matches. Keys are compared as texts, templates without
+    percent-encoding, and null matches nothing. A parent row whose subject is null or invalid is skipped. It
+    does not matter whether other rules reject that row.
     """
 
     parent: str
@@ -170,10 +197,11 @@ class Join:
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """Where rows come from: `path` is a file, a directory or a glob, which the command line may replace.
+    """A source of rows. `path` is a file, a directory or a glob, and the command line may override it.
 
-    `format` is csv, json (one document), jsonl, parquet, orc, items (of a stream), journal; `iterator` is the JSONPath
-    of its rows in a JSON document.  Cells of tables whose texts are in `nulls` are null; JSON has its own.
+    `format` is csv, json (one document), jsonl, parquet, orc, items (stream events) or journal. `iterator` is
+    the JSONPath of the rows in a JSON document. A table cell whose text is in `nulls` is null; JSON has its
+    own null.
     """
 
     name: str
@@ -186,16 +214,16 @@ class Source:
     header: bool = True
     multiline: bool = False
     nulls: tuple[str, ...] = ("",)
-    columns: tuple[str, ...] = ()  # their names where there is no header
-    trimmed: bool = False  # cells without the white space around them, unless it stands in quotes
+    columns: tuple[str, ...] = ()  # The column names, if there is no header.
+    trimmed: bool = False  # Whether to strip whitespace around unquoted cells.
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """One quad of each row.  A part that is null makes none; where the rule is `required` that breaks the row.
+    """A rule that produces one quad from each row. A null term gives no quad, and rejects the row if the rule is `required`.
 
-    A row in which one of `given` is null is passed over: no quad, and nothing of the rule is looked at.  Otherwise all parts
-    are, and each that is broken breaks the row, whether or not another is null.
+    If any of `preconditions` is null, the rule is skipped for that row without being evaluated. Otherwise all
+    terms are evaluated, and an invalid term rejects the row even if another term is null.
     """
 
     source: str
@@ -210,28 +238,30 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class Mapping:
-    """Sources by name, and rules.  A row that breaks one rule makes no quad at all, and goes into the quarantine."""
+    """The sources and rules of a mapping. A row that a rule rejects goes into the quarantine."""
 
     sources: tuple[Source, ...]
     rules: tuple[Rule, ...]
     base_iri: str = "http://localhost/"
 
     def source(self, name: str) -> Source:
-        """The one of that name."""
+        """Return the source with this name."""
         return next(source for source in self.sources if source.name == name)
 
 
 class Reason(StrEnum):
-    """Why a row makes no quads, in the words of the quarantine and the report; a row may have several."""
+    """The reason for rejecting a row, as the quarantine and the report show it. A row can have several reasons."""
 
-    BAD_NUMBER = "bad number"  # a text that is read as a number, and is none
-    IMPOSSIBLE_TIME = "impossible time"  # a text that is read as a moment, and is none, or one that never was
-    MISSING_VALUE = "missing value"  # a null in what is required
-    BAD_IRI = "bad IRI"  # RFC 3987, after the base was put before it (R2RML 7.3)
-    BAD_LANGUAGE_TAG = "bad language tag"  # BCP 47
-    UNKNOWN_NAME = "unknown name"  # of a sensor, a property, a unit: the mapping's table does not have it
-    NOT_A_VALUE = "not a value"  # the reference names an object or an array, of which no term can be made
-    BAD_LINE = "bad line"  # unreadable as CSV or JSON
-    BAD_ENCODING = "bad encoding"  # bytes that are none in the source's encoding
+    BAD_NUMBER = "bad number"  # A value is not a valid number.
+    IMPOSSIBLE_TIME = (
+        "impossible time"  # A value is not a valid time, or the time does not exist in the zone.
+    )
+    MISSING_VALUE = "missing value"  # A required term is null.
+    BAD_IRI = "bad IRI"  # Invalid by RFC 3987 after the base was prepended (R2RML 7.3).
+    BAD_LANGUAGE_TAG = "bad language tag"  # Invalid by BCP 47.
+    UNKNOWN_NAME = "unknown name"  # The mapping's lookup table lacks this sensor, property or unit.
+    NOT_A_VALUE = "not a value"  # A reference selects an object or an array, which cannot become a term.
+    BAD_LINE = "bad line"  # The line cannot be parsed as CSV or JSON.
+    BAD_ENCODING = "bad encoding"  # The bytes are invalid in the source's encoding.
     TOO_MANY_COLUMNS = "too many columns"
     TOO_FEW_COLUMNS = "too few columns"

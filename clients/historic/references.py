@@ -1,4 +1,4 @@
-"""Parses how a mapping refers to the values of a row: templates and JSONPaths."""
+"""Parsers for the string templates and JSONPaths with which a mapping refers to the values of a row."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from collections.abc import Callable
 from .errors import Problem
 from .plan import Constant, Reference, Template
 
-_PIECE = re.compile(r"\\(?P<escaped>[{}\\])|\{(?P<reference>(?:[^{}\\]|\\[{}\\])*)\}|(?P<text>[^{}\\]+)")
-_ESCAPED = re.compile(r"\\([{}\\])")
-_STEP = re.compile(
+_TEMPLATE_TOKEN = re.compile(
+    r"\\(?P<escaped>[{}\\])|\{(?P<reference>(?:[^{}\\]|\\[{}\\])*)\}|(?P<text>[^{}\\]+)"
+)
+_TEMPLATE_ESCAPE = re.compile(r"\\([{}\\])")
+_JSON_PATH_STEP = re.compile(
     r"""\.(?P<name>[^.\[\]'"*\s$][^.\[\]'"*]*)"""
     r"""|\[\s*'(?P<single>(?:[^'\\]|\\.)*)'\s*\]|\[\s*"(?P<double>(?:[^"\\]|\\.)*)"\s*\]"""
     r"""|\[\s*(?P<index>0|[1-9][0-9]{0,8})\s*\]|(?P<all>\.\*|\[\s*\*\s*\])""",
@@ -20,39 +22,39 @@ _STEP = re.compile(
 Path = tuple[str | int | None, ...]
 
 
-def template(text: str, reference: Callable[[str], Reference]) -> Template | Constant:
-    r"""The parts of `http://example.com/{ID}/{Name}`, texts that touch joined; a Constant where nothing is referred to.
+def template(text: str, parse_reference: Callable[[str], Reference]) -> Template | Constant:
+    r"""Parse a template such as `http://example.com/{ID}/{Name}`. A template without references gives a `Constant`.
 
-    `\{`, `\}` and `\\` are the characters (R2RML 7.3).
+    `\{`, `\}` and `\\` are literal characters (R2RML 7.3). Adjacent texts are merged.
 
     Raises:
-        Problem: a brace without its other one, a backslash before anything else, a reference that `reference` refuses.
+        MappingProblem: A brace is unmatched, an escape is invalid, or `parse_reference` rejects a reference.
     """
     parts: list[str | Reference] = []
     position = 0
     while position < len(text):
-        piece = _PIECE.match(text, position)
-        if piece is None:
+        token = _TEMPLATE_TOKEN.match(text, position)
+        if token is None:
             raise Problem(
-                f"{text!r} is no template, from {text[position:]!r} on: write \\{{, \\}} and \\\\ for {{, }} and \\"
+                f"{text!r} is not a valid template at {text[position:]!r}: write \\{{, \\}} and \\\\ for {{, }} and \\"
             )
-        _append(parts, piece, text, reference)
-        position = piece.end()
+        _append_template_token(parts, token, text, parse_reference)
+        position = token.end()
     if all(isinstance(part, str) for part in parts):
         return Constant("".join(str(part) for part in parts))
     return Template(tuple(parts))
 
 
-def _append(
-    parts: list[str | Reference], piece: re.Match[str], text: str, reference: Callable[[str], Reference]
+def _append_template_token(
+    parts: list[str | Reference], token: re.Match[str], text: str, parse_reference: Callable[[str], Reference]
 ) -> None:
-    if piece["reference"] is not None:
-        name = _ESCAPED.sub(r"\1", piece["reference"])
+    if token["reference"] is not None:
+        name = _TEMPLATE_ESCAPE.sub(r"\1", token["reference"])
         if not name.strip():
-            raise Problem(f"{text!r} is no template: {{}} names no column")
-        parts.append(reference(name))
+            raise Problem(f"{text!r} is not a valid template: {{}} names no column")
+        parts.append(parse_reference(name))
         return
-    literal = piece["escaped"] if piece["escaped"] is not None else piece["text"]
+    literal = token["escaped"] if token["escaped"] is not None else token["text"]
     if parts and isinstance(parts[-1], str):
         parts[-1] += literal
     else:
@@ -60,27 +62,34 @@ def _append(
 
 
 def json_path(text: str) -> Path:
-    """The steps of a JSONPath (RFC 9535) that is a way down from the row, without filters, slices or `..`; none for `$`.
+    """Parse a JSONPath (RFC 9535) without filters, slices or `..` into its steps. `$` has no steps.
 
-    `$.a.b`, `a.b` and `$['a']["b"]` are (`a`, `b`); `[0]` an element, `[*]` and `.*` all of them (None).  What does not begin
-    with `$` is a name, or names with dots between them, and may have spaces: `Country Code`.
+    `$.a.b`, `a.b` and `$['a']["b"]` all give (`a`, `b`). `[0]` selects one element, and `[*]` and `.*` select
+    all (None). A text without `$` is a name or several dotted names, and may contain spaces, as in `Country
+    Code`.
 
     Raises:
-        Problem: it is no JSONPath, or one that can do more than name a place.
+        MappingProblem: The text is not a JSONPath, or uses an unsupported feature.
     """
-    rest = text.strip()
-    rest = rest[1:] if rest.startswith("$") else rest if rest.startswith("[") else f".{rest}"
+    remaining = text.strip()
+    remaining = (
+        remaining[1:]
+        if remaining.startswith("$")
+        else remaining
+        if remaining.startswith("[")
+        else f".{remaining}"
+    )
     steps: list[str | int | None] = []
-    while rest:
-        step = _STEP.match(rest)
+    while remaining:
+        step = _JSON_PATH_STEP.match(remaining)
         if step is None:
-            raise Problem(f"{text!r} is no JSONPath that can be read here, from {rest!r} on")
-        steps.append(_of(step))
-        rest = rest[step.end() :]
+            raise Problem(f"{text!r} is not a supported JSONPath at {remaining!r}")
+        steps.append(_convert_path_step(step))
+        remaining = remaining[step.end() :]
     return tuple(steps)
 
 
-def _of(step: re.Match[str]) -> str | int | None:
+def _convert_path_step(step: re.Match[str]) -> str | int | None:
     if step["all"] is not None:
         return None
     if step["index"] is not None:

@@ -1,8 +1,8 @@
-"""What spark-submit starts: `triplewire history` with the arguments that follow this file.
+"""Script for spark-submit that runs `triplewire history` with the arguments that follow the file name.
 
     spark-submit --master yarn .../submit.py load --mapping M.toml --out hdfs://.../parts 'hdfs://.../2015/*.csv'
 
-The master is spark-submit's.  `python -m triplewire.clients.historic.submit` prints where the file is, when asked for `--path`.
+The command uses spark-submit's master. `python -m triplewire.clients.historic.submit --path` prints this file's path.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ HERE = Path(__file__).resolve().parent
 
 
 def main(arguments: list[str]) -> int:
-    """The exit code of the command."""
+    """Run `triplewire history` with the arguments, and return its exit code."""
     if arguments == ["--path"]:
-        print(Path(__file__).resolve())  # noqa: T201 - it is asked for
+        print(Path(__file__).resolve())  # noqa: T201 - the command's output
         return 0
-    from triplewire.clients.cli import run  # noqa: PLC0415 - when the path is as it should be
+    from triplewire.clients.cli import run  # noqa: PLC0415 - only after sys.path is fixed
 
     return run(["history", *arguments])
 
 
 if __name__ == "__main__":
-    # A file that is started has its folder in front of all others: our `files` or `java` would be taken for packages.
+    # Python puts a script's folder first on sys.path, where this package's modules would shadow top-level packages.
     sys.path[:] = [folder for folder in sys.path if Path(folder or ".").resolve() != HERE]
     sys.exit(main(sys.argv[1:]))

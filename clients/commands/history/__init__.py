@@ -1,1 +1,1 @@
-"""`triplewire history` and its options."""
+"""The `triplewire history` commands and their options."""

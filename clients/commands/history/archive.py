@@ -1,4 +1,4 @@
-"""`triplewire history archive`, `query` and `rollup`: the broker's journal as Parquet, and what it tells."""
+"""The commands `history archive`, `history query` and `history rollup`, which write and read the Parquet archive."""
 
 from __future__ import annotations
 
@@ -52,9 +52,11 @@ _archive_option = click.option(
     type=click.Path(exists=True, dir_okay=False, resolve_path=True),
     help="With --kafka: file with the password of its user.",
 )
-@click.option("--sasl", type=click.Choice(MECHANISMS), help="With --kafka: how its user logs in.  [PLAIN]")
-@click.option("--out", metavar="ARCHIVE", required=True, help="Write to this folder, or any path of Spark's.")
-@click.option("--once", is_flag=True, help="Archive what there is now, and end.")
+@click.option("--sasl", type=click.Choice(MECHANISMS), help="With --kafka: the SASL mechanism.  [PLAIN]")
+@click.option(
+    "--out", metavar="ARCHIVE", required=True, help="Write to this folder, or any path that Spark supports."
+)
+@click.option("--once", is_flag=True, help="Archive the existing changes, and exit.")
 @click.option(
     "--every", type=Duration(), default="10s", show_default=True, help="Without --once: how often to write."
 )
@@ -84,13 +86,13 @@ def archive(  # noqa: PLR0913, PLR0917 - one for each option
 ) -> None:
     """Archive a broker's journal as Parquet files, each change exactly once, until interrupted.
 
-    Started again, it continues where it was.  The first run archives the whole dataset, too.
+    After a restart, the command resumes where it stopped. The first run also archives the existing dataset.
     """
     if data is not None and kafka is not None:
-        raise click.UsageError("give --data or --kafka, one of the two")
+        raise click.UsageError("give either --data or --kafka")
     session = spark.session()
     from triplewire.clients.historic.archive import archiving  # noqa: PLC0415 - it needs Spark
-    from triplewire.clients.historic.archive.archive import Archive  # noqa: PLC0415 - likewise
+    from triplewire.clients.historic.archive.archive import Archive  # noqa: PLC0415 - it needs Spark
     from triplewire.clients.historic.journal.options import JournalOptions  # noqa: PLC0415 - slow to import
 
     if data is not None:
@@ -107,24 +109,24 @@ def archive(  # noqa: PLR0913, PLR0917 - one for each option
             insecure=access.insecure,
         )
     settings = archiving.ArchiveSettings(None if once else every.total_seconds(), compact, batch_bytes)
-    with _until_interrupted() as stopped:
-        archiving.Archiving(Archive(session, _absolute(out)), options, settings).run(stopped)
+    with _stop_event_on_signal() as stopped:
+        archiving.Archiving(Archive(session, _resolve_if_local(out)), options, settings).run(stopped)
 
 
 @contextmanager
-def _until_interrupted() -> Iterator[threading.Event]:
-    """Set by SIGINT and SIGTERM: what there is by then is archived, and the command ends."""
+def _stop_event_on_signal() -> Iterator[threading.Event]:
+    """Yield an event that SIGINT and SIGTERM set, so that the command can archive the remaining changes and exit."""
     stopped = threading.Event()
-    numbers = (signal.SIGINT, signal.SIGTERM)
-    before = [signal.signal(number, lambda *_: stopped.set()) for number in numbers]
+    signals = (signal.SIGINT, signal.SIGTERM)
+    previous_handlers = [signal.signal(signal_number, lambda *_: stopped.set()) for signal_number in signals]
     try:
         yield stopped
     finally:
-        for number, handler in zip(numbers, before, strict=True):
-            signal.signal(number, handler)
+        for signal_number, handler in zip(signals, previous_handlers, strict=True):
+            signal.signal(signal_number, handler)
 
 
-def _absolute(path: str) -> str:
+def _resolve_if_local(path: str) -> str:
     return str(Path(path).resolve()) if is_local(path) and "://" not in path else path
 
 
@@ -147,41 +149,41 @@ def _absolute(path: str) -> str:
 @click.option("--from", "start", type=Time(), required=True, help="Start, inclusive.")
 @click.option("--to", "end", type=Time(), default="now", show_default=True, help="End, exclusive.")
 @click.option(
-    "--as-of", type=Time(), help="What the broker had at that time; by default all that was ever observed."
+    "--as-of", type=Time(), help="Select what the broker held at this time.  [everything ever observed]"
 )
 @click.option(
     "--within",
     type=Duration(),
-    help="Read only days within this distance, if all observations reached the broker within it.",
+    help="Maximum delay with which observations reached the broker. Other days are not read.",
 )
 @click.option(
     "--every",
     type=click.Choice(["minute", "hour", "day"]),
-    help="Print min, max, mean, count and last of each.",
+    help="Print min, max, mean, count and last value of each period.",
 )
 @click.option("--format", "format_", type=click.Choice(FORMATS), default="table", show_default=True)
 @spark_options
-def query(path: str, every: str | None, format_: str, spark: SparkChoice, **asked: Any) -> None:
-    """Print values between two times from an archive.
+def query(path: str, every: str | None, format_: str, spark: SparkChoice, **selection: Any) -> None:
+    """Print the values between two times from an archive.
 
-    Observations are those with sosa:madeBySensor, resultTime, hasSimpleResult and observedProperty.  With --subject and
-    --predicate the time is that of the change.
+    An observation is a subject with sosa:madeBySensor, resultTime, hasSimpleResult and observedProperty. With
+    --subject and --predicate, the time of a value is the time of the change.
     """
-    if (asked["sensor"] is None) == (asked["subject"] is None and asked["predicate"] is None):
-        raise click.UsageError("give --sensor, or --subject and --predicate, one of the two")
-    if asked["sensor"] is None and None in {asked["subject"], asked["predicate"]}:
-        raise click.UsageError("--subject and --predicate belong together")
-    if asked["start"] >= asked["end"]:
+    if (selection["sensor"] is None) == (selection["subject"] is None and selection["predicate"] is None):
+        raise click.UsageError("give either --sensor, or --subject and --predicate")
+    if selection["sensor"] is None and None in {selection["subject"], selection["predicate"]}:
+        raise click.UsageError("--subject and --predicate must be given together")
+    if selection["start"] >= selection["end"]:
         raise click.UsageError("--from is not before --to")
     session = spark.session()
     from triplewire.clients.historic.archive.archive import Archive  # noqa: PLC0415 - it needs Spark
-    from triplewire.clients.historic.archive.slices import Slice, ask  # noqa: PLC0415 - likewise
+    from triplewire.clients.historic.archive.slices import Slice, ask  # noqa: PLC0415 - it needs Spark
 
     try:
-        answer = ask(Archive(session, _absolute(path)), Slice(**asked), every)  # type: ignore[arg-type]  # click checked
+        results = ask(Archive(session, _resolve_if_local(path)), Slice(**selection), every)  # type: ignore[arg-type]  # click checked
     except ValueError as error:
         raise click.UsageError(str(error)) from error
-    write_rows(answer.rows, answer.columns, format_, sys.stdout)
+    write_rows(results.rows, results.columns, format_, sys.stdout)
 
 
 @click.command(
@@ -216,10 +218,10 @@ def query(path: str, every: str | None, format_: str, spark: SparkChoice, **aske
     type=Duration(),
     default="1h",
     show_default=True,
-    help="Wait so long after the end of an hour or day for late observations.",
+    help="How long to wait for late observations after an hour or day has ended.",
 )
 @click.option(
-    "--base", metavar="IRI", default="http://localhost/", show_default=True, help="Beginning of the new IRIs."
+    "--base", metavar="IRI", default="http://localhost/", show_default=True, help="Prefix of the new IRIs."
 )
 @click.option("--graph", metavar="IRI", help="Load into this graph, not the default graph.")
 @click.option("--out", metavar="DIR", help="Write partitions for `history parts`, and load nothing.")
@@ -236,33 +238,35 @@ def rollup(  # noqa: PLR0913, PLR0917 - one for each option
     graph: str | None,
     out: str | None,
     spark: SparkChoice,
-    **asked: Any,
+    **selection: Any,
 ) -> None:
     """Load hourly or daily values of an archive into a broker, as observations with their provenance.
 
-    Repeating it changes only what late observations have changed.
+    Repeating the command changes only the values that late observations have affected.
     """
     session = spark.session()
     from triplewire.clients.historic.archive import rollups, slices  # noqa: PLC0415 - it needs Spark
-    from triplewire.clients.historic.archive.archive import Archive, spark_errors  # noqa: PLC0415 - likewise
+    from triplewire.clients.historic.archive.archive import Archive, spark_errors  # noqa: PLC0415 - it needs Spark
 
-    one = Archive(session, _absolute(path))
-    wanted = rollups.Rollup(every, "", base, statistics or rollups.STATISTICS)  # type: ignore[arg-type]  # click has checked both
+    source_archive = Archive(session, _resolve_if_local(path))
+    settings = rollups.Rollup(every, "", base, statistics or rollups.STATISTICS)  # type: ignore[arg-type]  # click has checked both
     try:
         with spark_errors():
             if graph is not None:
                 slices.iri_term(graph)
-            done = rollups.rolled_up(one, slices.Slice(**asked), wanted, grace)
-            manifest = done.write(_absolute(out) if out is not None else one.files.at("rollups"))
+            result = rollups.rolled_up(source_archive, slices.Slice(**selection), settings, grace)
+            manifest = result.write(
+                _resolve_if_local(out) if out is not None else source_archive.files.at("rollups")
+            )
     except ValueError as error:
         raise click.UsageError(str(error)) from error
     if out is not None:
         print(f"{out}: {manifest.lines:,} quads", file=sys.stderr)
     else:
         destination = Destination(url, None, None, graph, access)
-        # First what is not true any more goes, then all comes: in between there is no result, rather than two.
+        # Delete outdated results before loading, so that a rollup briefly has no result rather than two.
         with destination.client() as client, spark_errors():
-            rollups.take_away(client, done.results(), graph)
-        # The broker may have lost what it was sent before: it knows itself what it has.
-        destination.load(one.files.at("rollups"), replace(pace, anew=True), spark)
-    done.close()
+            rollups.take_away(client, result.results(), graph)
+        # Ignore the saved progress, because the broker may have lost earlier data. Sending it again is harmless.
+        destination.load(source_archive.files.at("rollups"), replace(pace, anew=True), spark)
+    result.close()

@@ -1,4 +1,4 @@
-"""`triplewire history`: years of observations into a store, and out of the journal into an archive."""
+"""The command group `triplewire history`, and its commands `parts`, `draft` and `generate`."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ history.add_command(rollup)
 def parts(directory: str, destination: Destination, pace: Pace, spark: SparkChoice) -> None:
     """Load the partitions in DIRECTORY, which `history load --out` wrote, here or on a cluster.
 
-    After an interruption the same command continues where it was.
+    After an interruption, the same command resumes where it stopped.
     """
     destination.load(directory, pace, spark)
 
@@ -58,24 +58,25 @@ def parts(directory: str, destination: Destination, pace: Pace, spark: SparkChoi
 @click.option(
     "--out",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Write it to this file, and show the first quads.",
+    help="Write the mapping to this file, and show the first quads.",
 )
 @spark_options
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 def draft(file: Path, out: Path | None, spark: SparkChoice) -> None:
-    """Write a first mapping for FILE by looking at its rows: separator, decimal mark, header, times, units, missing codes.
+    """Write a first mapping for FILE by detecting its separator, decimal mark, header, times, units and missing-value codes.
 
-    It is printed, or written to --out, which must be new; then the first rows are shown as quads, by Spark.
+    The mapping is printed, or written to --out, which must not exist. With --out, Spark then shows the first
+    rows as quads.
     """
     text = drafted(file)
     if out is None:
         print(text, end="")
         return
     try:
-        with out.open("x", encoding="utf-8") as made:
-            made.write(text)
+        with out.open("x", encoding="utf-8") as mapping_file:
+            mapping_file.write(text)
     except FileExistsError as error:
-        raise click.ClickException(f"{out} is there already: name a new file") from error
+        raise click.ClickException(f"{out} already exists: name a new file") from error
     mapping = read_mapping(out)
     show(mapping, {mapping.sources[0].name: str(file.absolute())}, spark)
 
@@ -93,13 +94,13 @@ def draft(file: Path, out: Path | None, spark: SparkChoice) -> None:
 @click.option("--broken", type=Share(), default="0%", show_default=True, help="Share of rows with an error.")
 @click.argument("out", type=click.Path(dir_okay=False, writable=True, allow_dash=True, path_type=Path))
 def generate(count: int, seed: int, broken: float, out: Path) -> None:
-    """Write synthetic sensor data as CSV: station, property, value, unit, time.  - is standard output."""
+    """Write synthetic sensor data as CSV: station, property, value, unit, time. If OUT is -, write to standard output."""
     with (
         nullcontext(sys.stdout) if str(out) == "-" else out.open("w", encoding="utf-8", newline="") as file,
-        progress_bar("writing", count, "rows") as told,
+        progress_bar("writing", count, "rows") as report_progress,
     ):
         for number, row in enumerate(rows(count, seed, broken)):
             file.write(row)
             if number % _AT_ONCE == 0:
-                told(number)
-        told(count)
+                report_progress(number)
+        report_progress(count)

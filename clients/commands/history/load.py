@@ -1,4 +1,4 @@
-"""`triplewire history load`: sensor files, by a mapping, into a broker, a directory, or parts."""
+"""The command `history load`, which maps sensor files into a running broker, a data directory, or a folder of parts."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ from triplewire.clients.prefixes import escaped
 from .options import Destination, Pace, SparkChoice, destination_options, pace_options, spark_options
 from .progress import waiting
 
-# Of this much, Spark's start takes longer than the rest.
-_LITTLE = 4 << 20
+# Below this input size, starting Spark takes longer than the mapping.
+_SHORT_RUN_MAX_BYTES = 4 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class _Job:
-    """What a mapping makes, of what, and where to; `folder` is ours to remove, None where the user wants the parts."""
+class _MappingJob:
+    """Inputs and outputs of one mapping run. `temporary_folder` is None if the user asked for the parts with --out."""
 
     mapping_file: Path
     mapping: Mapping
@@ -71,7 +71,7 @@ class _Job:
 @click.option(
     "--out",
     metavar="DIR",
-    help="Write N-Quads partitions to this folder, or any path of Spark's, and load nothing unless --url or --data is given.",
+    help="Write N-Quads partitions to this folder, or any path that Spark supports, and load nothing unless --url or --data is given.",
 )
 @click.option(
     "--report",
@@ -90,7 +90,7 @@ class _Job:
     show_default=True,
     help="Load nothing if more rows are rejected: a share or a number.",
 )
-@click.option("--dry-run", is_flag=True, help="Show what the first rows become, and write nothing.")
+@click.option("--dry-run", is_flag=True, help="Show the quads of the first rows, and write nothing.")
 @click.argument("sources", nargs=-1, metavar="[SOURCE | NAME=SOURCE]...")
 def load(  # noqa: PLR0913, PLR0917 - one for each option
     destination: Destination,
@@ -106,13 +106,13 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
     *,
     dry_run: bool,
 ) -> None:
-    """Map sensor files to RDF, and load them.  SOURCE is a file, a folder or a glob, in place of the mapping's own.
+    """Map sensor files to RDF, and load them. SOURCE is a file, a folder or a glob, and replaces the path in the mapping.
 
-    For a mapping with several sources, name them: stations=stations.csv.  Rows that can't be mapped are rejected, and
-    listed.  Updates of others go before a load into a running broker (--url).  --data loads the directory of a broker that
-    is not running.  --out writes partitions, which `history parts` loads.
+    For a mapping with several sources, name them: stations=stations.csv. Rows that can't be mapped are
+    rejected and listed. A load into a running broker (--url) gives other updates priority. --data loads the
+    directory of a broker that is not running. --out writes partitions, which `history parts` loads.
 
-    After an interruption the same command continues where it was.
+    After an interruption, the same command resumes where it stopped.
     """
     mapping = _read(mapping_file, base)
     paths = _paths(mapping, sources, spark)
@@ -121,67 +121,76 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
         return
     if spark.is_local:
         out, quarantine = (path and _absolute(path) for path in (out, quarantine))
-    folder = None
-    is_loaded = out is None or _is_given("url") or _is_given("data")
+    temporary_folder = None
+    should_load = out is None or _is_option_given("url") or _is_option_given("data")
     if out is None:
-        folder = _folder(mapping_file, paths, destination)
-        out, quarantine = str(folder / "parts"), quarantine or str(folder / "quarantine")
-    job = _Job(mapping_file, mapping, paths, out, folder, quarantine, report, _limit(max_rejected))
-    _mapped(job, pace, spark)
-    if is_loaded:
+        temporary_folder = _choose_temporary_folder(mapping_file, paths, destination)
+        out, quarantine = str(temporary_folder / "parts"), quarantine or str(temporary_folder / "quarantine")
+    job = _MappingJob(
+        mapping_file,
+        mapping,
+        paths,
+        out,
+        temporary_folder,
+        quarantine,
+        report,
+        _parse_rejection_limit(max_rejected),
+    )
+    _map_unless_cached(job, pace, spark)
+    if should_load:
         destination.load(job.out, pace, spark)
-    if folder is not None:
+    if temporary_folder is not None:
         shutil.rmtree(job.out, ignore_errors=True)
         Inputs(job.out, os.environ).forget()
 
 
 def show(mapping: Mapping, paths: Named[str, str], spark: SparkChoice) -> None:
-    """The first quads on standard output, and what would be rejected on standard error."""
+    """Print the first quads to standard output, and the rows that would be rejected to standard error."""
     session = spark.session(is_short=True)
     from triplewire.clients.historic.mapping_run import preview  # noqa: PLC0415 - it needs Spark
 
     with waiting("mapping"):
-        found = preview(session, mapping, paths)
-    print(*found.quads, sep="\n")
-    print(*map(escaped, found.problems()), sep="\n", file=sys.stderr)
+        first_rows = preview(session, mapping, paths)
+    print(*first_rows.quads, sep="\n")
+    print(*map(escaped, first_rows.problems()), sep="\n", file=sys.stderr)
 
 
-def _mapped(job: _Job, pace: Pace, spark: SparkChoice) -> None:
-    """Have the parts made, unless they are there of the same inputs."""
+def _map_unless_cached(job: _MappingJob, pace: Pace, spark: SparkChoice) -> None:
+    """Run the mapping, unless parts from the same inputs already exist."""
     inputs = Inputs(job.out, os.environ)
-    known = fingerprint(job.mapping_file, job.files, job.mapping.base_iri, str(job.max_rejected))
-    if not pace.anew and inputs.made(known, _hash(job.out, spark)):
+    inputs_fingerprint = fingerprint(job.mapping_file, job.files, job.mapping.base_iri, str(job.max_rejected))
+    if not pace.anew and inputs.made(inputs_fingerprint, _read_manifest_hash(job.out, spark)):
         print(f"mapped before: goes on with the parts in {job.out}", file=sys.stderr)
         return
-    _map(job, spark, anew=pace.anew)
-    inputs.keep(known, _hash(job.out, spark))
+    _map(job, spark, restart=pace.anew)
+    inputs.keep(inputs_fingerprint, _read_manifest_hash(job.out, spark))
 
 
-def _hash(out: str, spark: SparkChoice) -> str:
-    """Of the parts there; empty where there are none."""
+def _read_manifest_hash(out: str, spark: SparkChoice) -> str:
+    """Return the hash of the manifest in `out`, or an empty string if there are no parts."""
     try:
         return open_parts(out, spark.session).hash
     except PartsError:
         return ""
 
 
-def _map(job: _Job, spark: SparkChoice, *, anew: bool) -> None:
-    session = spark.session(is_short=bytes_of(job.files) < _LITTLE)
-    # Here, so that commands that need no Spark, and errors before it starts, need none.
+def _map(job: _MappingJob, spark: SparkChoice, *, restart: bool) -> None:
+    session = spark.session(is_short=bytes_of(job.files) < _SHORT_RUN_MAX_BYTES)
+    # Imported here, so that other commands and early errors do not need Spark.
     from triplewire.clients.historic.mapping_run import RunSettings, run  # noqa: PLC0415
     from triplewire.clients.historic.parts.parts import PartSettings  # noqa: PLC0415
 
     master = session.sparkContext.master or ""
-    # One that says file: knows what it does, as with a folder that all machines have
+    # An explicit file: URL is accepted, because the user may have a folder that all machines share.
     if not master.startswith("local") and "://" not in job.out:
         raise click.UsageError(
-            f"executors of {master} may be elsewhere: give --out a path that all of them reach, as hdfs://..."
+            f"executors of {master} may be elsewhere: give --out a path that all of them reach, such as hdfs://..."
         )
     if job.folder is not None:
-        # Of a run that was cut off, or a load that was never finished
+        # Remove the leftovers of an interrupted run or an unfinished load.
         shutil.rmtree(job.folder, ignore_errors=True)
     settings = RunSettings(
-        job.quarantine, job.max_rejected, PartSettings(overwrite=anew or job.folder is not None)
+        job.quarantine, job.max_rejected, PartSettings(overwrite=restart or job.folder is not None)
     )
     try:
         with waiting("mapping"):
@@ -191,7 +200,7 @@ def _map(job: _Job, spark: SparkChoice, *, anew: bool) -> None:
         raise
     _tell(report, job.report)
     if is_local(job.out):
-        click.get_current_context().close()  # the load needs no Spark, and may need its memory
+        click.get_current_context().close()  # Stops Spark, whose memory the load may need.
 
 
 def _tell(report: Report, file: Path | None) -> None:
@@ -202,7 +211,7 @@ def _tell(report: Report, file: Path | None) -> None:
 
 
 def _read(file: Path, base: str) -> Mapping:
-    """The mapping; what is wrong with it is told line by line."""
+    """Read the mapping. If it is invalid, print each problem on its own line and fail the command."""
     try:
         return read_mapping(file, base)
     except MappingError as error:
@@ -213,35 +222,35 @@ def _read(file: Path, base: str) -> Mapping:
 
 
 def _paths(mapping: Mapping, sources: tuple[str, ...], spark: SparkChoice) -> dict[str, str]:
-    """Paths by the names of the mapping's sources; one without a name, or several, are for the only source.
+    """Return the paths by source name. Paths without a name belong to the mapping's only source.
 
     Raises:
-        click.UsageError: it is not clear which is which.
+        click.UsageError: A path has no name, and the mapping has several sources.
     """
     names = [source.name for source in mapping.sources]
-    found: dict[str, list[str]] = {}
+    paths_by_name: dict[str, list[str]] = {}
     for source in sources:
         name, equals, path = source.partition("=")
         if not equals or name not in names:
             if len(names) != 1:
-                known = ", ".join(names)
+                available = ", ".join(names)
                 raise click.UsageError(
-                    f"{source}: which of the mapping's sources? NAME=SOURCE; there are {known}"
+                    f"{source}: which of the mapping's sources? NAME=SOURCE; there are {available}"
                 )
             name, path = names[0], source
-        found.setdefault(name, []).append(_absolute(path) if spark.is_local else path)
-    return {name: _together(paths) for name, paths in found.items()}
+        paths_by_name.setdefault(name, []).append(_absolute(path) if spark.is_local else path)
+    return {name: _combine_into_glob(paths) for name, paths in paths_by_name.items()}
 
 
 def _absolute(path: str) -> str:
     return str(Path(path).absolute()) if is_local(path) and "://" not in path else path
 
 
-def _together(paths: list[str]) -> str:
-    """One path that means all: Hadoop's globs have alternatives.
+def _combine_into_glob(paths: list[str]) -> str:
+    """Combine several paths into one Hadoop glob of alternatives.
 
     Raises:
-        click.UsageError: a path has characters that mean something in there.
+        click.UsageError: A path contains a brace or a comma.
     """
     if len(paths) == 1:
         return paths[0]
@@ -253,18 +262,18 @@ def _together(paths: list[str]) -> str:
     return "{" + ",".join(paths) + "}"
 
 
-def _folder(mapping_file: Path, paths: Named[str, str], destination: Destination) -> Path:
-    """Where the parts of this command are until they are loaded: the same command finds them again."""
-    told = (str(mapping_file.resolve()), *sorted(paths.items()), destination.name, destination.graph)
-    return state_folder(os.environ) / f"load-{short_hash(repr(told))}"
+def _choose_temporary_folder(mapping_file: Path, paths: Named[str, str], destination: Destination) -> Path:
+    """Return the folder that holds the parts until they are loaded. The same command gets the same folder."""
+    identity = (str(mapping_file.resolve()), *sorted(paths.items()), destination.name, destination.graph)
+    return state_folder(os.environ) / f"load-{short_hash(repr(identity))}"
 
 
-def _limit(text: str) -> Limit:
+def _parse_rejection_limit(text: str) -> Limit:
     try:
         return Limit.of(text)
     except HistoryError as error:
         raise click.BadParameter(str(error), param_hint="--max-rejected") from error
 
 
-def _is_given(name: str) -> bool:
+def _is_option_given(name: str) -> bool:
     return click.get_current_context().get_parameter_source(name) is ParameterSource.COMMANDLINE

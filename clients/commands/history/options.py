@@ -1,4 +1,4 @@
-"""Options of the `history` commands: their types, and each group of them as one argument."""
+"""Parameter types and option groups of the `history` commands. A command receives each group as one argument."""
 
 from __future__ import annotations
 
@@ -29,91 +29,91 @@ from .progress import progress_bar
 if TYPE_CHECKING:
     from triplewire.clients.historic.spark.session import Session
 
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h|d)", re.ASCII)
-_UNITS = {"ms": "milliseconds", "s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
+_DURATION_PATTERN = re.compile(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h|d)", re.ASCII)
+_DURATION_UNITS = {"ms": "milliseconds", "s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 C = TypeVar("C", bound="Callable[..., object]")
 
-_URGENCY = 6  # a load lets everybody else's updates go first
-_DEFAULTS = ChunkSettings()
-# Set where spark-submit has started us: it says which master.
-_SUBMITTED = "PYSPARK_GATEWAY_PORT"
+_LOAD_URGENCY = 6  # A low priority, so that other clients' updates go first.
+_DEFAULT_CHUNKS = ChunkSettings()
+# spark-submit sets this variable, and also chooses the master.
+_SPARK_SUBMIT_VARIABLE = "PYSPARK_GATEWAY_PORT"
 
 
 class Duration(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
-    """`500ms`, `10s`, `5m`, `1h` or `2d` as a timedelta."""
+    """Click type for durations such as `500ms`, `10s`, `5m`, `1h` and `2d`."""
 
     name = "duration"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> timedelta:
-        """Not negative; what click has made already stays."""
+        """Parse a non-negative duration. A `timedelta` is returned unchanged."""
         if isinstance(value, timedelta):
             return value
-        found = _DURATION.fullmatch(str(value).strip())
-        if found is None:
-            self.fail(f"{value!r} is no duration; 500ms, 10s, 5m, 1h and 2d are", param, ctx)
+        match = _DURATION_PATTERN.fullmatch(str(value).strip())
+        if match is None:
+            self.fail(f"{value!r} is not a duration such as 500ms, 10s, 5m, 1h or 2d", param, ctx)
         try:
-            return timedelta(**{_UNITS[found[2]]: float(found[1])})
+            return timedelta(**{_DURATION_UNITS[match[2]]: float(match[1])})
         except OverflowError:
             self.fail(f"{value!r} is too long", param, ctx)
 
 
 class Time(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
-    """`2026-05-04T10:00:00Z`, or `now`; local where it has no zone."""
+    """Click type for ISO 8601 times and `now`. A time without a zone is local time."""
 
     name = "time"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> datetime:
-        """With a zone."""
+        """Parse a time, and return it in UTC."""
         if isinstance(value, datetime):
             return value
         text = str(value).strip()
         if text == "now":
             return datetime.now(UTC)
         try:
-            moment = datetime.fromisoformat(text)
-            return (moment if moment.tzinfo is not None else moment.astimezone()).astimezone(UTC)
+            timestamp = datetime.fromisoformat(text)
+            return (timestamp if timestamp.tzinfo is not None else timestamp.astimezone()).astimezone(UTC)
         except (ValueError, OverflowError):
-            self.fail(f"{text!r} is no time; 2026-05-04T10:00:00Z and 2026-05-04 are", param, ctx)
+            self.fail(f"{text!r} is not a time such as 2026-05-04T10:00:00Z or 2026-05-04", param, ctx)
 
 
 class Share(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
-    """A part of all: `1%`, or `0.01`."""
+    """Click type for a share, written as `1%` or `0.01`."""
 
     name = "share"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
-        """Within 0 and 1."""
+        """Parse a share between 0 and 1."""
         text = str(value).strip()
         try:
             share = float(text.removesuffix("%")) / (100 if text.endswith("%") else 1)
         except ValueError:
             share = -1.0
         if not 0 <= share <= 1:
-            self.fail(f"{text!r} is no share; 1% and 0.01 are", param, ctx)
+            self.fail(f"{text!r} is not a share such as 1% or 0.01", param, ctx)
         return share
 
 
 @dataclass(frozen=True, slots=True)
 class SparkChoice:
-    """Which Spark does the work."""
+    """The Spark master and the Spark settings from the command line."""
 
     master: str
     settings: tuple[tuple[str, str], ...] = ()
 
     @property
     def is_local(self) -> bool:
-        """Whether executors see the folders of this machine."""
+        """Whether Spark runs on this machine, so that its executors can read local folders."""
         return self.master.startswith("local")
 
     def session(self, *, is_short: bool = False) -> Session:
-        """Start it; it ends with the command.  `is_short` is for little data, which it then handles in seconds.
+        """Start a Spark session that stops when the command ends. `is_short` optimizes the session for a small input.
 
         Raises:
-            click.ClickException: it is not installed.
-            NoJava: there is no Java for it.
+            click.ClickException: Spark is not installed.
+            JavaNotFound: There is no suitable Java.
         """
         try:
-            # Most commands need no Spark
+            # Imported here, because most commands do not need Spark.
             from triplewire.clients.historic.spark.internals import is_spark_running  # noqa: PLC0415
             from triplewire.clients.historic.spark.session import spark_session  # noqa: PLC0415
         except ModuleNotFoundError as error:
@@ -122,16 +122,16 @@ class SparkChoice:
             raise click.ClickException(
                 f"this needs Spark, and {error.name} is not installed: pip install 'triplewire[spark]'"
             ) from error
-        is_ours = not is_spark_running()
+        owns_session = not is_spark_running()
         session = spark_session(self.master, "triplewire history", dict(self.settings), is_short=is_short)
-        if is_ours:
+        if owns_session:
             click.get_current_context().call_on_close(session.stop)
         return session
 
 
 @dataclass(frozen=True, slots=True)
 class Pace:
-    """How a load shares a running broker with others."""
+    """Options that control how a load shares a running broker with other clients."""
 
     chunks: ChunkSettings
     give_up_s: float
@@ -140,7 +140,7 @@ class Pace:
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """A running broker, or the directory of one that is not running."""
+    """The target of a load: a running broker, or the data directory of a stopped broker."""
 
     url: str
     data: Path | None
@@ -150,59 +150,65 @@ class Destination:
 
     @property
     def name(self) -> str:
-        """The URL or the directory."""
+        """The broker's URL or the data directory."""
         return self.url if self.data is None else str(self.data)
 
     def load(self, directory: str, pace: Pace, spark: SparkChoice) -> None:
-        """Load the parts in a directory, with a bar and a line on standard error in the end.
+        """Load the parts in a directory, with a progress bar and a final summary on standard error.
 
         Raises:
-            ClientError, BrokerError, JournalDamaged, OSError: it can't be done; the message says what to do.
+            ClientError, BrokerError, JournalDamaged, OSError: The load failed. The message says what to do.
         """
         files = open_parts(directory, spark.session)
         if self.data is None:
-            self._online(files, pace)
+            self._load_online(files, pace)
         else:
-            self._offline(files, self.data)
+            self._load_offline(files, self.data)
 
     def client(self) -> SparqlClient:
-        """A client of the running broker, whose updates let all others go first."""
-        settings = self.access.settings(ClientSettings(urgency=_URGENCY))
+        """Create a client for the running broker, whose updates have a low priority."""
+        settings = self.access.settings(ClientSettings(urgency=_LOAD_URGENCY))
         return SparqlClient(
             self.url, settings=settings, authorization=self.access.authorization(Addresses.of(self.url))
         )
 
-    def _online(self, files: PartFiles, pace: Pace) -> None:
-        online = OnlineSettings(chunks=pace.chunks, give_up_s=pace.give_up_s, graph=self.graph)
-        with self.client() as client, progress_bar("loading", files.lines, "quads") as told:
-            loaded = load_into_broker(files, client, self.url, online, anew=pace.anew, told=told)
-        if loaded.anew:
-            _say("the broker had lost what it had been sent: everything was sent again")
-        before = f"; {loaded.before:,} were loaded before" if loaded.before else ""
-        _say(f"{loaded.lines:,} quads loaded in {_took(loaded.lines, loaded.seconds)}{before}")
+    def _load_online(self, files: PartFiles, pace: Pace) -> None:
+        settings = OnlineSettings(chunks=pace.chunks, give_up_s=pace.give_up_s, graph=self.graph)
+        with self.client() as client, progress_bar("loading", files.lines, "quads") as on_progress:
+            summary = load_into_broker(files, client, self.url, settings, anew=pace.anew, told=on_progress)
+        if summary.anew:
+            _print_status("the broker had lost acknowledged data, so everything was sent again")
+        resumed_note = f"; {summary.before:,} were loaded before" if summary.before else ""
+        _print_status(
+            f"{summary.lines:,} quads loaded in {_format_duration_and_rate(summary.lines, summary.seconds)}{resumed_note}"
+        )
 
-    def _offline(self, files: PartFiles, data: Path) -> None:
-        with progress_bar("loading", files.size, "bytes") as told:
-            seconds = load_offline(files, data, engine=self.engine, graph=self.graph, told=told)
-        _say(f"{files.lines:,} quads loaded into {data} in {_took(files.lines, seconds)}")
+    def _load_offline(self, files: PartFiles, data: Path) -> None:
+        with progress_bar("loading", files.size, "bytes") as on_progress:
+            seconds = load_offline(files, data, engine=self.engine, graph=self.graph, told=on_progress)
+        _print_status(
+            f"{files.lines:,} quads loaded into {data} in {_format_duration_and_rate(files.lines, seconds)}"
+        )
 
 
-def _took(lines: int, seconds: float) -> str:
+def _format_duration_and_rate(lines: int, seconds: float) -> str:
     return f"{seconds:.1f} s ({lines / max(seconds, 1e-9):,.0f}/s)"
 
 
-def _say(text: str) -> None:
+def _print_status(text: str) -> None:
     print(text, file=sys.stderr)
 
 
-def _grouped(name: str, make: Callable[..., object], *options: Callable[..., Any]) -> Callable[[C], C]:
-    """A decorator that gives a command these options as one argument `name`, which `make` makes of their values."""
+def _option_group(
+    name: str, build_argument: Callable[..., object], *options: Callable[..., Any]
+) -> Callable[[C], C]:
+    """Return a decorator that adds `options` to a command, and passes `build_argument(**values)` as the argument `name`."""
 
     def decorate(command: C) -> C:
         @functools.wraps(command)
-        def with_group(*args: Any, **given: Any) -> object:
-            values = {key: given.pop(key) for key in inspect.signature(make).parameters}
-            return command(*args, **given, **{name: make(**values)})
+        def with_group(*args: Any, **kwargs: Any) -> object:
+            values = {key: kwargs.pop(key) for key in inspect.signature(build_argument).parameters}
+            return command(*args, **kwargs, **{name: build_argument(**values)})
 
         for option in reversed(options):
             with_group = option(with_group)
@@ -211,36 +217,38 @@ def _grouped(name: str, make: Callable[..., object], *options: Callable[..., Any
     return decorate
 
 
-def _pace(chunk_ms: float, chunk_least: int, chunk_most: int, give_up: float, anew: bool) -> Pace:
+def _build_pacing_options(
+    chunk_ms: float, chunk_least: int, chunk_most: int, give_up: float, anew: bool
+) -> Pace:
     if chunk_least > chunk_most:
         raise click.UsageError("--chunk-min is larger than --chunk-max")
     chunks = ChunkSettings(target_s=chunk_ms / 1000, least_lines=chunk_least, most_lines=chunk_most)
     return Pace(chunks, give_up, anew)
 
 
-def _spark(master: str | None, spark_conf: tuple[str, ...]) -> SparkChoice:
+def _build_spark_options(master: str | None, spark_conf: tuple[str, ...]) -> SparkChoice:
     if master is None:
-        master = "" if _SUBMITTED in os.environ else "local[*]"
-    return SparkChoice(master, tuple(map(_setting, spark_conf)))
+        master = "" if _SPARK_SUBMIT_VARIABLE in os.environ else "local[*]"
+    return SparkChoice(master, tuple(map(_parse_spark_setting, spark_conf)))
 
 
-def _setting(text: str) -> tuple[str, str]:
+def _parse_spark_setting(text: str) -> tuple[str, str]:
     key, equals, value = text.partition("=")
     if not equals or not key.startswith("spark."):
         raise click.UsageError(f"--spark-conf {text!r} is not like spark.executor.memory=4g")
     return key, value
 
 
-def _iri(_: click.Context, __: click.Parameter, value: str | None) -> str | None:
+def _validate_iri(_: click.Context, __: click.Parameter, value: str | None) -> str | None:
     if value is not None:
         try:
             NamedNode(value)
         except ValueError as error:
-            raise click.BadParameter(f"{value!r} is no absolute IRI: {error}") from error
+            raise click.BadParameter(f"{value!r} is not an absolute IRI: {error}") from error
     return value
 
 
-destination_options = _grouped(
+destination_options = _option_group(
     "destination",
     Destination,
     url_option,
@@ -258,18 +266,18 @@ destination_options = _grouped(
     click.option(
         "--graph",
         metavar="IRI",
-        callback=_iri,
+        callback=_validate_iri,
         help="Put triples that name no graph into this one, not the default graph.",
     ),
 )
-pace_options = _grouped(
+pace_options = _option_group(
     "pace",
-    _pace,
+    _build_pacing_options,
     click.option(
         "--chunk-ms",
         metavar="MS",
         type=click.FloatRange(min=1),
-        default=_DEFAULTS.target_s * 1000,
+        default=_DEFAULT_CHUNKS.target_s * 1000,
         show_default=True,
         help="Longest time that one chunk may take the broker, while other updates wait.",
     ),
@@ -279,7 +287,7 @@ pace_options = _grouped(
         "chunk_least",
         metavar="N",
         type=click.IntRange(min=1),
-        default=_DEFAULTS.least_lines,
+        default=_DEFAULT_CHUNKS.least_lines,
         show_default=True,
         help="Smallest chunk, in quads.",
     ),
@@ -289,7 +297,7 @@ pace_options = _grouped(
         "chunk_most",
         metavar="N",
         type=click.IntRange(min=1),
-        default=_DEFAULTS.most_lines,
+        default=_DEFAULT_CHUNKS.most_lines,
         show_default=True,
         help="Largest chunk, in quads.",
     ),
@@ -309,9 +317,9 @@ pace_options = _grouped(
         help="Start from the beginning, or continue an interrupted load.  [--resume]",
     ),
 )
-spark_options = _grouped(
+spark_options = _option_group(
     "spark",
-    _spark,
+    _build_spark_options,
     click.option("--master", metavar="URL", help="Spark master.  [local[*]; with spark-submit: its own]"),
     click.option("--spark-conf", metavar="KEY=VALUE", multiple=True, help="Set one Spark setting."),
 )

@@ -1,4 +1,4 @@
-"""A bar on a terminal: how much is done, how fast it goes, and how long it will take."""
+"""Progress displays for the terminal, with the amount done, the rate and the remaining time."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from rich.progress import (
 from rich.text import Text
 
 
-class _Rate(ProgressColumn):
-    """Units a second."""
+class _RateColumn(ProgressColumn):
+    """Progress column that shows units per second."""
 
     def __init__(self, unit: str) -> None:
         super().__init__()
@@ -33,22 +33,22 @@ class _Rate(ProgressColumn):
 
 
 @contextmanager
-def waiting(what: str) -> Iterator[None]:
-    """Shows on a terminal that something is being done of which nobody knows how much there is."""
+def waiting(description: str) -> Iterator[None]:
+    """Show a spinner on a terminal while a task of unknown size runs."""
     if not sys.stderr.isatty():
         yield
         return
     columns = (SpinnerColumn(), TextColumn("{task.description}"), TimeElapsedColumn())
     with Progress(*columns, console=Console(stderr=True), transient=True) as progress:
-        progress.add_task(what, total=None)
+        progress.add_task(description, total=None)
         yield
 
 
 @contextmanager
-def progress_bar(what: str, total: int, unit: str) -> Iterator[Callable[[int], None]]:
-    """Called with how much is done, all in all; shows nothing where nobody looks.
+def progress_bar(description: str, total: int, unit: str) -> Iterator[Callable[[int], None]]:
+    """Yield a function that takes the total amount completed and updates a progress bar. Only a terminal shows the bar.
 
-    What was done at the first call counts for the bar, and not for the rate.
+    The amount in the first call counts for the bar but not for the rate.
     """
     if not sys.stderr.isatty():
         yield lambda _: None
@@ -57,19 +57,19 @@ def progress_bar(what: str, total: int, unit: str) -> Iterator[Callable[[int], N
         TextColumn("{task.description}"),
         BarColumn(),
         TaskProgressColumn(),
-        _Rate(unit),
+        _RateColumn(unit),
         TimeRemainingColumn(),
     )
     with Progress(*columns, console=Console(stderr=True)) as progress:
-        task = progress.add_task(what, total=total, start=False)
-        last = -1
+        task = progress.add_task(description, total=total, start=False)
+        last_completed = -1
 
-        def told(done: int) -> None:
-            nonlocal last
-            if 0 <= last <= done:
-                progress.update(task, completed=done)
-            else:  # the first call, or all of it begins anew
-                progress.reset(task, completed=done)
-            last = done
+        def update_progress(completed: int) -> None:
+            nonlocal last_completed
+            if 0 <= last_completed <= completed:
+                progress.update(task, completed=completed)
+            else:  # This is the first call, or the work has restarted.
+                progress.reset(task, completed=completed)
+            last_completed = completed
 
-        yield told
+        yield update_progress

@@ -1,1 +1,1 @@
-"""The journal as Parquet files, and what can be asked of them."""
+"""The archive: a journal stored as Parquet files, with queries and rollups over it."""

@@ -1,21 +1,24 @@
-"""The journal as Parquet files, partitioned by the day (UTC) of the change.
+"""Layout and reading of an archive: a journal's changes as Parquet files, partitioned by the day (UTC) of the change.
 
 ::
 
-    ARCHIVE/ARCHIVE                                     says that the folder is one
-    ARCHIVE/manifest/00000003.json                      what counts: the newest (`Manifest`)
-    ARCHIVE/days/day=2026-05-04/generation=1/*.parquet  few large files, sorted by predicate, object, subject
-    ARCHIVE/live/00000002/changes/day=2026-05-05/*      many small ones, as Spark's file sink wrote them
-    ARCHIVE/live/00000002/checkpoint/                   how far it is
+    ARCHIVE/ARCHIVE                                     marks the folder as an archive
+    ARCHIVE/manifest/00000003.json                      the newest manifest lists the valid generations
+    ARCHIVE/days/day=2026-05-04/generation=1/*.parquet  a few large files, sorted by predicate, object, subject
+    ARCHIVE/live/00000002/changes/day=2026-05-05/*      many small files, as Spark's file sink wrote them
+    ARCHIVE/live/00000002/checkpoint/                   the stream's position in the journal
 
-Structured Streaming writes generation after generation into `live`.  Its sink counts a file by its log
-(`changes/_spark_metadata`), which is what makes each change be there exactly once: files that are not in it are left
-over from a crash.  The log and the number of files grow with each batch, so from time to time a generation is folded
-into `days` and the next one is begun (`archiving.fold`).  Generation 0 is the dataset that was there before the first
-record that the journal still had: rows that came, with that place's sequence number.
+Structured Streaming writes one generation after another into `live`. Its sink lists the committed files in a
+log (`changes/_spark_metadata`), so each change is archived exactly once: a file that the log does not list
+was left by a crash. The log and the number of files grow with each batch. So the live generation is
+periodically compacted into `days`, and a new generation starts (`archiving.compact_live_generation`).
 
-Who reads the files by other means than `Archive.changes`: of `days` the generations that the newest manifest names as
-`folded`, and of `live` its `generation`, by the path of `changes` as a whole, so that Spark goes by its sink's log.
+Generation 0 holds the dataset as it was before the journal's oldest record. Its quads are stored as added
+rows, with the sequence number of that position.
+
+To read the files without `Archive.read_changes`, take from `days` the generations that the newest manifest
+lists as `folded`, and from `live` the manifest's `generation`. Pass the whole `changes` folder to Spark, so
+that it follows the sink's log.
 """
 
 from __future__ import annotations
@@ -33,33 +36,38 @@ from urllib.parse import unquote, urlsplit
 from py4j.protocol import Py4JJavaError
 from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql import functions as F  # noqa: N812 - as everybody calls it
+from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.change_rows import SCHEMA
 from triplewire.clients.historic.journal.place import JournalGap, OriginAway, OriginError, Place
 from triplewire.clients.historic.spark.hadoop import Folder
 
-FORMAT: Final = 1
+ARCHIVE_FORMAT: Final = 1
 LIVE_SCHEMA: Final = f"{SCHEMA}, day date"
-FOLDED_SCHEMA: Final = f"{LIVE_SCHEMA}, generation int"
+COMPACTED_SCHEMA: Final = f"{LIVE_SCHEMA}, generation int"
 DAYS: Final = "days"
-_MANIFESTS: Final = "manifest"
-_MANIFESTS_KEPT: Final = 5
-_BEGUN: Final = "ARCHIVE"
+_MANIFEST_FOLDER: Final = "manifest"
+_MAX_MANIFESTS: Final = 5
+_MARKER_FILE: Final = "ARCHIVE"
 LOG: Final = "_spark_metadata"
-_COMPACT: Final = ".compact"
-_STACK: Final = re.compile(r"\n\n|\n\tat ")
-_LONGEST: Final = 1000  # Spark's messages can hold a whole plan
-# The last line of a traceback of our own, in whatever Spark makes of it.
-_OURS: Final = re.compile(r"^\s*triplewire\.[\w.]+\.(\w+): (.+)$", re.MULTILINE)
+_COMPACT_LOG_SUFFIX: Final = ".compact"
+_STACK_TRACE_START: Final = re.compile(r"\n\n|\n\tat ")
+_MAX_MESSAGE_CHARS: Final = 1000  # Spark's messages can contain a whole query plan.
+# Matches the last line of a Triplewire traceback inside one of Spark's error messages.
+_TRIPLEWIRE_ERROR_LINE: Final = re.compile(r"^\s*triplewire\.[\w.]+\.(\w+): (.+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """What of the files counts: `folded` generations, and the one that is live, which begins after `place`.
+    """List of the valid generations of an archive. The field names are keys of the stored JSON.
 
-    `name` is the archive's, a URN for ever.  `since_ms` is when its history begins: what it was before can't be told.
+    Attributes:
+        name: Permanent URN of the archive.
+        generation: Number of the live generation.
+        place: Journal position after which the live generation starts.
+        since_ms: Time at which the archive's history starts. Earlier states of the dataset are unknown.
+        folded: Numbers of the compacted generations.
     """
 
     name: str
@@ -69,38 +77,41 @@ class Manifest:
     folded: tuple[int, ...]
 
     @classmethod
-    def first(cls, place: Place, since_ms: int) -> Manifest:
-        """Of a new archive, whose generation 0 has been written."""
-        return cls(uuid.uuid4().urn, 1, place, since_ms, (0,))
+    def first(cls, position: Place, since_ms: int) -> Manifest:
+        """Create the manifest of a new archive, whose generation 0 has been written."""
+        return cls(uuid.uuid4().urn, 1, position, since_ms, (0,))
 
-    def next(self, place: Place) -> Manifest:
-        """The live generation is folded, and another one begins after `place`."""
-        folded = (*self.folded, self.generation)
-        return replace(self, generation=self.generation + 1, place=place, folded=folded)
+    def next(self, position: Place) -> Manifest:
+        """Return a manifest in which the live generation is compacted, and a new generation starts after `position`."""
+        compacted = (*self.folded, self.generation)
+        return replace(self, generation=self.generation + 1, place=position, folded=compacted)
 
     def encode(self) -> str:
-        """As it is written."""
-        return json.dumps({"format": FORMAT, **asdict(self), "place": self.place._asdict()}, indent=1) + "\n"
+        """Serialize the manifest as JSON."""
+        return (
+            json.dumps({"format": ARCHIVE_FORMAT, **asdict(self), "place": self.place._asdict()}, indent=1)
+            + "\n"
+        )
 
     @classmethod
     def decode(cls, text: str) -> Manifest:
-        """The manifest of a text.
+        """Parse a manifest from JSON.
 
         Raises:
-            ValueError: it is none.
+            ValueError: The text is not a manifest of a supported format.
         """
         try:
             content = json.loads(text)
-            if content.pop("format") != FORMAT:
-                raise ValueError(f"its format is not {FORMAT}")
-            place, folded = Place(**content.pop("place")), tuple(content.pop("folded"))
-            return cls(place=place, folded=folded, **content)
+            if content.pop("format") != ARCHIVE_FORMAT:
+                raise ValueError(f"the manifest's format is not {ARCHIVE_FORMAT}")
+            position, compacted = Place(**content.pop("place")), tuple(content.pop("folded"))
+            return cls(place=position, folded=compacted, **content)
         except (KeyError, TypeError, AttributeError) as error:
-            raise ValueError(f"it is no manifest: {error!r}") from error
+            raise ValueError(f"invalid manifest: {error!r}") from error
 
 
 class Archive:
-    """An archive at a path that Spark can read and write; one process at a time writes into it."""
+    """An archive at any path that Spark can access. Only one process at a time may write to it."""
 
     def __init__(self, spark: SparkSession, path: str) -> None:
         self.spark = spark
@@ -108,142 +119,155 @@ class Archive:
         self.path = path
 
     def manifest(self) -> Manifest | None:
-        """The newest one; None where there is no archive yet.
+        """Read the newest manifest, or return None if the archive does not exist yet.
 
         Raises:
-            HistoryError: it can't be read.
+            HistoryError: The manifest cannot be read.
         """
-        numbers = self.numbers(_MANIFESTS, ".json")
+        numbers = self.numbers(_MANIFEST_FOLDER, ".json")
         if not numbers:
             return None
-        name = f"{_MANIFESTS}/{numbers[-1]:08}.json"
+        name = f"{_MANIFEST_FOLDER}/{numbers[-1]:08}.json"
         try:
             return Manifest.decode(self.files.read(name))
         except ValueError as error:
             raise HistoryError(f"{self.files.at(name)}: {error}") from error
 
     def begin(self) -> None:
-        """Make the folder ready for a first generation: empty, but for a mark that it is ours.
+        """Prepare the folder for generation 0, so that it contains only the marker file.
 
         Raises:
-            HistoryError: there is something in it that is no archive.
+            HistoryError: The folder contains files and is not an archive.
         """
-        if self.files.has(_BEGUN):
-            # A beginning that was cut short: what it wrote may be of another day than what comes now.
+        if self.files.has(_MARKER_FILE):
+            # An earlier attempt was interrupted, and may have written files for a different day.
             self.files.remove(DAYS)
         elif self.files.names():
-            raise HistoryError(f"{self.path}: it has files, and is no archive: name another place")
+            raise HistoryError(
+                f"{self.path}: the folder is not empty and is not an archive; choose another path"
+            )
         else:
-            self.files.write_new(_BEGUN, f"An archive of a journal by Triplewire, format {FORMAT}.\n")
+            self.files.write_new(
+                _MARKER_FILE, f"An archive of a journal by Triplewire, format {ARCHIVE_FORMAT}.\n"
+            )
 
     def numbers(self, folder: str, suffix: str = "") -> list[int]:
-        """The numbers that files in one of its folders have for names, in order."""
+        """Return the sorted numbers of the files in `folder` whose names are a number followed by `suffix`."""
         names = [name.removesuffix(suffix) for name in self.files.names(folder) if name.endswith(suffix)]
         return sorted(int(name) for name in names if name.isdigit())
 
     def publish(self, manifest: Manifest) -> None:
-        """Make a manifest the newest one; older ones go in time.
+        """Write `manifest` as the newest manifest, and remove the oldest manifests.
 
         Raises:
-            HistoryError: another process has written one meanwhile.
+            HistoryError: Another process has already written a manifest for this generation.
         """
-        numbers = self.numbers(_MANIFESTS, ".json")
-        name = f"{_MANIFESTS}/{manifest.generation:08}.json"
+        numbers = self.numbers(_MANIFEST_FOLDER, ".json")
+        name = f"{_MANIFEST_FOLDER}/{manifest.generation:08}.json"
         if not self.files.write_new(name, manifest.encode()):
             raise HistoryError(f"{self.path}: another process writes into this archive")
-        for number in numbers[: -_MANIFESTS_KEPT + 1]:
-            self.files.remove(f"{_MANIFESTS}/{number:08}.json")
+        for number in numbers[: -_MAX_MANIFESTS + 1]:
+            self.files.remove(f"{_MANIFEST_FOLDER}/{number:08}.json")
 
     def whole(self) -> Manifest:
-        """The newest manifest.
+        """Read the newest manifest of an archive that must exist.
 
         Raises:
-            HistoryError: there is no archive.
+            HistoryError: There is no archive at the path.
         """
         manifest = self.manifest()
         if manifest is None:
-            raise HistoryError(f"{self.path}: there is no archive; `triplewire history archive` makes one")
+            raise HistoryError(f"{self.path}: there is no archive; `triplewire history archive` creates one")
         return manifest
 
     def since(self) -> datetime:
-        """When its history begins.
+        """Return the time at which the archive's history starts.
 
         Raises:
-            HistoryError: there is no archive.
+            HistoryError: There is no archive at the path.
         """
         return datetime.fromtimestamp(self.whole().since_ms / 1000, UTC)
 
     def changes(self) -> DataFrame:
-        """All changes, each once: the columns of the journal's source, and `day`.
+        """Return every archived change exactly once, with the columns of the journal source and `day`.
 
         Raises:
-            HistoryError: there is no archive.
+            HistoryError: There is no archive at the path.
         """
         manifest = self.whole()
         return self.folded(manifest).unionByName(self.live(manifest))
 
     def folded(self, manifest: Manifest) -> DataFrame:
-        """The rows of the generations that were folded."""
-        if not self.files.has(DAYS):  # nothing was there before the journal's first record
-            return self._none()
-        rows = self.spark.read.schema(FOLDED_SCHEMA).parquet(self.files.at(DAYS))
+        """Return the rows of the compacted generations."""
+        if not self.files.has(DAYS):  # The dataset was empty before the journal's first record.
+            return self._create_empty_frame()
+        rows = self.spark.read.schema(COMPACTED_SCHEMA).parquet(self.files.at(DAYS))
         return rows.filter(F.col("generation").isin(list(manifest.folded))).drop("generation")
 
     def live(self, manifest: Manifest) -> DataFrame:
-        """The rows of the generation that is being written, as far as its sink's log goes."""
-        changes = live_folder(manifest.generation) + "/changes"
-        if not self.files.names(f"{changes}/{LOG}"):
-            return self._none()
-        read = self.spark.read.schema(LIVE_SCHEMA)
-        names = logged_files(self.files, changes)
+        """Return the rows of the live generation that the sink's log lists as committed."""
+        changes_folder = live_folder(manifest.generation) + "/changes"
+        if not self.files.names(f"{changes_folder}/{LOG}"):
+            return self._create_empty_frame()
+        reader = self.spark.read.schema(LIVE_SCHEMA)
+        names = logged_files(self.files, changes_folder)
         if names is None:
-            return read.parquet(self.files.at(changes))
+            return reader.parquet(self.files.at(changes_folder))
         if not names:
-            return self._none()
-        base = read.option("basePath", self.files.at(changes))
-        return base.parquet(*[self.files.at(f"{changes}/{name}") for name in names])
+            return self._create_empty_frame()
+        reader_with_base = reader.option("basePath", self.files.at(changes_folder))
+        return reader_with_base.parquet(*[self.files.at(f"{changes_folder}/{name}") for name in names])
 
-    def _none(self) -> DataFrame:
+    def _create_empty_frame(self) -> DataFrame:
         return self.spark.createDataFrame([], LIVE_SCHEMA)
 
 
 def live_folder(generation: int) -> str:
-    """Where the files of a generation are until it is folded."""
+    """Return the folder that holds a generation's files until they are compacted."""
     return f"live/{generation:08}"
 
 
 def logged_files(files: Folder, folder: str) -> list[str] | None:
-    """The names below `folder` of the files that count; None where the log's paths are right, and Spark reads it itself."""
-    entries = _entries(files, f"{folder}/{LOG}")
-    here = f"{urlsplit(files.uri).path}/{folder}/"
-    if all(urlsplit(path).path.startswith(here) for path in entries):
+    """List the committed files of a sink whose folder has moved, relative to `folder`.
+
+    Return None if the paths in the sink's log are still correct, so that Spark can read the log itself.
+    """
+    logged_paths = _read_sink_log(files, f"{folder}/{LOG}")
+    current_prefix = f"{urlsplit(files.uri).path}/{folder}/"
+    if all(urlsplit(path).path.startswith(current_prefix) for path in logged_paths):
         return None
-    return [unquote(urlsplit(path).path).rpartition(f"/{folder}/")[2] for path in entries]
+    return [unquote(urlsplit(path).path).rpartition(f"/{folder}/")[2] for path in logged_paths]
 
 
-def _entries(files: Folder, log: str) -> list[str]:
-    """The paths in the newest compact file, which has all before it, and in those behind it."""
-    numbers = {int(name.removesuffix(_COMPACT)): name for name in files.names(log) if name[0].isdigit()}
-    compact = [number for number, name in numbers.items() if name.endswith(_COMPACT)]
-    start = max(compact, default=0)
-    found: dict[str, None] = {}
-    for number in sorted(number for number in numbers if number >= start):
+def _read_sink_log(files: Folder, log_folder: str) -> list[str]:
+    """Return the file paths in a sink's log, starting at its newest compact file, which includes all earlier entries."""
+    names_by_number = {
+        int(name.removesuffix(_COMPACT_LOG_SUFFIX)): name
+        for name in files.names(log_folder)
+        if name[0].isdigit()
+    }
+    compact_numbers = [
+        number for number, name in names_by_number.items() if name.endswith(_COMPACT_LOG_SUFFIX)
+    ]
+    start = max(compact_numbers, default=0)
+    paths: dict[str, None] = {}
+    for number in sorted(number for number in names_by_number if number >= start):
         # The first line is the log's version.
-        for line in files.read(f"{log}/{numbers[number]}").splitlines()[1:]:
+        for line in files.read(f"{log_folder}/{names_by_number[number]}").splitlines()[1:]:
             entry = json.loads(line)
             if entry["action"] == "add":
-                found[entry["path"]] = None
+                paths[entry["path"]] = None
             else:
-                found.pop(entry["path"], None)
-    return list(found)
+                paths.pop(entry["path"], None)
+    return list(paths)
 
 
 @contextmanager
 def spark_errors() -> Iterator[None]:
-    """Turns the errors of what Spark is asked to do into ours.
+    """Translate the exceptions of Spark into `HistoryError`.
 
     Raises:
-        HistoryError: it failed.
+        HistoryError: A Spark operation in the block failed.
     """
     try:
         yield
@@ -252,12 +276,12 @@ def spark_errors() -> Iterator[None]:
 
 
 def reason(error: Exception) -> HistoryError:
-    """What it was, where it was something of ours that failed in Spark's processes; else what Spark says, in short."""
-    found = _OURS.findall(str(error))
-    if not found:
-        return HistoryError(_STACK.split(str(error))[0][:_LONGEST])
-    name, text = found[-1]
-    kinds: dict[str, type[HistoryError]] = {
+    """Recover the Triplewire error that was raised in a Spark worker, or else wrap a shortened form of Spark's message."""
+    error_lines = _TRIPLEWIRE_ERROR_LINE.findall(str(error))
+    if not error_lines:
+        return HistoryError(_STACK_TRACE_START.split(str(error))[0][:_MAX_MESSAGE_CHARS])
+    name, message = error_lines[-1]
+    error_classes: dict[str, type[HistoryError]] = {
         kind.__name__: kind for kind in (JournalGap, OriginAway, OriginError)
     }
-    return kinds.get(name, HistoryError)(text)
+    return error_classes.get(name, HistoryError)(message)

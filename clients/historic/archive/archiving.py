@@ -1,4 +1,4 @@
-"""Writes a journal into an archive, once or for ever, and folds its past days into few large files."""
+"""Writes a journal into an archive, once or continuously, and compacts past days into a few large files."""
 
 from __future__ import annotations
 
@@ -28,19 +28,25 @@ from .archive import DAYS, Archive, Manifest, live_folder, reason, spark_errors
 
 log = logging.getLogger("triplewire.clients.historic")
 
-_TRIES: Final = 3
-_LOOK_S: Final = 1
+_MAX_SNAPSHOT_ATTEMPTS: Final = 3
+_POLL_INTERVAL_S: Final = 1
 _FIRST_RETRY_DELAY_S: Final = 1.0
 _MAX_RETRY_DELAY_S: Final = 30.0
-# Sorted by the predicate first, a query for a few predicates of a day reads their row groups only.
-_ORDER: Final = ("day", "predicate", "object", "subject", "sequence")
-_FILE_ROWS: Final = 2_000_000
-_GROUP_BYTES: Final = 16 * 1024 * 1024
+# With the predicate first, a query for a few predicates of a day reads only their row groups.
+_SORT_COLUMNS: Final = ("day", "predicate", "object", "subject", "sequence")
+_MAX_ROWS_PER_FILE: Final = 2_000_000
+_ROW_GROUP_BYTES: Final = 16 * 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
 class ArchiveSettings:
-    """`every_s` between looks at the journal, None: until its end of now, once; `compact` folds days that are over."""
+    """Settings of an `Archiver`.
+
+    Attributes:
+        every_s: Interval between polls of the journal. None archives the current content once and returns.
+        compact: Whether to compact the files of days that have ended.
+        batch_bytes: Approximate size of the journal records in one batch.
+    """
 
     every_s: float | None = None
     compact: bool = False
@@ -48,7 +54,7 @@ class ArchiveSettings:
 
 
 class Archiving:
-    """Writes one journal into one archive."""
+    """Copies the changes of one journal into one archive."""
 
     def __init__(self, archive: Archive, options: JournalOptions, settings: ArchiveSettings) -> None:
         self._archive = archive
@@ -57,66 +63,68 @@ class Archiving:
         register(archive.spark)
 
     def run(self, stopped: threading.Event) -> None:
-        """Archive until the journal's end of now, or until `stopped`; then what there is by then is in the archive.
+        """Archive the journal up to its current end, or continuously until `stopped` is set.
 
-        A broker that has gone away is waited for, but with `every_s` None.
+        On return, the archive has every change that the journal had at that time. In continuous mode, an
+        unavailable broker is retried.
 
         Raises:
-            HistoryError: the journal or the archive can't be read or written; says what to do.
+            HistoryError: The journal cannot be read, or the archive cannot be written.
         """
         if self._settings.every_s is None:
             with spark_errors():
-                self._begin()
-                self._once()
+                self._create_archive_if_missing()
+                self._catch_up()
             return
         backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False)
         while not stopped.is_set():
-            began = time.monotonic()
+            started_at = time.monotonic()
             try:
                 with spark_errors():
-                    self._begin()
-                    self._once()
-                    self._until_midnight(stopped, self._settings.every_s)
+                    self._create_archive_if_missing()
+                    self._catch_up()
+                    self._stream_until_compaction(stopped, self._settings.every_s)
                     if stopped.is_set():
-                        self._once()
+                        self._catch_up()
             except OriginAway as error:
-                if time.monotonic() - began > _MAX_RETRY_DELAY_S:
+                if time.monotonic() - started_at > _MAX_RETRY_DELAY_S:
                     backoff.reset()
-                wait_s = backoff.next_s()
-                log.warning("= %s; once more in %.0f s", error, wait_s)
-                stopped.wait(wait_s)
+                delay_s = backoff.next_s()
+                log.warning("%s; retrying in %.0f s", error, delay_s)
+                stopped.wait(delay_s)
 
-    def _once(self) -> None:
-        """All that is there now; then what is over is folded."""
-        query = self._query(None)
+    def _catch_up(self) -> None:
+        """Archive all available records, then compact the live generation if it contains a past day."""
+        query = self._start_streaming_query(None)
         query.awaitTermination()
         if self._settings.compact:
             manifest = self._archive.whole()
-            if _holds_closed_day(self._archive, manifest, datetime.now(UTC).date()):
+            if _has_past_day(self._archive, manifest, datetime.now(UTC).date()):
                 fold(self._archive, manifest)
 
-    def _until_midnight(self, stopped: threading.Event, every_s: float) -> None:
-        query = self._query(every_s)
+    def _stream_until_compaction(self, stopped: threading.Event, every_s: float) -> None:
+        """Archive continuously until `stopped` is set or, if compaction is enabled, until the day (UTC) ends."""
+        query = self._start_streaming_query(every_s)
         day = datetime.now(UTC).date()
         try:
             while not stopped.is_set():
-                if query.awaitTermination(_LOOK_S):
+                if query.awaitTermination(_POLL_INTERVAL_S):
                     return
                 if self._settings.compact and datetime.now(UTC).date() != day:
                     return
         finally:
             query.stop()
 
-    def _query(self, every_s: float | None) -> StreamingQuery:
-        """The stream into the live generation; what a crash left half done is done first."""
+    def _start_streaming_query(self, every_s: float | None) -> StreamingQuery:
+        """Start streaming into the live generation. Spark first repeats any batch that a crash interrupted."""
         manifest = self._archive.whole()
-        told = self._options.texts() | {
+        source_options = self._options.texts() | {
             "after": str(manifest.place.sequence),
             "epoch": manifest.place.epoch,
             "batch_bytes": str(self._settings.batch_bytes),
         }
         folder = self._archive.files.at(live_folder(manifest.generation))
-        rows = self._archive.spark.readStream.format(JOURNAL).options(**told).load()
+        rows = self._archive.spark.readStream.format(JOURNAL).options(**source_options).load()
         writer = rows.withColumn("day", F.to_date("time")).writeStream.format("parquet").partitionBy("day")
         writer = writer.option("checkpointLocation", f"{folder}/checkpoint")
         writer = writer.queryName(f"archive {manifest.name} {manifest.generation}")
@@ -126,104 +134,110 @@ class Archiving:
             writer = writer.trigger(processingTime=f"{every_s} seconds")
         return writer.start(f"{folder}/changes")
 
-    def _begin(self) -> None:
-        """A new archive begins with what was there; where the journal goes on without us meanwhile, again."""
-        for left in range(_TRIES - 1, -1, -1):
+    def _create_archive_if_missing(self) -> None:
+        """Create the archive from the broker's snapshot, and retry if the broker replaces the snapshot meanwhile."""
+        for attempts_left in range(_MAX_SNAPSHOT_ATTEMPTS - 1, -1, -1):
             if self._archive.manifest() is not None:
                 return
             try:
-                self._write_base()
+                self._write_initial_generation()
             except PySparkException as error:
-                if not left or not isinstance(reason(error), JournalGap):
+                if not attempts_left or not isinstance(reason(error), JournalGap):
                     raise
-                log.info("= the snapshot has been replaced meanwhile: once more")
-                time.sleep(_LOOK_S)
+                log.info("the snapshot was replaced while it was being read; retrying")
+                time.sleep(_POLL_INTERVAL_S)
 
-    def _write_base(self) -> None:
-        beginning = self._options.origin().beginning()
+    def _write_initial_generation(self) -> None:
+        start = self._options.origin().beginning()
         self._archive.begin()
-        rows = dataset_before(self._archive.spark, self._options, beginning)
+        rows = dataset_before(self._archive.spark, self._options, start)
         if rows is not None:
             write_generation(self._archive, 0, rows)
-        self._archive.publish(Manifest.first(beginning.place, beginning.time_ms))
+        self._archive.publish(Manifest.first(start.place, start.time_ms))
 
 
 def write_generation(archive: Archive, generation: int, rows: DataFrame) -> None:
-    """Write `rows`, which have a `day`, as that generation; over what a try before this one left."""
-    count = rows.count()
-    if not count:
+    """Write `rows`, which need a `day` column, as a compacted generation, replacing the files of any earlier attempt."""
+    row_count = rows.count()
+    if not row_count:
         return
-    files = math.ceil(count / _FILE_ROWS)
+    file_count = math.ceil(row_count / _MAX_ROWS_PER_FILE)
     ordered = rows.withColumn("generation", F.lit(generation))
-    ordered = ordered.repartitionByRange(files, *_ORDER) if files > 1 else ordered.coalesce(1)
-    writer = ordered.sortWithinPartitions(*_ORDER).write.mode("overwrite")
-    writer = writer.option("partitionOverwriteMode", "dynamic").option("parquet.block.size", _GROUP_BYTES)
+    ordered = (
+        ordered.repartitionByRange(file_count, *_SORT_COLUMNS) if file_count > 1 else ordered.coalesce(1)
+    )
+    writer = ordered.sortWithinPartitions(*_SORT_COLUMNS).write.mode("overwrite")
+    writer = writer.option("partitionOverwriteMode", "dynamic").option("parquet.block.size", _ROW_GROUP_BYTES)
     writer.partitionBy("day", "generation").parquet(archive.files.at(DAYS))
 
 
-def _holds_closed_day(archive: Archive, manifest: Manifest, today: dt.date) -> bool:
-    """Whether the live generation has a day that is over."""
+def _has_past_day(archive: Archive, manifest: Manifest, today: dt.date) -> bool:
+    """Return whether the live generation has rows of a day before `today`."""
     return not archive.live(manifest).filter(F.col("day") < F.lit(today)).isEmpty()
 
 
 def fold(archive: Archive, manifest: Manifest) -> Manifest:
-    """Fold the live generation, whose stream is not running and has done its last batch; the next one's manifest.
+    """Compact the live generation and return the new manifest. Its stream must be stopped, with its last batch committed.
 
-    Crash-safe by the manifest: what is written before it does not count and is written again, over itself; what it has made
-    dispensable is taken away after it, a generation late, so that who has just read the older manifest can still read on.
+    Publishing the manifest is the commit point. Files that were written before a crash are ignored and later
+    overwritten. The live files are removed one generation later, so that a reader that has just read the
+    previous manifest can finish.
 
     Raises:
-        HistoryError: a batch is half done, or another process writes here.
+        HistoryError: A batch is not committed, or another process writes to the archive.
     """
-    place = _place(archive, manifest)
-    if place is None:
+    position = _read_stream_position(archive, manifest)
+    if position is None:
         return manifest
     write_generation(archive, manifest.generation, archive.live(manifest))
-    following = manifest.next(place)
-    archive.publish(following)
+    next_manifest = manifest.next(position)
+    archive.publish(next_manifest)
     for name in archive.files.names("live"):
         if name < live_folder(manifest.generation).rpartition("/")[2]:
             archive.files.remove(f"live/{name}")
-    return following
+    return next_manifest
 
 
-def _place(archive: Archive, manifest: Manifest) -> Place | None:
-    """Where the generation's stream is; None where it has written nothing."""
+def _read_stream_position(archive: Archive, manifest: Manifest) -> Place | None:
+    """Return the journal position of the live generation's stream, or None if the stream has written nothing."""
     checkpoint = f"{live_folder(manifest.generation)}/checkpoint"
-    begun = archive.numbers(f"{checkpoint}/offsets")
-    if not begun:
+    batch_numbers = archive.numbers(f"{checkpoint}/offsets")
+    if not batch_numbers:
         return None
-    if begun[-1] not in archive.numbers(f"{checkpoint}/commits"):
-        raise HistoryError(f"{archive.path}: batch {begun[-1]} of the archive is not done")
-    # Spark's log of offsets: a version, the batch's settings, then one line for each source.
-    offset = json.loads(archive.files.read(f"{checkpoint}/offsets/{begun[-1]}").split("\n")[2])
+    if batch_numbers[-1] not in archive.numbers(f"{checkpoint}/commits"):
+        raise HistoryError(f"{archive.path}: batch {batch_numbers[-1]} of the archive is not committed")
+    # A file in Spark's offset log has a version, the batch's settings, and then one line for each source.
+    offset = json.loads(archive.files.read(f"{checkpoint}/offsets/{batch_numbers[-1]}").split("\n")[2])
     return Place.of(offset)
 
 
-def dataset_before(spark: SparkSession, options: JournalOptions, beginning: Beginning) -> DataFrame | None:
-    """The dataset that was there before the first record that a journal still has; None for surely none.
+def dataset_before(spark: SparkSession, options: JournalOptions, start: Beginning) -> DataFrame | None:
+    """Reconstruct the dataset as it was before the journal's oldest record, or return None if it was certainly empty.
 
-    Its quads are rows of an archive that came, `sequence` and `time` those of the beginning.  The newest snapshot tells it,
-    together with the records up to what the snapshot may hold: of a quad that they name, the first of them has the word: it
-    came with it, so it was not there before; or it went with it, so it was.  Of any other quad the snapshot has the word
-    (broker/journal/recovery.py).  Spark does that by one aggregation, whatever its size.
+    The quads are returned as added rows, with the `sequence` and `time` of `start`. They are computed from
+    the newest snapshot and the records that the snapshot may include. If these records mention a quad, the
+    earliest record decides: a quad that it added was absent before, and a quad that it removed was present.
+    For any other quad, the snapshot decides (see broker/journal/recovery.py). Spark does this in one
+    aggregation, for a dataset of any size.
     """
-    if beginning.snapshot is None:
+    if start.snapshot is None:
         return None
-    told = options.texts()
-    place = beginning.place
-    snapshot = spark.read.format(SNAPSHOT).options(**told, snapshot=str(beginning.snapshot)).load()
-    words = snapshot.select(*QUAD, F.lit(None).cast("bigint").alias("sequence"), F.lit(True).alias("there"))
-    if beginning.until > place.sequence:
-        between = {"after": str(place.sequence), "epoch": place.epoch, "upto": str(beginning.until)}
-        records = spark.read.format(JOURNAL).options(**told, **between).load()
-        words = words.unionByName(records.select(*QUAD, "sequence", (~F.col("added")).alias("there")))
-    # The snapshot's word comes last: after every number.
+    source_options = options.texts()
+    position = start.place
+    snapshot = spark.read.format(SNAPSHOT).options(**source_options, snapshot=str(start.snapshot)).load()
+    evidence = snapshot.select(
+        *QUAD, F.lit(None).cast("bigint").alias("sequence"), F.lit(True).alias("there")
+    )
+    if start.until > position.sequence:
+        range_options = {"after": str(position.sequence), "epoch": position.epoch, "upto": str(start.until)}
+        records = spark.read.format(JOURNAL).options(**source_options, **range_options).load()
+        evidence = evidence.unionByName(records.select(*QUAD, "sequence", (~F.col("added")).alias("there")))
+    # The snapshot has the lowest priority, so its rows sort after every sequence number.
     order = F.coalesce("sequence", F.lit((1 << 63) - 1))
-    first = words.groupBy(*QUAD).agg(F.min_by("there", order).alias("there")).filter("there")
-    return first.select(
-        F.lit(place.sequence).cast("bigint").alias("sequence"),
-        F.timestamp_millis(F.lit(beginning.time_ms)).alias("time"),
+    present_quads = evidence.groupBy(*QUAD).agg(F.min_by("there", order).alias("there")).filter("there")
+    return present_quads.select(
+        F.lit(position.sequence).cast("bigint").alias("sequence"),
+        F.timestamp_millis(F.lit(start.time_ms)).alias("time"),
         F.lit("").alias("client"),
         F.lit(True).alias("added"),
         *QUAD,

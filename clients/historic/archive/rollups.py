@@ -1,12 +1,15 @@
-"""Rolls an archive up into observations of their own: the least, greatest, mean, number and last of each hour or day.
+"""Rollups: the minimum, maximum, mean, count and last value of each hour or day of an archive, as new observations.
 
-Each is a `sosa:Observation` (SOSA, W3C Recommendation 2017-10-19) of the same sensor and property, with the hour or day
-as its `sosa:phenomenonTime` (OWL-Time's Interval with two Instants), the statistic as its `sosa:usedProcedure`, and a
-`sosa:hasSimpleResult`.  It has no `sosa:resultTime`, so a slice of a later archive never takes it for what was measured.
-PROV-O says where it is from: `prov:wasDerivedFrom` the archive, `prov:wasGeneratedBy` an activity that used the archive
-and the sensor, and whose time is that interval.
+Each rollup is a `sosa:Observation` (SOSA, W3C Recommendation 2017-10-19) of the original sensor and property.
+Its `sosa:phenomenonTime` is the hour or day (an OWL-Time Interval with two Instants), its
+`sosa:usedProcedure` is the statistic, and it has a `sosa:hasSimpleResult`. It has no `sosa:resultTime`, so a
+later archive query never mistakes it for a measurement.
 
-All IRIs are made of what the observation is of, none of when it was made: the same samples are the same quads.
+PROV-O records the provenance: the rollup `prov:wasDerivedFrom` the archive, and `prov:wasGeneratedBy` an
+activity that used the archive and the sensor during that interval.
+
+The IRIs depend on what a rollup describes and not on when it was computed, so the same samples always give
+the same quads.
 """
 
 from __future__ import annotations
@@ -35,15 +38,22 @@ Statistic: TypeAlias = Literal["min", "max", "mean", "count", "last"]
 STATISTICS: Final[tuple[Statistic, ...]] = ("min", "max", "mean", "count", "last")
 Period: TypeAlias = Literal["hour", "day"]
 _PROV: Final = "http://www.w3.org/ns/prov#"
-_TIME: Final = "http://www.w3.org/2006/time#"
-_LABEL: Final = "<http://www.w3.org/2000/01/rdf-schema#label>"
-_NAME_DIGITS: Final = 32
-_AT_ONCE: Final = 500
+_OWL_TIME: Final = "http://www.w3.org/2006/time#"
+_RDFS_LABEL: Final = "<http://www.w3.org/2000/01/rdf-schema#label>"
+_IRI_DIGEST_CHARS: Final = 32
+_OBSERVATIONS_PER_UPDATE: Final = 500
 
 
 @dataclass(frozen=True, slots=True)
 class Rollup:
-    """Which statistics of which periods, the archive's name, and what the IRIs begin with."""
+    """Choice of the rollups to compute.
+
+    Attributes:
+        every: Length of one period.
+        archive: URN of the archive, for the provenance.
+        base: Prefix of the generated IRIs.
+        statistics: Statistics to compute for each period.
+    """
 
     every: Period
     archive: str
@@ -52,57 +62,61 @@ class Rollup:
 
 
 @dataclass(frozen=True, slots=True)
-class RolledUp:
-    """Samples of whole periods, and what observations they become."""
+class RollupResult:
+    """Statistics of complete periods, with the settings that turn them into observations."""
 
     samples: DataFrame
     rollup: Rollup
 
     def write(self, out: str) -> Manifest:
-        """As parts in a directory, in place of those that are there.
+        """Write the rollups as parts into the directory `out`, replacing any existing parts.
 
         Raises:
-            HistoryError: it can't be written.
-            ValueError: the base is no IRI.
+            HistoryError: The directory cannot be written.
+            ValueError: The base is not an IRI.
         """
-        told = f"{self.rollup.every} {' '.join(self.rollup.statistics)}"
+        description = f"{self.rollup.every} {' '.join(self.rollup.statistics)}"
         lines = rollup_lines(self.samples, self.rollup)
         return write_parts(
-            lines, out, PartSettings(overwrite=True), mapping=told, sources=(self.rollup.archive,)
+            lines, out, PartSettings(overwrite=True), mapping=description, sources=(self.rollup.archive,)
         )
 
     def close(self) -> None:
-        """Let go of the samples, which Spark keeps."""
+        """Release the samples from Spark's cache."""
         self.samples.unpersist()
 
     def results(self) -> Iterator[tuple[str, float]]:
-        """Each observation and its number, as they come."""
+        """Yield the IRI and the numeric result of each rollup observation."""
         for row in results(self.samples, self.rollup).toLocalIterator():
             yield row.observation, row.number
 
 
-def rolled_up(archive: Archive, wanted: Slice, rollup: Rollup, grace: timedelta) -> RolledUp:
-    """The periods that lie in the slice as a whole, and had ended `grace` before the archive's last change.
+def rolled_up(archive: Archive, selection: Slice, rollup: Rollup, grace: timedelta) -> RollupResult:
+    """Compute the periods that lie completely in `selection` and ended at least `grace` before the archive's last change.
 
     Raises:
-        HistoryError: there is no archive.
-        ValueError: an IRI is none.
+        HistoryError: There is no archive.
+        ValueError: An IRI is invalid.
     """
-    one = timedelta(hours=1) if rollup.every == "hour" else timedelta(days=1)
-    end = min(wanted.end, last_change(archive) - grace)
-    whole = replace(
-        wanted, start=_cut(wanted.start + one - timedelta(microseconds=1), one), end=_cut(end, one)
+    period = timedelta(hours=1) if rollup.every == "hour" else timedelta(days=1)
+    end = min(selection.end, last_change(archive) - grace)
+    complete_periods = replace(
+        selection,
+        start=_floor_to_period(selection.start + period - timedelta(microseconds=1), period),
+        end=_floor_to_period(end, period),
     )
-    found = values(archive.changes(), whole, archive.since().date())
-    # Read twice where it is loaded: for what is not true any more, and for the parts.
-    return RolledUp(downsampled(found, rollup.every).cache(), replace(rollup, archive=archive.whole().name))
+    rows = values(archive.changes(), complete_periods, archive.since().date())
+    # The samples are cached because a load reads them twice: to delete outdated results, and to write the parts.
+    return RollupResult(
+        downsampled(rows, rollup.every).cache(), replace(rollup, archive=archive.whole().name)
+    )
 
 
 def last_change(archive: Archive) -> datetime:
-    """When the last change was made that is in the archive; when it began where there is none.
+    """Return the time of the archive's last change, or the archive's start time if it has no changes.
 
     Raises:
-        HistoryError: there is no archive.
+        HistoryError: There is no archive.
     """
     changes = archive.changes()
     (day,) = changes.agg(F.max("day")).first() or (None,)
@@ -112,34 +126,36 @@ def last_change(archive: Archive) -> datetime:
     return EPOCH + timedelta(microseconds=int(micros))
 
 
-def _cut(moment: datetime, period: timedelta) -> datetime:
-    """The beginning of the hour or day (UTC) that a moment is in."""
-    return moment - (moment - EPOCH) % period
+def _floor_to_period(timestamp: datetime, period: timedelta) -> datetime:
+    """Return the start of the hour or day (UTC) that contains `timestamp`."""
+    return timestamp - (timestamp - EPOCH) % period
 
 
 def rollup_lines(samples: DataFrame, rollup: Rollup) -> DataFrame:
-    """The samples (`slices.downsampled`) as lines of N-Triples in the one column `line`, some of them several times.
+    """Convert the samples of `slices.downsample` to N-Triples in the column `line`. Lines may repeat.
 
-    Samples of sensors that are blank nodes are left out: those have no name to be called by.
+    Samples of a sensor that is a blank node are omitted, because a rollup cannot refer to such a sensor.
 
     Raises:
-        ValueError: `base` or `archive` is no IRI.
+        ValueError: `rollup.base` or `rollup.archive` is not an IRI.
     """
-    terms = _Terms(rollup)
-    named = samples.filter(F.col("sensor").startswith("<"))
-    quads = [quad for statistic in rollup.statistics for quad in _observation(terms, rollup, statistic)]
-    quads += [*_activity(terms), *_period(terms)]
-    each = [
+    terms = _RollupTerms(rollup)
+    named_samples = samples.filter(F.col("sensor").startswith("<"))
+    quads = [
+        quad for statistic in rollup.statistics for quad in _describe_observation(terms, rollup, statistic)
+    ]
+    quads += [*_describe_activity(terms), *_describe_interval(terms)]
+    line_columns = [
         F.concat(subject, F.lit(f" {predicate} "), object_, F.lit(" ."))
         for subject, predicate, object_ in quads
     ]
-    lines = F.explode(F.array(*each)).alias("line")
-    # A sensor without a property makes no line of it.
-    return named.select(lines).filter(F.col("line").isNotNull())
+    lines = F.explode(F.array(*line_columns)).alias("line")
+    # The property line of a sample without a property is null.
+    return named_samples.select(lines).filter(F.col("line").isNotNull())
 
 
-class _Terms:
-    """Columns of terms that are made of a sample."""
+class _RollupTerms:
+    """Spark columns for the RDF terms that describe one sample."""
 
     def __init__(self, rollup: Rollup) -> None:
         self.base = rollup.base
@@ -147,87 +163,96 @@ class _Terms:
         iri_term(rollup.base)
         start = F.col("start")
         stop = start + F.expr(f"INTERVAL 1 {rollup.every.upper()}")
-        self.begin, self.end = _text(start), _text(stop)
-        self._of = (F.col("sensor"), F.coalesce("property", F.lit("")), self.begin, F.lit(rollup.every))
-        self.activity = self._named("activity", *self._of, F.lit(rollup.archive))
-        self.interval = self._iri(F.lit(f"interval/{rollup.every}/"), self.begin)
+        self.begin, self.end = _format_timestamp(start), _format_timestamp(stop)
+        self._sample_key = (
+            F.col("sensor"),
+            F.coalesce("property", F.lit("")),
+            self.begin,
+            F.lit(rollup.every),
+        )
+        self.activity = self._hashed_iri("activity", *self._sample_key, F.lit(rollup.archive))
+        self.interval = self._iri_under_base(F.lit(f"interval/{rollup.every}/"), self.begin)
 
     def observation(self, statistic: Statistic) -> Column:
-        """The IRI of one statistic of the sample."""
-        return self._named("rollup", *self._of, F.lit(statistic))
+        """Return the IRI of the observation for one statistic of the sample."""
+        return self._hashed_iri("rollup", *self._sample_key, F.lit(statistic))
 
-    def _named(self, kind: str, *of: Column) -> Column:
-        """An IRI that stands for all of `of` together."""
-        # A line's end parts them: no term has one.
-        digest = F.substring(F.sha2(F.concat_ws("\n", *of), 256), 1, _NAME_DIGITS)
-        return self._iri(F.lit(f"{kind}/"), digest)
+    def _hashed_iri(self, kind: str, *key_columns: Column) -> Column:
+        """Return an IRI that contains a hash of all `key_columns`."""
+        # A line feed is a safe separator, because no term contains one.
+        digest = F.substring(F.sha2(F.concat_ws("\n", *key_columns), 256), 1, _IRI_DIGEST_CHARS)
+        return self._iri_under_base(F.lit(f"{kind}/"), digest)
 
     def instant(self, text: Column) -> Column:
-        """The IRI of a time."""
-        return self._iri(F.lit("instant/"), text)
+        """Return the IRI of the instant whose time is `text`."""
+        return self._iri_under_base(F.lit("instant/"), text)
 
     def procedure(self, every: str, statistic: str) -> str:
-        """The IRI of a way to sum up."""
+        """Return the IRI of the procedure that computes `statistic` for each period."""
         return iri_term(f"{self.base}procedure/{statistic}-of-{every}")
 
-    def _iri(self, *parts: Column) -> Column:
+    def _iri_under_base(self, *parts: Column) -> Column:
         return F.concat(F.lit(f"<{self.base}"), *parts, F.lit(">"))
 
 
-_Quad: TypeAlias = "tuple[Column, str, Column]"
+_TripleColumns: TypeAlias = "tuple[Column, str, Column]"
 
 
-def _observation(terms: _Terms, rollup: Rollup, statistic: Statistic) -> list[_Quad]:
-    it = terms.observation(statistic)
+def _describe_observation(terms: _RollupTerms, rollup: Rollup, statistic: Statistic) -> list[_TripleColumns]:
+    observation = terms.observation(statistic)
     procedure = terms.procedure(rollup.every, statistic)
-    result = _literal(F.col(statistic).cast("string"), "integer" if statistic == "count" else "double")
+    result = _typed_literal(F.col(statistic).cast("string"), "integer" if statistic == "count" else "double")
     return [
-        (it, TYPE, F.lit(f"<{SOSA}Observation>")),
-        (it, f"<{SOSA}madeBySensor>", F.col("sensor")),
-        (it, f"<{SOSA}observedProperty>", F.when(F.col("property").startswith("<"), F.col("property"))),
-        (it, f"<{SOSA}phenomenonTime>", terms.interval),
-        (it, f"<{SOSA}usedProcedure>", F.lit(procedure)),
-        (it, f"<{SOSA}hasSimpleResult>", result),
-        (it, f"<{_PROV}wasDerivedFrom>", F.lit(terms.archive)),
-        (it, f"<{_PROV}wasGeneratedBy>", terms.activity),
+        (observation, TYPE, F.lit(f"<{SOSA}Observation>")),
+        (observation, f"<{SOSA}madeBySensor>", F.col("sensor")),
+        (
+            observation,
+            f"<{SOSA}observedProperty>",
+            F.when(F.col("property").startswith("<"), F.col("property")),
+        ),
+        (observation, f"<{SOSA}phenomenonTime>", terms.interval),
+        (observation, f"<{SOSA}usedProcedure>", F.lit(procedure)),
+        (observation, f"<{SOSA}hasSimpleResult>", result),
+        (observation, f"<{_PROV}wasDerivedFrom>", F.lit(terms.archive)),
+        (observation, f"<{_PROV}wasGeneratedBy>", terms.activity),
         (F.lit(procedure), TYPE, F.lit(f"<{SOSA}Procedure>")),
-        (F.lit(procedure), _LABEL, F.lit(f'"the {statistic} of one {rollup.every}"@en')),
+        (F.lit(procedure), _RDFS_LABEL, F.lit(f'"the {statistic} of one {rollup.every}"@en')),
     ]
 
 
-def _activity(terms: _Terms) -> list[_Quad]:
+def _describe_activity(terms: _RollupTerms) -> list[_TripleColumns]:
     return [
         (terms.activity, TYPE, F.lit(f"<{_PROV}Activity>")),
         (terms.activity, f"<{_PROV}used>", F.lit(terms.archive)),
         (terms.activity, f"<{_PROV}used>", F.col("sensor")),
-        (terms.activity, f"<{_TIME}hasTime>", terms.interval),
+        (terms.activity, f"<{_OWL_TIME}hasTime>", terms.interval),
         (F.lit(terms.archive), TYPE, F.lit(f"<{_PROV}Entity>")),
     ]
 
 
-def _period(terms: _Terms) -> list[_Quad]:
-    quads = [(terms.interval, TYPE, F.lit(f"<{_TIME}Interval>"))]
+def _describe_interval(terms: _RollupTerms) -> list[_TripleColumns]:
+    quads = [(terms.interval, TYPE, F.lit(f"<{_OWL_TIME}Interval>"))]
     for bound, text in (("hasBeginning", terms.begin), ("hasEnd", terms.end)):
-        at = terms.instant(text)
+        instant = terms.instant(text)
         quads += [
-            (terms.interval, f"<{_TIME}{bound}>", at),
-            (at, TYPE, F.lit(f"<{_TIME}Instant>")),
-            (at, f"<{_TIME}inXSDDateTimeStamp>", _literal(text, "dateTimeStamp")),
+            (terms.interval, f"<{_OWL_TIME}{bound}>", instant),
+            (instant, TYPE, F.lit(f"<{_OWL_TIME}Instant>")),
+            (instant, f"<{_OWL_TIME}inXSDDateTimeStamp>", _typed_literal(text, "dateTimeStamp")),
         ]
     return quads
 
 
-def _literal(text: Column, datatype: str) -> Column:
+def _typed_literal(text: Column, datatype: str) -> Column:
     return F.concat(F.lit('"'), text, F.lit(f'"^^<{XSD}{datatype}>'))
 
 
-def _text(time: Column) -> Column:
+def _format_timestamp(time: Column) -> Column:
     return F.date_format(time, "yyyy-MM-dd'T'HH:mm:ss'Z'")
 
 
 def results(samples: DataFrame, rollup: Rollup) -> DataFrame:
-    """The IRI and number of each observation, for taking away what a late arrival has made untrue."""
-    terms = _Terms(rollup)
+    """Return the IRI and the numeric result of each rollup, for deleting results that a late observation has outdated."""
+    terms = _RollupTerms(rollup)
     pairs = [
         F.struct(
             terms.observation(statistic).alias("observation"), F.col(statistic).cast("double").alias("number")
@@ -238,28 +263,31 @@ def results(samples: DataFrame, rollup: Rollup) -> DataFrame:
 
 
 def outdated_updates(results: Iterable[tuple[str, float]], graph: str | None) -> Iterator[str]:
-    """SPARQL updates that delete every other result of these observations (IRIs in brackets) in a graph."""
-    rest = iter(results)
-    while some := list(islice(rest, _AT_ONCE)):
-        rows = " ".join(f"({observation} {_double(number)})" for observation, number in some)
-        where = f"?o <{SOSA}hasSimpleResult> ?old"
-        block = where if graph is None else f"GRAPH <{graph}> {{ {where} }}"
+    """Yield SPARQL updates that delete each stored result that differs from the new result of the same observation.
+
+    The observation IRIs in `results` must be in angle brackets.
+    """
+    remaining = iter(results)
+    while batch := list(islice(remaining, _OBSERVATIONS_PER_UPDATE)):
+        rows = " ".join(f"({observation} {_format_double(number)})" for observation, number in batch)
+        pattern = f"?o <{SOSA}hasSimpleResult> ?old"
+        block = pattern if graph is None else f"GRAPH <{graph}> {{ {pattern} }}"
         yield f"DELETE {{ {block} }} WHERE {{ VALUES (?o ?new) {{ {rows} }} {block} FILTER (?old != ?new) }}"
 
 
 def take_away(client: SparqlClient, results: Iterable[tuple[str, float]], graph: str | None) -> None:
-    """Delete the results that are not true any more because an observation came late; the others stay, and nobody is told.
+    """Delete the rollup results that late observations have changed. Unchanged results stay and cause no notification.
 
-    A roll-up's IRI is the same whatever its result is, so without this the old result would stand beside the new one.
+    A rollup's IRI does not depend on its result, so the old and the new result would otherwise both be stored.
 
     Raises:
-        BrokerRefused: the broker says no.
-        ConnectionLost: it does not answer.
+        BrokerRefused: The broker rejected an update.
+        ConnectionLost: The broker did not respond.
     """
     for update in outdated_updates(results, graph):
         client.update(update)
 
 
-def _double(number: float) -> str:
+def _format_double(number: float) -> str:
     text = repr(number)
-    return text if "e" in text else f"{text}e0"  # without an exponent SPARQL takes it for a decimal
+    return text if "e" in text else f"{text}e0"  # SPARQL reads a number without an exponent as a decimal.

@@ -1,16 +1,16 @@
-"""Queries an archive for the values between two times: of a sensor's observations, or of one subject's property.
+"""Queries an archive for the values in a time range: a sensor's observations, or the values of one subject's predicate.
 
-An observation is a subject with `sosa:madeBySensor`, `sosa:resultTime` and `sosa:hasSimpleResult` in one graph (SOSA,
-W3C Recommendation 2017-10-19, section 4.3), and perhaps `sosa:observedProperty`; every combination of their values is a
-solution, as a SPARQL query has it.  As observed, it counts once it was there, whatever became of it: a value that was
-corrected stands beside its correction.  As of a time, it counts where the broker would have answered with it then.
+An observation is a subject with `sosa:madeBySensor`, `sosa:resultTime`, `sosa:hasSimpleResult` and optionally
+`sosa:observedProperty` in one graph (SOSA, W3C Recommendation 2017-10-19, section 4.3). As in SPARQL, each
+combination of their values is a solution. By default, a quad counts if it was ever added, so a corrected
+value appears beside its correction. With `as_of`, a quad counts only if the broker held it at that time.
 
-Where the latest value of something is replaced again and again, its history is that of the quads that came: the time is
-that of the change.
+For a predicate whose value is replaced repeatedly, the history consists of the added quads, and the time of a
+value is the time of the change.
 
-A change's day says nothing certain of its observation's time, so all days are read; of the files of days that are
-folded, only what has these predicates.  Whoever knows that observations reach the broker within some time of their own
-says so by `within`, and other days are not touched.  What was there before the archive began is always looked at.
+The day of a change does not determine the time of its observation, so a query reads all days. In compacted
+files it reads only the row groups with the four predicates. If observations reach the broker within a known
+delay, `within` limits the days that are read. The archive's initial dataset is always read.
 """
 
 from __future__ import annotations
@@ -31,27 +31,27 @@ from triplewire.clients.historic.lexical import SOSA, XSD
 
 from .archive import Archive, spark_errors
 
-_SENSOR, _PROPERTY, _TIME, _VALUE = (
+_MADE_BY_SENSOR, _OBSERVED_PROPERTY, _TIME, _SIMPLE_RESULT = (
     f"<{SOSA}{name}>" for name in ("madeBySensor", "observedProperty", "resultTime", "hasSimpleResult")
 )
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-Every: TypeAlias = Literal["minute", "hour", "day"]
-_NUMBER: Final = r'^"([+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)"(?:\^\^<[^>]*>)?$'
-# XSD 1.1 dateTime without what Spark has no moments for: years of more than four digits, or before the first.
-_MOMENT: Final = (
+SamplePeriod: TypeAlias = Literal["minute", "hour", "day"]
+_NUMBER_LITERAL: Final = r'^"([+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)"(?:\^\^<[^>]*>)?$'
+# XSD 1.1 dateTime, except for years that Spark cannot represent: negative years, and years with over four digits.
+_DATE_TIME_LITERAL: Final = (
     r'^"([0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]+)?(?:Z|[+-][0-9]{2}:[0-9]{2})?)"'
     rf"\^\^<{XSD}dateTime(?:Stamp)?>$"
 )
-_MICROSECONDS: Final = r"(\.[0-9]{6})[0-9]+"
-_BAD_IN_IRI: Final = re.compile(r'[\x00-\x20<>"{}|^`\\]')
+_EXCESS_FRACTION_DIGITS: Final = r"(\.[0-9]{6})[0-9]+"
+_INVALID_IRI_CHARACTER: Final = re.compile(r'[\x00-\x20<>"{}|^`\\]')
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Slice:
-    """What is asked for; times know their zone, `start` is in and `end` is out.
+    """Selection of values from an archive. Times have a time zone, `start` is inclusive, and `end` is exclusive.
 
-    Either observations, of one sensor or of all, perhaps of one property only; or the values of `predicate` of
-    `subject`.  IRIs are without brackets.
+    A slice selects either observations, optionally of one `sensor` and one `property`, or the values of
+    `predicate` of `subject`. IRIs have no angle brackets.
     """
 
     start: datetime
@@ -65,30 +65,33 @@ class Slice:
     within: timedelta | None = None
 
 
-class Answer(NamedTuple):
-    """Names, and rows in order as they come: what is held of them is a partition of Spark's."""
+class SliceResults(NamedTuple):
+    """Column names and ordered rows of an archive query. Only one Spark partition of rows is in memory at a time."""
 
     columns: list[str]
     rows: Iterator[Sequence[Any]]
 
 
-def ask(archive: Archive, wanted: Slice, every: Every | None = None) -> Answer:
-    """Values by time, or samples of each minute, hour or day.
+def ask(archive: Archive, selection: Slice, every: SamplePeriod | None = None) -> SliceResults:
+    """Return the selected values in time order, or their statistics for each minute, hour or day.
 
     Raises:
-        HistoryError: there is no archive, it can't be read, or does not reach back to `as_of`; also from the rows.
-        ValueError: an IRI is none.
+        HistoryError: The archive is missing or unreadable, or starts after `as_of`. Iterating over the rows
+            can also raise this.
+        ValueError: An IRI is invalid.
     """
-    since = archive.since()
-    if wanted.as_of is not None and wanted.as_of < since:
-        raise HistoryError(f"the archive begins at {since.isoformat()}: what was there before is not known")
+    archive_start = archive.since()
+    if selection.as_of is not None and selection.as_of < archive_start:
+        raise HistoryError(
+            f"the archive begins at {archive_start.isoformat()}: earlier states of the dataset are unknown"
+        )
     with spark_errors():
-        found = values(archive.changes(), wanted, since.date())
+        rows = values(archive.changes(), selection, archive_start.date())
         if every is None:
-            found = found.orderBy("time", "sequence", "observation", "value")
+            rows = rows.orderBy("time", "sequence", "observation", "value")
         else:
-            found = downsampled(found, every).orderBy("start", "sensor", "property")
-        return Answer(found.columns, _rows(found.toLocalIterator()))
+            rows = downsampled(rows, every).orderBy("start", "sensor", "property")
+        return SliceResults(rows.columns, _rows(rows.toLocalIterator()))
 
 
 def _rows(rows: Iterator[Sequence[Any]]) -> Iterator[Sequence[Any]]:
@@ -96,33 +99,35 @@ def _rows(rows: Iterator[Sequence[Any]]) -> Iterator[Sequence[Any]]:
         yield from rows
 
 
-def values(changes: DataFrame, wanted: Slice, since: dt.date) -> DataFrame:
-    """One row for each value: time, sensor, property, observation, value, sequence; terms as N-Triples, unordered.
+def values(changes: DataFrame, selection: Slice, archive_start_day: dt.date) -> DataFrame:
+    """Return one unordered row for each selected value, with terms in N-Triples syntax.
 
-    `sequence` is that of the change that completed it; `since` is the day on which the archive begins.
+    The columns are time, sensor, property, observation, value and sequence. `sequence` identifies the change
+    that completed the observation.
 
     Raises:
-        ValueError: an IRI is none.
+        ValueError: An IRI is invalid.
     """
-    if wanted.graph is not None:
-        changes = changes.filter(F.col("graph") == iri_term(wanted.graph))
-    if wanted.as_of is not None:
-        changes = changes.filter(F.col("time") <= _moment(wanted.as_of)).filter(
-            F.col("day") <= _day(wanted.as_of)
+    if selection.graph is not None:
+        changes = changes.filter(F.col("graph") == iri_term(selection.graph))
+    if selection.as_of is not None:
+        changes = changes.filter(F.col("time") <= _timestamp_literal(selection.as_of)).filter(
+            F.col("day") <= _day_literal(selection.as_of)
         )
-    if wanted.subject is not None or wanted.predicate is not None:
-        return _replaced(changes, wanted)
-    return _observed(_reaching(changes, wanted, since), wanted)
+    if selection.subject is not None or selection.predicate is not None:
+        return _select_replaced_values(changes, selection)
+    return _select_observations(_filter_candidate_days(changes, selection, archive_start_day), selection)
 
 
-def downsampled(found: DataFrame, every: Every) -> DataFrame:
-    """Numbers by sensor, property and UTC minute, hour or day: start, min, max, mean, count, last.
+def downsampled(rows: DataFrame, every: SamplePeriod) -> DataFrame:
+    """Compute min, max, mean, count and last value by sensor, property and UTC minute, hour or day.
 
-    What is no finite number is left out.  The last is that of the latest time; of several, of the latest change; and
-    then of the greatest observation and value, as texts, so that it is always the same.
+    Values that are not finite numbers are omitted. The last value has the latest time. Ties are broken by the
+    latest change, and then by the greatest observation and value as strings, so that the result is
+    deterministic.
     """
     order = F.struct("time", "sequence", "observation", "value")
-    numbers = found.withColumn("number", number_of(F.col("value"))).filter(F.col("number").isNotNull())
+    numbers = rows.withColumn("number", number_of(F.col("value"))).filter(F.col("number").isNotNull())
     buckets = numbers.withColumn("start", F.date_trunc(every, "time"))
     return buckets.groupBy("start", "sensor", "property").agg(
         F.min("number").alias("min"),
@@ -133,65 +138,84 @@ def downsampled(found: DataFrame, every: Every) -> DataFrame:
     )
 
 
-def _reaching(changes: DataFrame, wanted: Slice, since: dt.date) -> DataFrame:
-    """The days in which changes of such observations can be."""
-    if wanted.within is None:
+def _filter_candidate_days(changes: DataFrame, selection: Slice, archive_start_day: dt.date) -> DataFrame:
+    """Keep only the days that can contain changes of the selected observations."""
+    if selection.within is None:
         return changes
-    first, last = _day(wanted.start - wanted.within), _day(wanted.end + wanted.within)
-    return changes.filter(F.col("day").between(first, last) | (F.col("day") == F.lit(since)))
-
-
-def _observed(changes: DataFrame, wanted: Slice) -> DataFrame:
-    facts = _facts(changes.filter(F.col("predicate").isin(_SENSOR, _PROPERTY, _TIME, _VALUE)), wanted)
-    facts = facts.withColumn("graph", F.coalesce("graph", F.lit("")))  # joined like any other
-    sensors = _of(facts, _SENSOR, "sensor", wanted.sensor)
-    times = _of(facts, _TIME, "time").withColumn("time", moment_of(F.col("time")))
-    times = times.filter(_between(F.col("time"), wanted))
-    results = _of(facts, _VALUE, "value")
-    properties = _of(facts, _PROPERTY, "property", wanted.property)
-    key = ["graph", "subject"]
-    joined = sensors.join(times, key).join(results, key)
-    joined = joined.join(properties, key, "inner" if wanted.property is not None else "left")
-    # Null where there is no property; greatest() passes over it.
-    completed = F.greatest(*[f"{name}_sequence" for name in ("sensor", "time", "value", "property")])
-    solutions = joined.select(
-        "time", "sensor", "property", F.col("subject").alias("observation"), "value", completed.alias("at")
+    first_day, last_day = (
+        _day_literal(selection.start - selection.within),
+        _day_literal(selection.end + selection.within),
     )
-    # The same observation in two graphs is one, known since it was in the first.
+    return changes.filter(
+        F.col("day").between(first_day, last_day) | (F.col("day") == F.lit(archive_start_day))
+    )
+
+
+def _select_observations(changes: DataFrame, selection: Slice) -> DataFrame:
+    quads = _select_present_quads(
+        changes.filter(F.col("predicate").isin(_MADE_BY_SENSOR, _OBSERVED_PROPERTY, _TIME, _SIMPLE_RESULT)),
+        selection,
+    )
+    quads = quads.withColumn(
+        "graph", F.coalesce("graph", F.lit(""))
+    )  # A null graph would not match in a join.
+    sensors = _of(quads, _MADE_BY_SENSOR, "sensor", selection.sensor)
+    times = _of(quads, _TIME, "time").withColumn("time", moment_of(F.col("time")))
+    times = times.filter(_is_in_time_range(F.col("time"), selection))
+    results = _of(quads, _SIMPLE_RESULT, "value")
+    properties = _of(quads, _OBSERVED_PROPERTY, "property", selection.property)
+    join_key = ["graph", "subject"]
+    joined = sensors.join(times, join_key).join(results, join_key)
+    joined = joined.join(properties, join_key, "inner" if selection.property is not None else "left")
+    # The property's sequence is null if there is no property, and greatest() ignores nulls.
+    completing_sequence = F.greatest(
+        *[f"{name}_sequence" for name in ("sensor", "time", "value", "property")]
+    )
+    solutions = joined.select(
+        "time",
+        "sensor",
+        "property",
+        F.col("subject").alias("observation"),
+        "value",
+        completing_sequence.alias("at"),
+    )
+    # An observation that is in two graphs counts once, with the earlier sequence number.
     return solutions.groupBy("time", "sensor", "property", "observation", "value").agg(
         F.min("at").alias("sequence")
     )
 
 
-def _of(facts: DataFrame, predicate: str, name: str, only: str | None = None) -> DataFrame:
-    found = facts.filter(F.col("predicate") == predicate)
-    if only is not None:
-        found = found.filter(F.col("object") == iri_term(only))
-    columns = F.col("object").alias(name), F.col("sequence").alias(f"{name}_sequence")
-    return found.select("graph", "subject", *columns)
+def _of(quads: DataFrame, predicate: str, column_name: str, required_object: str | None = None) -> DataFrame:
+    matching = quads.filter(F.col("predicate") == predicate)
+    if required_object is not None:
+        matching = matching.filter(F.col("object") == iri_term(required_object))
+    columns = F.col("object").alias(column_name), F.col("sequence").alias(f"{column_name}_sequence")
+    return matching.select("graph", "subject", *columns)
 
 
-def _facts(changes: DataFrame, wanted: Slice) -> DataFrame:
-    """Quads with the sequence and time of the change that they are there by."""
-    if wanted.as_of is None:
+def _select_present_quads(changes: DataFrame, selection: Slice) -> DataFrame:
+    """Return the quads that count for the selection, each with the sequence number and time of the change that added it."""
+    if selection.as_of is None:
         first = [F.min(name).alias(name) for name in ("sequence", "time")]
         return changes.filter("added").groupBy(*QUAD).agg(*first)
     last = [F.max(name).alias(name) for name in ("sequence", "time")]
     return changes.groupBy(*QUAD).agg(F.max_by("added", "sequence").alias("added"), *last).filter("added")
 
 
-def _replaced(changes: DataFrame, wanted: Slice) -> DataFrame:
-    if wanted.subject is not None:
-        changes = changes.filter(F.col("subject") == iri_term(wanted.subject))
-    if wanted.predicate is not None:
-        changes = changes.filter(F.col("predicate") == iri_term(wanted.predicate))
-    if wanted.as_of is None:
-        # A value that went and came again came twice.
-        came = changes.filter("added").filter(F.col("day").between(_day(wanted.start), _day(wanted.end)))
+def _select_replaced_values(changes: DataFrame, selection: Slice) -> DataFrame:
+    if selection.subject is not None:
+        changes = changes.filter(F.col("subject") == iri_term(selection.subject))
+    if selection.predicate is not None:
+        changes = changes.filter(F.col("predicate") == iri_term(selection.predicate))
+    if selection.as_of is None:
+        # A value that was removed and added again appears twice.
+        added = changes.filter("added").filter(
+            F.col("day").between(_day_literal(selection.start), _day_literal(selection.end))
+        )
     else:
-        came = _facts(changes, wanted)
+        added = _select_present_quads(changes, selection)
     return (
-        came.filter(_between(F.col("time"), wanted))
+        added.filter(_is_in_time_range(F.col("time"), selection))
         .select(
             "time",
             F.lit(None).cast("string").alias("sensor"),
@@ -204,38 +228,38 @@ def _replaced(changes: DataFrame, wanted: Slice) -> DataFrame:
     )
 
 
-def _between(time: Column, wanted: Slice) -> Column:
-    return (time >= _moment(wanted.start)) & (time < _moment(wanted.end))
+def _is_in_time_range(time: Column, selection: Slice) -> Column:
+    return (time >= _timestamp_literal(selection.start)) & (time < _timestamp_literal(selection.end))
 
 
-def _moment(moment: datetime) -> Column:
-    # By its number: pyspark takes times as those of the machine's zone.
-    return F.timestamp_micros(F.lit((moment - EPOCH) // timedelta(microseconds=1)))
+def _timestamp_literal(timestamp: datetime) -> Column:
+    # PySpark would interpret a datetime in the machine's time zone, so pass microseconds.
+    return F.timestamp_micros(F.lit((timestamp - EPOCH) // timedelta(microseconds=1)))
 
 
-def _day(moment: datetime) -> Column:
-    return F.lit(moment.astimezone(UTC).date())
+def _day_literal(timestamp: datetime) -> Column:
+    return F.lit(timestamp.astimezone(UTC).date())
 
 
 def number_of(term: Column) -> Column:
-    """A literal as a double, whatever its datatype calls it; null for what is no finite decimal number."""
-    text = F.regexp_extract(term, _NUMBER, 1)
+    """Parse a literal of any datatype as a double. The result is null unless the literal is a finite decimal number."""
+    text = F.regexp_extract(term, _NUMBER_LITERAL, 1)
     number = F.when(text != "", text).try_cast("double")
     return F.when(F.abs(number) < F.lit(float("inf")), number)
 
 
 def moment_of(term: Column) -> Column:
-    """An xsd:dateTime or xsd:dateTimeStamp to the microsecond; UTC where it has no zone, null for anything else."""
-    text = F.regexp_replace(F.regexp_extract(term, _MOMENT, 1), _MICROSECONDS, "$1")
+    """Parse an xsd:dateTime or xsd:dateTimeStamp literal to the microsecond. The default zone is UTC; other terms give null."""
+    text = F.regexp_replace(F.regexp_extract(term, _DATE_TIME_LITERAL, 1), _EXCESS_FRACTION_DIGITS, "$1")
     return F.when(text != "", text).try_cast("timestamp")
 
 
 def iri_term(iri: str) -> str:
-    """An IRI as N-Triples writes it.
+    """Return an IRI in N-Triples syntax.
 
     Raises:
-        ValueError: it has a character that no IRI has, or no scheme.
+        ValueError: The IRI has a forbidden character or no scheme.
     """
-    if _BAD_IN_IRI.search(iri) or ":" not in iri:
-        raise ValueError(f"{iri!r} is not a whole IRI")
+    if _INVALID_IRI_CHARACTER.search(iri) or ":" not in iri:
+        raise ValueError(f"{iri!r} is not an absolute IRI")
     return f"<{iri}>"

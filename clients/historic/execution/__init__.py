@@ -1,1 +1,1 @@
-"""Mappings as Spark's own expressions: rows become quads."""
+"""Execution of mapping plans as Spark SQL expressions that turn rows into quads."""

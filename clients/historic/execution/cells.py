@@ -1,4 +1,4 @@
-"""Reads what a reference names in a row, as Spark has it: a text, a JSON value, or a typed column of Parquet and ORC."""
+"""Converts the value of a cell to its lexical form. A cell is a string, a JSON value, or a typed Parquet or ORC value."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from operator import or_
 from typing import Final
 
 from pyspark.sql import Column
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
-from pyspark.sql import types as T  # noqa: N812 - likewise
+from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import types as T  # noqa: N812
 
 from triplewire.clients.historic.lexical import XSD
 from triplewire.clients.historic.plan import Moment, Number, Reading, Reason
@@ -19,119 +19,142 @@ from .moments import Keep, moment, moment_of, spelled
 from .numbers_read import DECIMAL, DOUBLES, decimal, double, inline_double, integer, kind, multiplied, plain
 
 Flag = tuple[Reason, Column]
-_INTEGRAL: Final = (T.ByteType, T.ShortType, T.IntegerType, T.LongType)
-_FLOATING: Final = (T.FloatType, T.DoubleType)
-_DATE_TIME: Final = f"{XSD}dateTime"
-# Whole numbers beyond 64 bits are decimals of a JSON value; with fewer digits it was written with a point.
-_BIG_INTEGER: Final = r"^DECIMAL\((?:19|2[0-9]|3[0-8]),0\)"
+_INTEGER_TYPES: Final = (T.ByteType, T.ShortType, T.IntegerType, T.LongType)
+_FLOAT_TYPES: Final = (T.FloatType, T.DoubleType)
+_XSD_DATE_TIME: Final = f"{XSD}dateTime"
+# Spark stores JSON integers beyond 64 bits as decimals. A decimal with fewer digits was written with a point.
+_BIG_INTEGER_TYPE: Final = r"^DECIMAL\((?:19|2[0-9]|3[0-8]),0\)"
 
 
 @dataclass(frozen=True, slots=True)
 class Text:
-    """A value's text, its datatype where it has one of its own (an IRI, or a column of IRIs and nulls), and what breaks it."""
+    """Spark columns for the lexical form of a value.
+
+    Attributes:
+        text: The lexical form.
+        datatype: The value's natural datatype, if any: an IRI, or a column of IRIs and nulls.
+        flags: Conditions under which the value rejects its row.
+        constant_prefix: Text that the lexical form starts with in every row.
+    """
 
     text: Column
     datatype: str | Column | None = None
     broken: tuple[Flag, ...] = ()
-    start: str = ""  # what the text surely begins with
+    start: str = ""
 
 
-def inline(step: int, name: str, column: Column) -> Column:  # noqa: ARG001 - a `Keep`
-    """Within lambdas there are no columns."""
+def inline(step: int, name: str, column: Column) -> Column:  # noqa: ARG001 - signature of `StoreColumn`
+    """Return `column` unchanged. This is the `StoreColumn` for Spark lambdas, which cannot create named columns."""
     return column
 
 
 @dataclass(frozen=True, slots=True)
 class Reader:
-    """Reads a value as the plan says, for a term of this `datatype`; `later` is as `moment` takes it."""
+    """Converts cells to lexical forms for a term of `datatype`. See `parse_timestamp` for `is_second_hour`."""
 
     datatype: str | None
     later: Column | None
     keep: Keep = inline
 
-    def read(self, value: Column, type_: T.DataType, reading: Reading | None) -> Text:
-        """A value of this type; nulls stay null and break nothing."""
+    def read(self, value: Column, type_: T.DataType, value_format: Reading | None) -> Text:
+        """Convert a value of the Spark type `type_`. A null stays null and does not reject the row."""
         if isinstance(type_, T.VariantType):
-            return self._json(value, reading)
+            return self._read_json(value, value_format)
         if isinstance(type_, T.TimestampType | T.TimestampNTZType | T.DateType) and isinstance(
-            reading, Moment
+            value_format, Moment
         ):
             has_zone = isinstance(type_, T.TimestampType)
-            written = moment_of(value, has_zone=has_zone, zone=reading.zone, later=self.later)
+            canonical = moment_of(value, has_zone=has_zone, zone=value_format.zone, later=self.later)
             return Text(
-                written, self.datatype or _DATE_TIME, (_lost(Reason.IMPOSSIBLE_TIME, value, written),)
+                canonical,
+                self.datatype or _XSD_DATE_TIME,
+                (_flag_failed_conversion(Reason.IMPOSSIBLE_TIME, value, canonical),),
             )
-        if reading is None and not isinstance(type_, _FLOATING):
-            return _natural(value, type_)
-        text, own, broken = _spelled(value, type_)
+        if value_format is None and not isinstance(type_, _FLOAT_TYPES):
+            return _apply_natural_mapping(value, type_)
+        text, is_native_number, flags = _spelled(value, type_)
         text = self.keep(1, "raw", text)
-        if reading is None:
-            return Text(self._double(text, "raw"), f"{XSD}double")
-        if isinstance(reading, Moment):
-            return self._moment(text, own, reading, broken)
-        return self._number(text, own, reading, broken)
+        if value_format is None:
+            return Text(self._format_double(text, "raw"), f"{XSD}double")
+        if isinstance(value_format, Moment):
+            return self._read_timestamp(text, is_native_number, value_format, flags)
+        return self._read_number(text, is_native_number, value_format, flags)
 
-    def _json(self, value: Column, reading: Reading | None) -> Text:
-        """RML's natural mapping of JSON, or a reading of its text or number."""
-        told = self.keep(1, "type", F.schema_of_variant(value))
+    def _read_json(self, value: Column, value_format: Reading | None) -> Text:
+        """Convert a JSON value by RML's natural mapping, or parse its string or number with `value_format`."""
+        json_type = self.keep(1, "type", F.schema_of_variant(value))
         text = self.keep(1, "raw", F.try_variant_get(value, "$", "string"))
-        composite = F.coalesce(told.rlike("^(?:OBJECT|ARRAY)"), F.lit(False))
-        broken = ((Reason.NOT_A_VALUE, composite),)
-        is_whole = told.isin("BIGINT", "INT", "SMALLINT", "TINYINT") | told.rlike(_BIG_INTEGER)
-        is_number = is_whole | told.rlike("^(?:DECIMAL|DOUBLE|FLOAT)")
-        is_double = is_number & ~is_whole
-        if isinstance(reading, Moment):
-            return self._moment(F.when(~composite, text), is_number, reading, broken)
-        own = F.when(is_whole, f"{XSD}integer").when(is_double, f"{XSD}double")
-        if isinstance(reading, Number):
-            made = self._number(F.when(~composite, text), is_number, reading, broken)
+        is_composite = F.coalesce(json_type.rlike("^(?:OBJECT|ARRAY)"), F.lit(False))
+        flags = ((Reason.NOT_A_VALUE, is_composite),)
+        is_integer = json_type.isin("BIGINT", "INT", "SMALLINT", "TINYINT") | json_type.rlike(
+            _BIG_INTEGER_TYPE
+        )
+        is_number = is_integer | json_type.rlike("^(?:DECIMAL|DOUBLE|FLOAT)")
+        is_double = is_number & ~is_integer
+        if isinstance(value_format, Moment):
+            return self._read_timestamp(F.when(~is_composite, text), is_number, value_format, flags)
+        is_native_number = F.when(is_integer, f"{XSD}integer").when(is_double, f"{XSD}double")
+        if isinstance(value_format, Number):
+            number = self._read_number(F.when(~is_composite, text), is_number, value_format, flags)
             if self.datatype is not None:
-                return made
-            written = F.when(is_double, self._double(text, "raw")).otherwise(made.text)
-            return Text(written, F.coalesce(own, F.lit(made.datatype)), made.broken)
-        written = F.when(is_double, self._double(text, "raw")).when(~composite, text)
-        return Text(written, own.when(told == "BOOLEAN", f"{XSD}boolean"), broken)
+                return number
+            canonical = F.when(is_double, self._format_double(text, "raw")).otherwise(number.text)
+            return Text(canonical, F.coalesce(is_native_number, F.lit(number.datatype)), number.broken)
+        canonical = F.when(is_double, self._format_double(text, "raw")).when(~is_composite, text)
+        return Text(canonical, is_native_number.when(json_type == "BOOLEAN", f"{XSD}boolean"), flags)
 
-    def _number(self, text: Column, own: bool | Column, reading: Number, broken: tuple[Flag, ...]) -> Text:
-        """`own` is whether it is a number of the source's own, which is taken as it is."""
+    def _read_number(
+        self, text: Column, is_native_number: bool | Column, value_format: Number, flags: tuple[Flag, ...]
+    ) -> Text:
+        """Parse a number. `is_native_number` means that the source stored a number, so no separators have to be handled."""
         is_double = self.datatype in DOUBLES
-        spelled = text if own is True else plain(text, reading)
-        if isinstance(own, Column):
-            spelled = F.when(own, text).otherwise(spelled)
-        if own is not False and not is_double:
-            spelled = F.when(F.lit(own) & text.rlike("[Ee.]"), _without_power(text)).otherwise(spelled)
-        if reading.factor:
-            spelled = multiplied(spelled, reading.factor)
-        spelled = self.keep(2, f"spelled {reading} {is_double}", spelled)
+        normalized = text if is_native_number is True else plain(text, value_format)
+        if isinstance(is_native_number, Column):
+            normalized = F.when(is_native_number, text).otherwise(normalized)
+        if is_native_number is not False and not is_double:
+            normalized = F.when(
+                F.lit(is_native_number) & text.rlike("[Ee.]"), _expand_exponent(text)
+            ).otherwise(normalized)
+        if value_format.factor:
+            normalized = multiplied(normalized, value_format.factor)
+        normalized = self.keep(2, f"spelled {value_format} {is_double}", normalized)
         if is_double or self.datatype is None:
-            written = self._double(spelled, f"{reading}{own is False}{is_double}")
+            canonical = self._format_double(
+                normalized, f"{value_format}{is_native_number is False}{is_double}"
+            )
         else:
-            written = decimal(spelled) if self.datatype == DECIMAL else integer(spelled)
+            canonical = decimal(normalized) if self.datatype == DECIMAL else integer(normalized)
         datatype: str | Column | None = self.datatype
         if datatype is None:
-            datatype = kind(spelled, written)
-            written = F.when(datatype == f"{XSD}double", written).otherwise(decimal(spelled))
-        return Text(written, datatype, (*broken, _lost(Reason.BAD_NUMBER, text, written)))
-
-    def _moment(self, text: Column, own: bool | Column, reading: Moment, broken: tuple[Flag, ...]) -> Text:
-        if own is not False:
-            written_out = F.regexp_replace(_without_power(text), r"\.?0+\z", "")
-            text = F.when(F.lit(own) & text.rlike(r"[Ee.]"), written_out).otherwise(text)
-        text = self.keep(2, f"moment {bool(reading.formats)}", spelled(text, reading))
-        written = moment(text, reading, self.keep, self.later)
+            datatype = kind(normalized, canonical)
+            canonical = F.when(datatype == f"{XSD}double", canonical).otherwise(decimal(normalized))
         return Text(
-            written, self.datatype or _DATE_TIME, (*broken, _lost(Reason.IMPOSSIBLE_TIME, text, written))
+            canonical, datatype, (*flags, _flag_failed_conversion(Reason.BAD_NUMBER, text, canonical))
         )
 
-    def _double(self, text: Column, name: str) -> Column:
+    def _read_timestamp(
+        self, text: Column, is_native_number: bool | Column, value_format: Moment, flags: tuple[Flag, ...]
+    ) -> Text:
+        if is_native_number is not False:
+            without_exponent = F.regexp_replace(_expand_exponent(text), r"\.?0+\z", "")
+            text = F.when(F.lit(is_native_number) & text.rlike(r"[Ee.]"), without_exponent).otherwise(text)
+        text = self.keep(2, f"moment {bool(value_format.formats)}", spelled(text, value_format))
+        canonical = moment(text, value_format, self.keep, self.later)
+        return Text(
+            canonical,
+            self.datatype or _XSD_DATE_TIME,
+            (*flags, _flag_failed_conversion(Reason.IMPOSSIBLE_TIME, text, canonical)),
+        )
+
+    def _format_double(self, text: Column, name: str) -> Column:
         if self.keep is inline:
             return inline_double(text)
-        return double(text, lambda shown: self.keep(3, f"double of {name}", shown))
+        return double(text, lambda digits: self.keep(3, f"double of {name}", digits))
 
 
-def _natural(value: Column, type_: T.DataType) -> Text:
-    """R2RML's natural mapping (10.2)."""
-    if isinstance(type_, _INTEGRAL):
+def _apply_natural_mapping(value: Column, type_: T.DataType) -> Text:
+    """Convert a typed value by R2RML's natural mapping (section 10.2)."""
+    if isinstance(type_, _INTEGER_TYPES):
         return Text(value.cast("string"), f"{XSD}integer")
     if isinstance(type_, T.DecimalType):
         return Text(decimal(value.cast("string")), f"{XSD}decimal")
@@ -140,7 +163,7 @@ def _natural(value: Column, type_: T.DataType) -> Text:
     if isinstance(type_, T.DateType):
         return Text(value.cast("string"), f"{XSD}date")
     if isinstance(type_, T.TimestampType | T.TimestampNTZType):
-        return Text(moment_of(value, has_zone=isinstance(type_, T.TimestampType), zone=""), _DATE_TIME)
+        return Text(moment_of(value, has_zone=isinstance(type_, T.TimestampType), zone=""), _XSD_DATE_TIME)
     if isinstance(type_, T.BinaryType):
         return Text(F.hex(value), f"{XSD}hexBinary")
     if isinstance(type_, T.StringType | T.CharType | T.VarcharType):
@@ -149,31 +172,31 @@ def _natural(value: Column, type_: T.DataType) -> Text:
 
 
 def _spelled(value: Column, type_: T.DataType) -> tuple[Column, bool, tuple[Flag, ...]]:
-    """The value's text as it came, whether that is a number of the source's own, and what is no value."""
-    if isinstance(type_, (*_INTEGRAL, *_FLOATING, T.DecimalType)):
+    """Return a value's raw text, whether the value is a native number, and its rejection flags."""
+    if isinstance(type_, (*_INTEGER_TYPES, *_FLOAT_TYPES, T.DecimalType)):
         return F.replace(value.cast("string"), F.lit("Infinity"), F.lit("INF")), True, ()
-    found = _natural(value, type_)
-    return found.text, False, found.broken
+    natural = _apply_natural_mapping(value, type_)
+    return natural.text, False, natural.broken
 
 
-def _without_power(text: Column) -> Column:
-    """`1.5E10` written out; with at most 18 digits after the point, rounded half up."""
+def _expand_exponent(text: Column) -> Column:
+    """Write a number such as `1.5E10` without an exponent, rounded half up to 18 fractional digits."""
     return text.try_cast("decimal(38,18)").cast("string")
 
 
-def _lost(reason: Reason, before: Column, after: Column) -> Flag:
-    """Something that is null now and was not."""
+def _flag_failed_conversion(reason: Reason, before: Column, after: Column) -> Flag:
+    """Return a flag that is set if a conversion turned a value into null."""
     return reason, before.isNotNull() & after.isNull()
 
 
 def text_of(value: Column, type_: T.DataType) -> Column:
-    """A value as it stood in its file, near enough to show it or to compare it."""
+    """Return a cell as a string that is close enough to the source text for display and comparison."""
     if isinstance(type_, T.VariantType):
         return F.try_variant_get(value, "$", "string")
     return value.cast("string")
 
 
 def any_of(flags: Iterable[Column]) -> Column:
-    """Whether one of them is true; never null."""
+    """Return a column that is true if any of `flags` is true, and false otherwise. It is never null."""
     false = F.lit(False)
     return reduce(or_, [F.coalesce(flag, false) for flag in flags], false)

@@ -1,7 +1,7 @@
-"""Applies a mapping in Spark: all rules over one source in one pass, in Spark's own expressions.
+"""Applies all rules of a mapping to one source in a single pass, using only Spark SQL expressions.
 
-Out come records (`records.py`), of good rows and of rejected ones.  Both go through the same shuffle, so that a row is read
-once, whether or not it is broken.
+The output consists of records (`records.py`) for both valid and rejected rows. Both kinds go through the same
+shuffle, so that each row is read only once.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from operator import and_, or_
 from typing import Final
 
 from pyspark.sql import Column, DataFrame
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.plan import Encoding, Join, Mapping, Reason, Reference, Rule, TermMap
 from triplewire.clients.historic.sources.table import BLOCK, FAULT, FILE, PLACE, RAW, Table
@@ -24,18 +24,25 @@ from .statements import Said, as_line, statements
 from .term_maps import Made, TermMaps
 from .texts import SOUND, Texts
 
-_OK: Final = "_ok"
-_OPEN_QUOTE: Final = (
+_IS_VALID_COLUMN: Final = "_ok"
+_UNCLOSED_QUOTE_HINT: Final = (
     "a quote is not closed where its cell ends; if cells have line ends, set multiline = true"
 )
 
 
 @dataclass(frozen=True, slots=True)
 class Rows:
-    """One source's rows with what was made of them: `_ok` beside the table's columns; `reasons` of a row that is not ok.
+    """The rows of one source, with the columns that the mapping's rules compute.
 
-    `said` is what a good row says of each subject; `loose` are arrays of whole lines, where a row has many subjects.
-    Unless `is_whole`, a row that is not ok says what its sound parts say.
+    Attributes:
+        table: The source table.
+        frame: The table's columns, the intermediate columns, and `_ok`, which is false for a rejected row.
+        reasons: The rejection reasons of a rejected row.
+        explanations: Messages that name the offending values of a rejected row.
+        joins: The rules that need a join, and are therefore evaluated separately.
+        subject_records: One record for each subject of a valid row.
+        line_arrays: Arrays of complete lines, for rules that produce several subjects per row.
+        rejects_whole_row: If false, a rejected row still produces the quads of its valid rule groups.
     """
 
     table: Table
@@ -49,163 +56,192 @@ class Rows:
 
 
 def apply_rules(table: Table, mapping: Mapping) -> Rows:
-    """The rules of one source on its rows.
+    """Build the columns that apply a source's rules to its rows.
 
     Raises:
-        SourceError: a rule names a column that is not there.
+        SourceError: A rule refers to a missing column.
     """
-    maps = TermMaps(Texts(table), mapping.base_iri)
+    builder = TermMaps(Texts(table), mapping.base_iri)
     rules = [rule for rule in mapping.rules if rule.source == table.source.name]
-    steps = maps.texts.steps
+    steps = builder.texts.steps
     flags: dict[Hashable, Flag] = {}
-    told_why: dict[int, tuple[list[Column], Column]] = {}
-    groups: dict[tuple[Reference, ...], list[Column]] = {rule.given: [] for rule in rules}
+    explanations: dict[int, tuple[list[Column], Column]] = {}
+    flags_by_group: dict[tuple[Reference, ...], list[Column]] = {rule.given: [] for rule in rules}
     for rule in rules:
-        given = _given(maps, rule)
-        for key, (reason, flag) in _flags(maps, rule):
+        has_inputs = _has_required_inputs(builder, rule)
+        for key, (reason, flag) in _collect_rule_flags(builder, rule):
             if key not in flags:
-                flags[key] = (reason, flag if given is None else given & flag)
-                groups[rule.given].append(flags[key][1])
-                if (text := maps.texts.known.get(("why", id(flag)))) is not None:
-                    told_why.setdefault(id(flag), ([], text))[0].append(flags[key][1])
-    is_whole = len(groups) == 1
-    said: dict[TermMap, list[Said]] = {}
-    loose: list[Column] = []
+                flags[key] = (reason, flag if has_inputs is None else has_inputs & flag)
+                flags_by_group[rule.given].append(flags[key][1])
+                if (explanation := builder.texts.known.get(("why", id(flag)))) is not None:
+                    explanations.setdefault(id(flag), ([], explanation))[0].append(flags[key][1])
+    rejects_whole_row = len(flags_by_group) == 1
+    quads_by_subject: dict[TermMap, list[Said]] = {}
+    line_arrays: list[Column] = []
     for rule in rules:
         if rule.join is not None:
             continue
-        given = _given(maps, rule)
-        if not is_whole:
-            sound = F.col(FAULT).isNull() & ~any_of(groups[rule.given])
-            given = steps.put(SOUND, rule.given, sound if given is None else given & sound)
-        one = Said(tuple(_parts(maps, rule)), given)
-        if one.terms[0].many:
-            loose.append(one.line())
+        has_inputs = _has_required_inputs(builder, rule)
+        if not rejects_whole_row:
+            is_group_valid = F.col(FAULT).isNull() & ~any_of(flags_by_group[rule.given])
+            has_inputs = steps.put(
+                SOUND, rule.given, is_group_valid if has_inputs is None else has_inputs & is_group_valid
+            )
+        quad = Said(tuple(_build_child_terms(builder, rule)), has_inputs)
+        if quad.terms[0].many:
+            line_arrays.append(quad.line())
         else:
-            said.setdefault(rule.subject, []).append(one)
-    ok, reasons = _judged(list(flags.values()))
-    why = _why(table, [F.when(reduce(or_, some), text) for some, text in told_why.values()])
-    told = tuple(statements(maps.made(subject).term, each, steps, subject) for subject, each in said.items())
-    frame = steps.on(table.frame).withColumn(_OK, ok)
+            quads_by_subject.setdefault(rule.subject, []).append(quad)
+    is_valid, reasons = _combine_flags(list(flags.values()))
+    explanation_array = _collect_explanations(
+        table,
+        [
+            F.when(reduce(or_, shared_flags), explanation)
+            for shared_flags, explanation in explanations.values()
+        ],
+    )
+    subject_records = tuple(
+        statements(builder.made(subject).term, quads, steps, subject)
+        for subject, quads in quads_by_subject.items()
+    )
+    frame = steps.on(table.frame).withColumn(_IS_VALID_COLUMN, is_valid)
     joins = tuple((rule, rule.join) for rule in rules if rule.join is not None)
-    return Rows(table, frame, reasons, why, joins, told, tuple(loose), is_whole)
+    return Rows(
+        table,
+        frame,
+        reasons,
+        explanation_array,
+        joins,
+        subject_records,
+        tuple(line_arrays),
+        rejects_whole_row,
+    )
 
 
-def _why(table: Table, texts: list[Column]) -> Column:
-    """Those of the texts that are not null, and what may help with a line that can't be read."""
+def _collect_explanations(table: Table, explanations: list[Column]) -> Column:
+    """Return an array of the distinct non-null explanations, with a hint for an unparsable CSV line."""
     if table.source.format == "csv" and not table.source.multiline:
-        texts = [*texts, F.when(F.col(FAULT) == Reason.BAD_LINE.value, _OPEN_QUOTE)]
-    return F.array_distinct(F.array_compact(F.array(*texts)))
+        explanations = [*explanations, F.when(F.col(FAULT) == Reason.BAD_LINE.value, _UNCLOSED_QUOTE_HINT)]
+    return F.array_distinct(F.array_compact(F.array(*explanations)))
 
 
 def records(rows: Rows) -> DataFrame:
-    """Of good and of rejected rows, but for those of joins."""
-    frame, ok = rows.frame, F.col(_OK)
-    broken = rejected_record(rejected(rows.table.source.name, rows.reasons, rows.why))
+    """Return the records of the valid and the rejected rows, without the quads of joins."""
+    frame, is_valid = rows.frame, F.col(_IS_VALID_COLUMN)
+    rejection = rejected_record(rejected(rows.table.source.name, rows.reasons, rows.why))
     if len(rows.said) == 1 and not rows.loose and rows.is_whole:
-        return frame.select(*rows.said[0].when(ok).otherwise(broken).columns(F.lit(1)))
-    first, *others = rows.said or [
-        rejected_record(F.lit(None))
-    ]  # a row counts even where nothing is said of it
-    said = [first.columns(ok.cast("int")), *[one.columns(F.lit(0)) for one in others]]
-    arrays = [F.array(*[F.struct(*columns) for columns in said])]
+        return frame.select(*rows.said[0].when(is_valid).otherwise(rejection).columns(F.lit(1)))
+    # A row must be counted even if it produces no quads.
+    first, *others = rows.said or [rejected_record(F.lit(None))]
+    record_columns = [first.columns(is_valid.cast("int")), *[record.columns(F.lit(0)) for record in others]]
+    arrays = [F.array(*[F.struct(*columns) for columns in record_columns])]
     for lines in rows.loose:
-        given = F.coalesce(lines, F.array().cast("array<string>"))
-        arrays.append(F.transform(given, lambda line: F.struct(*record_of(line).columns(F.lit(0)))))
-    rejected_row = F.array(F.struct(*broken.columns(F.lit(1))))
+        lines_or_empty = F.coalesce(lines, F.array().cast("array<string>"))
+        arrays.append(F.transform(lines_or_empty, lambda line: F.struct(*record_of(line).columns(F.lit(0)))))
+    rejected_row = F.array(F.struct(*rejection.columns(F.lit(1))))
     if rows.is_whole:
-        return frame.select(F.inline(F.when(ok, F.concat(*arrays)).otherwise(rejected_row)))
-    return frame.select(F.inline(F.concat(*arrays, F.when(ok, F.array()).otherwise(rejected_row))))
+        return frame.select(F.inline(F.when(is_valid, F.concat(*arrays)).otherwise(rejected_row)))
+    return frame.select(F.inline(F.concat(*arrays, F.when(is_valid, F.array()).otherwise(rejected_row))))
 
 
-def rejected(source: str, reasons: Column, why: Column | None = None) -> Column:
-    """A row that makes no quads: a JSON object of where it stands, why, and its text."""
-    if why is None:
-        why = F.array().cast("array<string>")
-    place = (F.lit(source).alias("source"), FILE, BLOCK, PLACE)
-    return F.to_json(F.struct(*place, reasons.alias("reasons"), why.alias("why"), RAW))
+def rejected(source: str, reasons: Column, explanations: Column | None = None) -> Column:
+    """Return a JSON object with the location, the reasons and the raw text of a rejected row."""
+    if explanations is None:
+        explanations = F.array().cast("array<string>")
+    location = (F.lit(source).alias("source"), FILE, BLOCK, PLACE)
+    return F.to_json(F.struct(*location, reasons.alias("reasons"), explanations.alias("why"), RAW))
 
 
 def joined(rows: Rows, parents: dict[str, Table], base_iri: str) -> list[DataFrame]:
-    """The quads of the rules with a join, each by a join of its own: good rows with the parent's rows."""
-    return [_joined(rows, rule, join, parents[join.parent], base_iri) for rule, join in rows.joins]
+    """Return one frame of records for each rule with a join, by joining the valid rows with the parent's rows."""
+    return [_join_rule(rows, rule, join, parents[join.parent], base_iri) for rule, join in rows.joins]
 
 
-def _parts(maps: TermMaps, rule: Rule) -> list[Made]:
-    """What the row itself has of a quad: with a join the object is the other row's."""
+def _build_child_terms(builder: TermMaps, rule: Rule) -> list[Made]:
+    """Return the terms of a rule that come from the row itself. With a join, the object comes from the parent instead."""
     terms = (rule.subject, rule.predicate, None if rule.join else rule.object, rule.graph)
-    return [maps.made(term) for term in terms if term is not None]
+    return [builder.made(term) for term in terms if term is not None]
 
 
-def _given(maps: TermMaps, rule: Rule) -> Column | None:
-    """Whether a row has all that the rule is `given`; None where it asks for nothing."""
+def _has_required_inputs(builder: TermMaps, rule: Rule) -> Column | None:
+    """Return whether a row has all values in `rule.given`, or None if the rule has no such condition."""
     if not rule.given:
         return None
-    return maps.texts.once(("given", rule.given), lambda: reduce(and_, map(maps.is_given, rule.given)))
+    return builder.texts.once(("given", rule.given), lambda: reduce(and_, map(builder.is_given, rule.given)))
 
 
-def _flags(maps: TermMaps, rule: Rule) -> list[tuple[Hashable, Flag]]:
-    """What breaks a row by this rule, each with a key: rules share their columns, and so their flags."""
-    made = _parts(maps, rule)
-    broken = [flag for one in made for flag in one.broken]
-    found: list[tuple[Hashable, Flag]] = [
-        ((rule.given, reason, id(flag)), (reason, flag)) for reason, flag in broken
+def _collect_rule_flags(builder: TermMaps, rule: Rule) -> list[tuple[Hashable, Flag]]:
+    """Return the rejection flags of a rule, each with a key that identifies flags that several rules share."""
+    terms = _build_child_terms(builder, rule)
+    flags = [flag for term in terms for flag in term.broken]
+    keyed_flags: list[tuple[Hashable, Flag]] = [
+        ((rule.given, reason, id(flag)), (reason, flag)) for reason, flag in flags
     ]
-    if rule.required and (parts := [one for one in made if one.constant is None]):
-        key = ("missing", rule.given, *[id(one) for one in parts])
-        missing = maps.texts.once(key, lambda: _is_missing(parts, broken))
-        found.append((key, (Reason.MISSING_VALUE, missing)))
-    return found
+    if rule.required and (variable_terms := [term for term in terms if term.constant is None]):
+        key = ("missing", rule.given, *[id(term) for term in variable_terms])
+        is_missing = builder.texts.once(key, lambda: _is_value_missing(variable_terms, flags))
+        keyed_flags.append((key, (Reason.MISSING_VALUE, is_missing)))
+    return keyed_flags
 
 
-def _judged(flags: list[Flag]) -> tuple[Column, Column]:
-    """Whether a row is good, and if not, all reasons why."""
+def _combine_flags(flags: list[Flag]) -> tuple[Column, Column]:
+    """Return two columns: whether a row is valid, and all reasons for rejecting it."""
     fault = F.col(FAULT)
     if not flags:
         return fault.isNull(), F.array(fault)
-    told = F.array_compact(F.array(*[F.when(flag, reason.value) for reason, flag in flags]))
-    reasons = F.when(fault.isNotNull(), F.array(fault)).otherwise(F.array_sort(F.array_distinct(told)))
+    flagged_reasons = F.array_compact(F.array(*[F.when(flag, reason.value) for reason, flag in flags]))
+    reasons = F.when(fault.isNotNull(), F.array(fault)).otherwise(
+        F.array_sort(F.array_distinct(flagged_reasons))
+    )
     return fault.isNull() & ~any_of([flag for _, flag in flags]), reasons
 
 
-def _joined(rows: Rows, rule: Rule, join: Join, parent: Table, base_iri: str) -> DataFrame:
-    """Keys and terms of the children, keys and objects of the parents, and where they agree a line."""
-    own = TermMaps(Texts(rows.table), base_iri)
-    terms = _parts(own, rule)
-    given = _given(own, rule)
-    keys = [own.texts.of(child, Encoding.NONE).text for child, _ in join.on]
-    wanted = [*[_array(one).alias(f"term{n}") for n, one in enumerate(terms)], *_named("key", keys)]
-    # The steps are made once more: their names are those of the rows' own, for other terms.
-    good = rows.frame.where(F.col(_OK)).select(*rows.table.frame.columns)
-    children = own.texts.steps.on(good).where(F.lit(True) if given is None else given).select(*wanted)
-    parents = _objects(TermMaps(Texts(parent), base_iri), rule, join)
+def _join_rule(rows: Rows, rule: Rule, join: Join, parent: Table, base_iri: str) -> DataFrame:
+    """Join the child's keys and terms with the parent's keys and objects, and return one record for each line."""
+    builder = TermMaps(Texts(rows.table), base_iri)
+    terms = _build_child_terms(builder, rule)
+    has_inputs = _has_required_inputs(builder, rule)
+    keys = [builder.texts.of(child, Encoding.NONE).text for child, _ in join.on]
+    child_columns = [
+        *[_as_term_array(term).alias(f"term{n}") for n, term in enumerate(terms)],
+        *_named("key", keys),
+    ]
+    # Start again from the table's columns, because the new intermediate columns reuse the names of the earlier
+    # ones.
+    valid_rows = rows.frame.where(F.col(_IS_VALID_COLUMN)).select(*rows.table.frame.columns)
+    children = (
+        builder.texts.steps.on(valid_rows)
+        .where(F.lit(True) if has_inputs is None else has_inputs)
+        .select(*child_columns)
+    )
+    parents = _select_parent_objects(TermMaps(Texts(parent), base_iri), rule, join)
     pairs = (
         children.join(parents, [f"key{n}" for n in range(len(keys))]) if keys else children.crossJoin(parents)
     )
-    made = [Made(F.col(f"term{n}"), many=True) for n in range(len(terms))]
-    made.insert(2, Made(F.col("object"), many=True))
-    lines = pairs.select(F.explode(as_line(made)).alias(LINE)).where(F.col(LINE).isNotNull())
+    joined_terms = [Made(F.col(f"term{n}"), many=True) for n in range(len(terms))]
+    joined_terms.insert(2, Made(F.col("object"), many=True))
+    lines = pairs.select(F.explode(as_line(joined_terms)).alias(LINE)).where(F.col(LINE).isNotNull())
     return records_of(lines)
 
 
-def _objects(others: TermMaps, rule: Rule, join: Join) -> DataFrame:
-    """Keys and objects of the parent's rows; a broken subject is passed over."""
-    made = others.made(rule.object)
-    keys = _named("key", [others.texts.of(key, Encoding.NONE).text for _, key in join.on])
-    sound = F.col(FAULT).isNull() & ~any_of([flag for _, flag in made.broken])
-    frame = others.texts.steps.on(others.texts.table.frame).where(sound)
-    return frame.select(_array(made).alias("object"), *keys)
+def _select_parent_objects(parent_builder: TermMaps, rule: Rule, join: Join) -> DataFrame:
+    """Return the join keys and objects of the parent's rows, skipping rows whose subject is invalid."""
+    object_term = parent_builder.made(rule.object)
+    keys = _named("key", [parent_builder.texts.of(key, Encoding.NONE).text for _, key in join.on])
+    is_valid = F.col(FAULT).isNull() & ~any_of([flag for _, flag in object_term.broken])
+    frame = parent_builder.texts.steps.on(parent_builder.texts.table.frame).where(is_valid)
+    return frame.select(_as_term_array(object_term).alias("object"), *keys)
 
 
-def _named(name: str, columns: list[Column]) -> list[Column]:
-    return [column.alias(f"{name}{n}") for n, column in enumerate(columns)]
+def _named(prefix: str, columns: list[Column]) -> list[Column]:
+    return [column.alias(f"{prefix}{n}") for n, column in enumerate(columns)]
 
 
-def _array(made: Made) -> Column:
-    return made.term if made.many else F.array_compact(F.array(made.term))
+def _as_term_array(term: Made) -> Column:
+    return term.term if term.many else F.array_compact(F.array(term.term))
 
 
-def _is_missing(made: Sequence[Made], broken: Sequence[Flag]) -> Column:
-    """Whether a part is null that nothing has broken."""
-    missing = reduce(or_, [F.size(one.term) == 0 if one.many else one.term.isNull() for one in made])
-    return missing & ~any_of([flag for _, flag in broken])
+def _is_value_missing(terms: Sequence[Made], flags: Sequence[Flag]) -> Column:
+    """Return whether one of the terms is null although no rejection flag explains it."""
+    is_missing = reduce(or_, [F.size(term.term) == 0 if term.many else term.term.isNull() for term in terms])
+    return is_missing & ~any_of([flag for _, flag in flags])

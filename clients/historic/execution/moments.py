@@ -1,6 +1,7 @@
-"""Parses texts as moments, and writes them as xsd:dateTime in UTC, in Spark's own expressions.
+"""Spark SQL expressions that parse timestamps and format them as xsd:dateTime in UTC.
 
-The session's zone is UTC, so a text without an offset is cast to what its clock showed; the zone comes after that.
+The session's time zone is UTC, so casting a text without an offset gives its wall-clock time. The mapping's
+zone is applied afterwards.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from decimal import Decimal
 from typing import Final, TypeAlias
 
 from pyspark.sql import Column
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.plan import Moment
 
@@ -20,138 +21,165 @@ from .numbers_read import SPACE
 from .time_patterns import EPOCHS, ISO, ISO_END_OF_DAY, ISO_SPELLINGS, OFFSET, end_of_day, relaxed
 
 Keep: TypeAlias = Callable[[int, str, Column], Column]
-"""Makes a named column of something that is used often, in a step; later steps may use it, steps before can't."""
+"""Stores a reused expression as a named column of a step. Only later steps can refer to that column."""
 
-_ZONED: Final = rf":[0-9.]+{OFFSET}\z"
-# Most texts that are not canonical: they need no look at all the other spellings.
-_COMMON: Final = (
+_ENDS_WITH_OFFSET: Final = rf":[0-9.]+{OFFSET}\z"
+# Matches most non-canonical texts, which can then skip the replacements for other spellings.
+_COMMON_ISO_TIME: Final = (
     rf"^[0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}}[T ][0-9]{{2}}:[0-9]{{2}}:[0-9]{{2}}(?:\.[0-9]{{1,9}})?{OFFSET}?\z"
 )
-# What is written already as it shall be, but for the 29th of February, for which a calendar is needed.
-_CANONICAL: Final = (
+# Matches texts that need no conversion. February 29 is excluded, because validating it needs a calendar.
+_CANONICAL_TIME: Final = (
     r"^(?!0000)[0-9]{4}-(?:(?:0[13578]|1[02])-(?:0[1-9]|[12][0-9]|3[01])|(?:0[469]|11)-(?:0[1-9]|[12][0-9]|30)"
     r"|02-(?:0[1-9]|1[0-9]|2[0-8]))T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{0,5}[1-9])?Z\z"
 )
-# Whether a pattern reads an offset or a zone, once its quoted texts are taken out.
-_QUOTED: Final = re.compile(r"'[^']*'")
+# A pattern reads an offset or a zone if it has one of these letters outside of quoted text.
+_QUOTED_TEXT: Final = re.compile(r"'[^']*'")
 _ZONE_LETTERS: Final = frozenset("XxZzOV")
-_UTC: Final = frozenset(("UTC", "Z", "GMT", "Etc/UTC"))
-_DAY: Final = "INTERVAL 1 DAY"
-_HOUR: Final = "INTERVAL 1 HOUR"
-_LAST_SECOND: Final = 253402300799  # of the year 9999
+_UTC_ZONE_NAMES: Final = frozenset(("UTC", "Z", "GMT", "Etc/UTC"))
+_ONE_DAY: Final = "INTERVAL 1 DAY"
+_ONE_HOUR: Final = "INTERVAL 1 HOUR"
+_MAX_EPOCH_SECONDS: Final = 253402300799  # The last second of the year 9999.
 
 
 @dataclass(frozen=True, slots=True)
 class Clock:
-    """What a text shows: a moment in UTC, or where it says no offset what a clock on the wall showed."""
+    """A parsed timestamp: an instant in UTC if the text had an offset, and otherwise a wall-clock time."""
 
     shown: Column
     is_utc: bool | Column
 
 
-def spelled(text: Column, reading: Moment) -> Column:
-    """A text without the white space around it, and of those that may be ISO 8601 in the one spelling that is read."""
+def spelled(text: Column, time_format: Moment) -> Column:
+    """Trim a time text and, if ISO 8601 is expected, convert its variants to the one spelling that is parsed."""
     text = F.btrim(text, F.lit(SPACE))
-    if reading.formats:
+    if time_format.formats:
         return text
-    other = text
-    for pattern, instead in ISO_SPELLINGS:
-        other = F.regexp_replace(other, pattern, instead)
-    plain = F.replace(text, F.lit(" "), F.lit("T"))
-    return F.when(text.rlike(_CANONICAL), text).when(text.rlike(_COMMON), plain).otherwise(other)
+    respelled = text
+    for pattern, replacement in ISO_SPELLINGS:
+        respelled = F.regexp_replace(respelled, pattern, replacement)
+    with_separator = F.replace(text, F.lit(" "), F.lit("T"))
+    return (
+        F.when(text.rlike(_CANONICAL_TIME), text)
+        .when(text.rlike(_COMMON_ISO_TIME), with_separator)
+        .otherwise(respelled)
+    )
 
 
-def clocks(text: Column, reading: Moment) -> list[Clock]:
-    """What a `spelled` text shows by each format, in turn; null where it is not of that."""
-    if reading.formats:
-        return [_by_format(text, pattern) for pattern in reading.formats]
-    return [Clock(_clock(text), text.rlike(_ZONED))]
+def clocks(text: Column, time_format: Moment) -> list[Clock]:
+    """Parse a normalized text with each format in order. A result is null if the text does not match that format."""
+    if time_format.formats:
+        return [_parse_with_pattern(text, pattern) for pattern in time_format.formats]
+    return [Clock(_clock(text), text.rlike(_ENDS_WITH_OFFSET))]
 
 
-def moment(text: Column, reading: Moment, keep: Keep, later: Column | None = None) -> Column:
-    """The moment of a `spelled` text; null where it is none, or never was.  `later` is whether of two hours with one name the second is meant.
+def moment(
+    text: Column, time_format: Moment, store_column: Keep, is_second_hour: Column | None = None
+) -> Column:
+    """Convert a normalized text to an xsd:dateTime string, or to null if the time is invalid or does not exist.
 
-    It is made in steps, as each uses what was made before it more than once.
+    `is_second_hour` selects the second occurrence of an hour that repeats when daylight saving time ends. The
+    conversion uses several steps, because each step uses the previous result more than once.
     """
-    name = f"{reading} "
-    shown = []
-    for number, clock in enumerate(clocks(text, reading)):
-        read = clock.shown if reading.formats else F.when(~text.rlike(_CANONICAL), clock.shown)
-        at = keep(3, f"{name}clock {number}", read)
-        shown.append(keep(4, f"{name}{number}", _placed(at, clock.is_utc, reading.zone, later)))
-    found = _written(F.coalesce(*shown) if len(shown) > 1 else shown[0])
-    return found if reading.formats else F.when(text.rlike(_CANONICAL), text).otherwise(found)
+    key_prefix = f"{time_format} "
+    candidates = []
+    for number, parsed in enumerate(clocks(text, time_format)):
+        timestamp = (
+            parsed.shown if time_format.formats else F.when(~text.rlike(_CANONICAL_TIME), parsed.shown)
+        )
+        stored_timestamp = store_column(3, f"{key_prefix}clock {number}", timestamp)
+        candidates.append(
+            store_column(
+                4,
+                f"{key_prefix}{number}",
+                _to_utc_text(stored_timestamp, parsed.is_utc, time_format.zone, is_second_hour),
+            )
+        )
+    date_time = _to_canonical_date_time(F.coalesce(*candidates) if len(candidates) > 1 else candidates[0])
+    return (
+        date_time if time_format.formats else F.when(text.rlike(_CANONICAL_TIME), text).otherwise(date_time)
+    )
 
 
 def moment_of(value: Column, *, has_zone: bool, zone: str, later: Column | None = None) -> Column:
-    """A timestamp of the source's own: a moment, or what a clock without a zone showed."""
-    return _written(_placed(value.cast("timestamp"), has_zone, zone, later))
+    """Convert a typed timestamp of the source, which is an instant or a wall-clock time, to an xsd:dateTime string."""
+    return _to_canonical_date_time(_to_utc_text(value.cast("timestamp"), has_zone, zone, later))
 
 
-def repeated(shown: Column, zone: str) -> Column:
-    """Whether the clocks of a zone showed this twice, an hour apart, as in the night when summer time ends."""
-    return _second_of(shown, zone) > F.to_utc_timestamp(shown, zone)  # it is less in a skipped hour
+def repeated(wall_time: Column, zone: str) -> Column:
+    """Return whether a wall-clock time occurs twice in `zone`, an hour apart, as when daylight saving time ends."""
+    return _to_last_occurrence(wall_time, zone) > F.to_utc_timestamp(
+        wall_time, zone
+    )  # It is less in a skipped hour.
 
 
-def _second_of(shown: Column, zone: str) -> Column:
-    """The last moment at which a clock of the zone showed this."""
-    return F.to_utc_timestamp(shown + F.expr(_HOUR), zone) - F.expr(_HOUR)
+def _to_last_occurrence(wall_time: Column, zone: str) -> Column:
+    """Return the last instant at which the wall-clock time occurred in `zone`."""
+    return F.to_utc_timestamp(wall_time + F.expr(_ONE_HOUR), zone) - F.expr(_ONE_HOUR)
 
 
-def _placed(shown: Column, is_utc: bool | Column, zone: str, later: Column | None) -> Column:
-    """The text of a moment in UTC, with a Z; without where there is no zone."""
-    if is_utc is True or not zone or zone in _UTC:
-        mark = F.lit("Z") if zone or is_utc is True else F.when(F.lit(is_utc), "Z").otherwise("")
-        return F.concat(shown.cast("string"), mark)
-    at = _at(shown, zone, later)
+def _to_utc_text(
+    timestamp: Column, is_utc: bool | Column, zone: str, is_second_hour: Column | None
+) -> Column:
+    """Format a timestamp in UTC with the suffix Z, or without a suffix if its zone is unknown."""
+    if is_utc is True or not zone or zone in _UTC_ZONE_NAMES:
+        suffix = F.lit("Z") if zone or is_utc is True else F.when(F.lit(is_utc), "Z").otherwise("")
+        return F.concat(timestamp.cast("string"), suffix)
+    instant = _wall_time_to_instant(timestamp, zone, is_second_hour)
     if is_utc is not False:
-        at = F.when(is_utc, shown).otherwise(at)
-    return F.concat(at.cast("string"), F.lit("Z"))
+        instant = F.when(is_utc, timestamp).otherwise(instant)
+    return F.concat(instant.cast("string"), F.lit("Z"))
 
 
 def _clock(text: Column) -> Column:
-    """What a text in ISO 8601 shows, turned to UTC where it says from where."""
-    is_end = text.rlike(ISO_END_OF_DAY)
-    whole = F.when(is_end, F.regexp_replace(text, ISO_END_OF_DAY, "$100$2")).otherwise(text)
-    found = F.when(whole.rlike(ISO), whole).try_cast("timestamp")
-    return F.when(is_end, found + F.expr(_DAY)).otherwise(found)
+    """Parse an ISO 8601 text, and convert it to UTC if it has an offset."""
+    is_end_of_day = text.rlike(ISO_END_OF_DAY)
+    without_hour_24 = F.when(is_end_of_day, F.regexp_replace(text, ISO_END_OF_DAY, "$100$2")).otherwise(text)
+    timestamp = F.when(without_hour_24.rlike(ISO), without_hour_24).try_cast("timestamp")
+    return F.when(is_end_of_day, timestamp + F.expr(_ONE_DAY)).otherwise(timestamp)
 
 
-def _by_format(text: Column, pattern: str) -> Clock:
+def _parse_with_pattern(text: Column, pattern: str) -> Clock:
     if pattern in EPOCHS:
-        return Clock(_since_1970(text, EPOCHS[pattern]), is_utc=True)
-    is_utc = bool(_ZONE_LETTERS & set(_QUOTED.sub("", pattern)))
-    read = F.lit(relaxed(pattern))
-    ending = end_of_day(pattern)
-    if ending is None:
-        return Clock(F.try_to_timestamp(text, read), is_utc)
-    is_end = text.contains("24") & text.rlike(ending)
-    found = F.try_to_timestamp(F.when(is_end, F.regexp_replace(text, ending, "$100$2")).otherwise(text), read)
-    return Clock(F.when(is_end, found + F.expr(_DAY)).otherwise(found), is_utc)
+        return Clock(_parse_epoch_time(text, EPOCHS[pattern]), is_utc=True)
+    is_utc = bool(_ZONE_LETTERS & set(_QUOTED_TEXT.sub("", pattern)))
+    lenient_pattern = F.lit(relaxed(pattern))
+    end_of_day_regex = end_of_day(pattern)
+    if end_of_day_regex is None:
+        return Clock(F.try_to_timestamp(text, lenient_pattern), is_utc)
+    is_end_of_day = text.contains("24") & text.rlike(end_of_day_regex)
+    timestamp = F.try_to_timestamp(
+        F.when(is_end_of_day, F.regexp_replace(text, end_of_day_regex, "$100$2")).otherwise(text),
+        lenient_pattern,
+    )
+    return Clock(F.when(is_end_of_day, timestamp + F.expr(_ONE_DAY)).otherwise(timestamp), is_utc)
 
 
-def _since_1970(text: Column, thousands: int) -> Column:
-    """A count from 1970; what is too large for its unit was counted in a smaller one.  What is below a microsecond is cut off."""
-    fraction = r"(?:\.[0-9]+)?" if thousands == 0 else ""
+def _parse_epoch_time(text: Column, unit_exponent: int) -> Column:
+    """Parse a count since 1970, truncated to microseconds. A count that is too large for its unit is read in a finer unit."""
+    fraction = r"(?:\.[0-9]+)?" if unit_exponent == 0 else ""
     number = F.when(text.rlike(rf"^-?[0-9]{{1,19}}{fraction}\z"), text).try_cast("decimal(38,9)")
-    found: Column | None = None
-    for unit in range(thousands, 4):
+    result: Column | None = None
+    for unit in range(unit_exponent, 4):
         micros = number * F.lit(10 ** (6 - 3 * unit)) if unit < 3 else number / F.lit(1000)
-        fits = F.abs(number) < F.lit(Decimal((_LAST_SECOND + 1) * 1000**unit))
-        found = F.when(fits, micros) if found is None else found.when(fits, micros)
-    assert found is not None
-    return F.timestamp_micros(found.cast("bigint"))
+        fits = F.abs(number) < F.lit(Decimal((_MAX_EPOCH_SECONDS + 1) * 1000**unit))
+        result = F.when(fits, micros) if result is None else result.when(fits, micros)
+    assert result is not None
+    return F.timestamp_micros(result.cast("bigint"))
 
 
-def _at(shown: Column, zone: str, later: Column | None) -> Column:
-    """The moment at which a clock of the zone showed this: of two the first unless the second is meant; null where it never did."""
-    moment = F.to_utc_timestamp(shown, zone)
-    if later is not None:
-        moment = F.when(later, _second_of(shown, zone)).otherwise(moment)
-    return F.when(F.from_utc_timestamp(moment, zone) == shown, moment)
+def _wall_time_to_instant(wall_time: Column, zone: str, is_second_hour: Column | None) -> Column:
+    """Convert a wall-clock time in `zone` to an instant, or to null in a skipped hour. A repeated time defaults to the first."""
+    instant = F.to_utc_timestamp(wall_time, zone)
+    if is_second_hour is not None:
+        instant = F.when(is_second_hour, _to_last_occurrence(wall_time, zone)).otherwise(instant)
+    return F.when(F.from_utc_timestamp(instant, zone) == wall_time, instant)
 
 
-def _written(shown: Column) -> Column:
-    """XSD 1.1's canonical form; years 1 to 9999: all others are shown with a sign, and the one before them is 0000."""
-    beyond = shown.startswith("+") | shown.startswith("-") | shown.startswith("0000")
-    return F.when(~beyond, F.replace(shown, F.lit(" "), F.lit("T")))
+def _to_canonical_date_time(text: Column) -> Column:
+    """Convert Spark's timestamp text to the canonical form of XSD 1.1, or to null outside the years 1 to 9999.
+
+    Spark writes the year before 1 as 0000, and other years outside the range with a sign.
+    """
+    is_out_of_range = text.startswith("+") | text.startswith("-") | text.startswith("0000")
+    return F.when(~is_out_of_range, F.replace(text, F.lit(" "), F.lit("T")))

@@ -1,6 +1,6 @@
-"""Parses texts as numbers, and writes them in the canonical forms of their datatypes (XSD 1.1 part 2, E.1), in Spark's own expressions.
+"""Spark SQL expressions that parse numbers and write the canonical forms of their datatypes (XSD 1.1 part 2, E.1).
 
-All of it works on digits, not on binary numbers, so that a number may be of any length.
+The expressions work on digit strings and not on binary numbers, so a number may have any length.
 """
 
 from __future__ import annotations
@@ -11,157 +11,177 @@ from decimal import Decimal
 from typing import Final
 
 from pyspark.sql import Column
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.lexical import XSD
 from triplewire.clients.historic.plan import Number
 
 DOUBLES: Final = frozenset((f"{XSD}double", f"{XSD}float"))
 DECIMAL: Final = f"{XSD}decimal"
-_INTEGER: Final = r"^[+-]?[0-9]+(?:\.0*)?\z"
-_DECIMAL: Final = r"^[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)\z"
-_DOUBLE: Final = r"^[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?\z"
+_INTEGER_PATTERN: Final = r"^[+-]?[0-9]+(?:\.0*)?\z"
+_DECIMAL_PATTERN: Final = r"^[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)\z"
+_DOUBLE_PATTERN: Final = r"^[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?\z"
 SPACE: Final = " \t\r\n"
-_LARGEST: Final = 1.7976931348623157e308
-_SMALLEST: Final = 2.2250738585072014e-308  # below it doubles have fewer digits
-_OWN_DIGITS: Final = 15  # so many and fewer survive the way into a double and back
+_MAX_DOUBLE: Final = 1.7976931348623157e308
+_MIN_NORMAL_DOUBLE: Final = 2.2250738585072014e-308  # Smaller doubles have fewer significant digits.
+_EXACT_DOUBLE_DIGITS: Final = 15  # This many digits survive a conversion to a double and back.
 _COMMON: Final = r"^-?[0-9]{1,15}(?:\.[0-9]*)?\z"
 
 
-def plain(text: Column, number: Number) -> Column:
-    """The text with a point, and without white space and groups; null where its groups are none."""
+def plain(text: Column, number_format: Number) -> Column:
+    """Trim a number, remove its grouping separators, and use a decimal point. Misplaced separators give null."""
     text = F.btrim(text, F.lit(SPACE))
-    bad: Column | None = None
-    if number.grouping:
-        group, point = re.escape(number.grouping), re.escape(number.decimal)
-        fits = rf"^[+-]?[0-9]{{1,3}}(?:{group}[0-9]{{3}})+(?:{point}[0-9]*)?(?:[eE][+-]?[0-9]+)?\z"
-        bad = text.contains(number.grouping) & ~text.rlike(fits)
-    if number.decimal != ".":
-        dotted = text.contains(".") if number.grouping != "." else F.lit(False)
-        bad = dotted if bad is None else bad | dotted
-    text_without = F.replace(text, F.lit(number.grouping), F.lit("")) if number.grouping else text
-    if number.decimal != ".":
-        text_without = F.replace(text_without, F.lit(number.decimal), F.lit("."))
-    return text_without if bad is None else F.when(~bad, text_without)
+    is_invalid: Column | None = None
+    if number_format.grouping:
+        group, point = re.escape(number_format.grouping), re.escape(number_format.decimal)
+        grouped_pattern = rf"^[+-]?[0-9]{{1,3}}(?:{group}[0-9]{{3}})+(?:{point}[0-9]*)?(?:[eE][+-]?[0-9]+)?\z"
+        is_invalid = text.contains(number_format.grouping) & ~text.rlike(grouped_pattern)
+    if number_format.decimal != ".":
+        has_stray_point = text.contains(".") if number_format.grouping != "." else F.lit(False)
+        is_invalid = has_stray_point if is_invalid is None else is_invalid | has_stray_point
+    normalized = F.replace(text, F.lit(number_format.grouping), F.lit("")) if number_format.grouping else text
+    if number_format.decimal != ".":
+        normalized = F.replace(normalized, F.lit(number_format.decimal), F.lit("."))
+    return normalized if is_invalid is None else F.when(~is_invalid, normalized)
 
 
 def multiplied(text: Column, factor: str) -> Column:
-    """A plain number times a factor, exactly, with at most nine digits after the point; what is none stays as it is."""
-    made = text.try_cast("decimal(26,9)") * F.lit(Decimal(factor))
-    digits = F.regexp_replace(made.cast("string"), r"\.?0+\z", "")
-    written = F.when(made.cast("string").contains("."), digits).otherwise(made.cast("string"))
-    return F.coalesce(written, text)
+    """Multiply a normalized number by `factor`, with at most nine fractional digits. Other texts stay unchanged."""
+    product = text.try_cast("decimal(26,9)") * F.lit(Decimal(factor))
+    digits = F.regexp_replace(product.cast("string"), r"\.?0+\z", "")
+    product_text = F.when(product.cast("string").contains("."), digits).otherwise(product.cast("string"))
+    return F.coalesce(product_text, text)
 
 
 def kind(text: Column, as_double: Column) -> Column:
-    """Of integer, decimal and double the first that a plain number is, as an IRI; null where it is none."""
+    """Return the IRI of the first of xsd:integer, xsd:decimal and xsd:double that fits a normalized number, or null."""
     return (
         F.when(text.rlike(r"^[+-]?[0-9]+\z"), F.lit(f"{XSD}integer"))
-        .when(text.rlike(_DECIMAL), F.lit(DECIMAL))
+        .when(text.rlike(_DECIMAL_PATTERN), F.lit(DECIMAL))
         .when(as_double.isNotNull(), F.lit(f"{XSD}double"))
     )
 
 
 def integer(text: Column) -> Column:
-    """`-007.0` is `-7`."""
-    whole = F.substring_index(text, ".", 1)
+    """Return the canonical xsd:integer form of a text, such as `-7` for `-007.0`, or null."""
+    integer_part = F.substring_index(text, ".", 1)
     return F.when(text.rlike(r"^-?[1-9][0-9]*\z"), text).when(
-        text.rlike(_INTEGER), _signed(whole, _unled(_unsigned(whole)))
+        text.rlike(_INTEGER_PATTERN),
+        _restore_sign(integer_part, _strip_leading_zeros(_strip_sign(integer_part))),
     )
 
 
 def decimal(text: Column) -> Column:
-    """`020.50` is `20.5`, `20.0` is `20`."""
-    digits = _unsigned(text)
+    """Return the canonical xsd:decimal form of a text, such as `20.5` for `020.50` and `20` for `20.0`, or null."""
+    digits = _strip_sign(text)
     fraction = F.rtrim(
         F.when(digits.contains("."), F.substring_index(digits, ".", -1)).otherwise(""), F.lit("0")
     )
-    whole = _unled(F.substring_index(digits, ".", 1))
-    written = F.concat(whole, F.when(fraction == "", "").otherwise(F.concat(F.lit("."), fraction)))
+    integer_part = _strip_leading_zeros(F.substring_index(digits, ".", 1))
+    unsigned_form = F.concat(
+        integer_part, F.when(fraction == "", "").otherwise(F.concat(F.lit("."), fraction))
+    )
     return F.when(text.rlike(r"^-?[1-9][0-9]*(?:\.[0-9]*[1-9])?\z"), text).when(
-        text.rlike(_DECIMAL), _signed(text, written)
+        text.rlike(_DECIMAL_PATTERN), _restore_sign(text, unsigned_form)
     )
 
 
-def double(text: Column, keep: Callable[[Column], Column]) -> Column:
-    """`20.50` is `2.05E1`; XSD's INF and NaN stay, and what is beyond the largest is null.
+def double(text: Column, store_column: Callable[[Column], Column]) -> Column:
+    """Return the canonical xsd:double form of a text, such as `2.05E1` for `20.50`. INF and NaN stay; an overflow gives null.
 
-    The digits come from the text where it has few of them, else from the double: the fewest that mean the same, where Java
-    before 19 sometimes tells one too many (JDK-4511638).  `keep` makes a column of what is looked at often.  Nearly all that
-    is measured is short and has no exponent: that is written by few operations, and the long way is only gone for the rest.
+    A text with few digits keeps its digits. Otherwise the result has the fewest digits that identify the
+    double, which Java before version 19 does not always print (JDK-4511638). Nearly all measurements are
+    short and have no exponent, and take a fast path with few operations. `store_column` stores a reused
+    expression as a column.
     """
-    common = (F.length(text) <= _OWN_DIGITS + 1) & text.rlike(_COMMON)
-    shown = keep(F.when(~common, _shown(text)))
+    is_short_decimal = (F.length(text) <= _EXACT_DOUBLE_DIGITS + 1) & text.rlike(_COMMON)
+    digits = store_column(F.when(~is_short_decimal, _shortest_digits(text)))
     sign = F.when(text.startswith("-"), "-").otherwise("")
     special = F.when(text.isin("INF", "-INF", "NaN"), text).when(text == "+INF", "INF")
-    rare = F.when(shown.isNotNull(), F.concat(sign, _scientific(shown))).otherwise(special)
-    return F.when(common, F.concat(sign, _pointed(_unsigned(text), F.lit(0)))).otherwise(rare)
+    general_form = F.when(digits.isNotNull(), F.concat(sign, _to_scientific_notation(digits))).otherwise(
+        special
+    )
+    return F.when(
+        is_short_decimal, F.concat(sign, _format_scientific(_strip_sign(text), F.lit(0)))
+    ).otherwise(general_form)
 
 
-def _shown(text: Column) -> Column:
-    """A number's digits, without its sign; null where it is none, or beyond the largest double."""
-    value = F.abs(F.when(text.rlike(_DOUBLE), text).try_cast("double"))
-    digits = F.length(_significant(_mantissa(_unsigned(text))))
-    shown = F.when((digits <= _OWN_DIGITS) & (value > _SMALLEST), _unsigned(text))
-    for count in (1, _OWN_DIGITS, _OWN_DIGITS + 1):
-        fewer = F.printf(F.lit(f"%.{count - 1}e"), value)
-        shown = shown.when(fewer.try_cast("double") == value, fewer)
-    return F.when(value <= _LARGEST, shown.otherwise(value.cast("string")))
+def _shortest_digits(text: Column) -> Column:
+    """Return the shortest unsigned text for a double, or null if the text is not a number or overflows."""
+    value = F.abs(F.when(text.rlike(_DOUBLE_PATTERN), text).try_cast("double"))
+    digit_count = F.length(_significant_digits(_extract_mantissa(_strip_sign(text))))
+    shortest = F.when((digit_count <= _EXACT_DOUBLE_DIGITS) & (value > _MIN_NORMAL_DOUBLE), _strip_sign(text))
+    for count in (1, _EXACT_DOUBLE_DIGITS, _EXACT_DOUBLE_DIGITS + 1):
+        candidate = F.printf(F.lit(f"%.{count - 1}e"), value)
+        shortest = shortest.when(candidate.try_cast("double") == value, candidate)
+    return F.when(value <= _MAX_DOUBLE, shortest.otherwise(value.cast("string")))
 
 
 def inline_double(text: Column) -> Column:
-    """`double` within lambdas, where no columns can be made.
+    """Return `canonical_double` for use inside a Spark lambda, where no columns can be stored.
 
-    The text is bound by a lambda of its own: Spark would make it anew at each place, and the plan grow without end.
+    The text is bound by another lambda. Otherwise Spark would copy its expression at each use, and the plan
+    would explode.
     """
-    return F.get(F.transform(F.array(text), lambda bound: double(bound, lambda shown: shown)), F.lit(0))
+    return F.get(F.transform(F.array(text), lambda bound: double(bound, lambda column: column)), F.lit(0))
 
 
-def _scientific(text: Column) -> Column:
-    """A number without sign, with or without exponent, with its point behind the first digit."""
-    power = F.when(_capital(text).contains("E"), F.substring_index(_capital(text), "E", -1)).otherwise("0")
-    return _pointed(_mantissa(text), power.try_cast("int"))
+def _to_scientific_notation(text: Column) -> Column:
+    """Convert an unsigned number, with or without an exponent, to scientific notation."""
+    exponent = F.when(
+        _uppercase_exponent_mark(text).contains("E"),
+        F.substring_index(_uppercase_exponent_mark(text), "E", -1),
+    ).otherwise("0")
+    return _format_scientific(_extract_mantissa(text), exponent.try_cast("int"))
 
 
-def _pointed(mantissa: Column, power: Column) -> Column:
-    """Digits with or without a point, times so many tens: `0250.0` is `2.5E2`."""
+def _format_scientific(mantissa: Column, power: Column) -> Column:
+    """Format `mantissa` times ten to the `power` in scientific notation, such as `2.5E2` for `0250.0`."""
     digits = F.replace(mantissa, F.lit("."), F.lit(""))
-    unled = F.ltrim(digits, F.lit("0"))
-    shown = F.rtrim(unled, F.lit("0"))
-    rest = F.substring(shown, 2, 800)
-    exponent = F.length(F.substring_index(mantissa, ".", 1)) - 1 - F.length(digits) + F.length(unled) + power
-    written = F.concat(
-        F.substring(shown, 1, 1),
+    without_leading_zeros = F.ltrim(digits, F.lit("0"))
+    significant = F.rtrim(without_leading_zeros, F.lit("0"))
+    fraction = F.substring(significant, 2, 800)
+    exponent = (
+        F.length(F.substring_index(mantissa, ".", 1))
+        - 1
+        - F.length(digits)
+        + F.length(without_leading_zeros)
+        + power
+    )
+    scientific = F.concat(
+        F.substring(significant, 1, 1),
         F.lit("."),
-        F.when(rest == "", "0").otherwise(rest),
+        F.when(fraction == "", "0").otherwise(fraction),
         F.lit("E"),
         exponent.cast("string"),
     )
-    return F.when(shown == "", "0.0E0").otherwise(written)
+    return F.when(significant == "", "0.0E0").otherwise(scientific)
 
 
-def _mantissa(text: Column) -> Column:
-    return F.substring_index(_capital(text), "E", 1)
+def _extract_mantissa(text: Column) -> Column:
+    return F.substring_index(_uppercase_exponent_mark(text), "E", 1)
 
 
-def _capital(text: Column) -> Column:
-    """Spark's `upper` knows all scripts, and takes seconds to learn them."""
+def _uppercase_exponent_mark(text: Column) -> Column:
+    """Replace `e` by `E`. Spark's `upper` is avoided because it takes seconds to load its Unicode tables."""
     return F.replace(text, F.lit("e"), F.lit("E"))
 
 
-def _significant(mantissa: Column) -> Column:
+def _significant_digits(mantissa: Column) -> Column:
     return F.btrim(F.replace(mantissa, F.lit("."), F.lit("")), F.lit("0"))
 
 
-def _unsigned(text: Column) -> Column:
+def _strip_sign(text: Column) -> Column:
     return F.ltrim(text, F.lit("+-"))
 
 
-def _unled(digits: Column) -> Column:
-    """Without zeros at its start, but one where nothing is left."""
-    short = F.ltrim(digits, F.lit("0"))
-    return F.when(short == "", "0").otherwise(short)
+def _strip_leading_zeros(digits: Column) -> Column:
+    """Remove leading zeros, but keep one zero if no other digit remains."""
+    stripped = F.ltrim(digits, F.lit("0"))
+    return F.when(stripped == "", "0").otherwise(stripped)
 
 
-def _signed(text: Column, written: Column) -> Column:
-    return F.when(text.startswith("-") & (written != "0"), F.concat(F.lit("-"), written)).otherwise(written)
+def _restore_sign(text: Column, unsigned_form: Column) -> Column:
+    return F.when(
+        text.startswith("-") & (unsigned_form != "0"), F.concat(F.lit("-"), unsigned_form)
+    ).otherwise(unsigned_form)

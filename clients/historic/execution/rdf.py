@@ -1,7 +1,7 @@
-"""N-Triples and N-Quads as sources: RDF already, so no rule is asked; each line is read, judged and written anew.
+"""N-Triples and N-Quads as sources. No rules apply; each line is parsed, validated and serialized in canonical form.
 
-A blank node becomes an IRI of its file's name and its label (RDF 1.1 Concepts 3.5), so that loading twice changes nothing; a
-file in a directory below that of the source has the way to it in its name.
+A blank node becomes an IRI that consists of the file name and the node's label (RDF 1.1 Concepts 3.5), so
+that loading twice changes nothing. The file name is relative to the source's directory.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from urllib.parse import quote
 import pyarrow as pa
 from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat, parse, serialize
 from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.lexical import genid
 from triplewire.clients.historic.plan import Reason, Source
@@ -28,10 +28,10 @@ RDF_FORMATS: Final = frozenset(("ntriples", "nquads"))
 
 
 def rdf_table(spark: SparkSession, source: Source) -> Table:
-    """The lines of all files.
+    """Return a table of the lines of all files of an RDF source, without blank lines and comments.
 
     Raises:
-        SourceError: there are none.
+        SourceError: The source has no files.
     """
     files = files_at(spark, source.path)
     fault = F.when(~F.is_valid_utf8("value"), Reason.BAD_ENCODING.value)
@@ -43,28 +43,28 @@ def rdf_table(spark: SparkSession, source: Source) -> Table:
 
 
 def rdf_records(table: Table, base_iri: str) -> DataFrame:
-    """Each line as a record: the quad in its canonical form, or a rejected row."""
-    start = genid(base_iri)
+    """Return one record for each line: the quad in canonical form, or a rejected row."""
+    blank_node_prefix = genid(base_iri)
     base = base_of(table.frame.sparkSession, table.source.path)
 
-    def read(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+    def parse_batches(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         for batch in batches:
             columns = (batch[name].to_pylist() for name in (FILE, RAW, FAULT))
-            made = [
-                None if fault else _read(text, f"{start}{quote(below(base, uri), safe='')}-")
+            quads = [
+                None if fault else _read(text, f"{blank_node_prefix}{quote(below(base, uri), safe='')}-")
                 for uri, text, fault in zip(*columns, strict=True)
             ]
-            yield batch.append_column("quad", pa.array(made, pa.string()))
+            yield batch.append_column("quad", pa.array(quads, pa.string()))
 
     rows = table.frame.select(FILE, BLOCK, PLACE, RAW, FAULT)
     schema = f"{FILE} string, {BLOCK} bigint, {PLACE} bigint, {RAW} string, {FAULT} string, quad string"
-    found = in_arrow(rows, read, schema)
-    broken = rejected(table.source.name, F.array(F.coalesce(FAULT, F.lit(Reason.BAD_LINE.value))))
-    return records_of(found.select(F.coalesce("quad", broken).alias(LINE)), rows=1)
+    parsed = in_arrow(rows, parse_batches, schema)
+    rejection = rejected(table.source.name, F.array(F.coalesce(FAULT, F.lit(Reason.BAD_LINE.value))))
+    return records_of(parsed.select(F.coalesce("quad", rejection).alias(LINE)), rows=1)
 
 
-def _read(text: str, start: str) -> str | None:
-    """A line's quad as N-Quads; None where it is none."""
+def _read(text: str, blank_node_prefix: str) -> str | None:
+    """Return a line's quad in canonical N-Quads, or None if the line is not exactly one valid quad."""
     try:
         quads = list(parse(text, RdfFormat.N_QUADS))
     except (SyntaxError, ValueError):
@@ -74,8 +74,11 @@ def _read(text: str, start: str) -> str | None:
     quad = quads[0]
     terms = (quad.subject, quad.predicate, quad.object, quad.graph_name)
     if any(isinstance(term, BlankNode) for term in terms):
-        named = [NamedNode(f"{start}{term.value}") if isinstance(term, BlankNode) else term for term in terms]
-        quad = Quad(*named)
-    written = serialize([quad], format=RdfFormat.N_QUADS)
-    assert written is not None
-    return written.decode().rstrip("\n")
+        skolemized_terms = [
+            NamedNode(f"{blank_node_prefix}{term.value}") if isinstance(term, BlankNode) else term
+            for term in terms
+        ]
+        quad = Quad(*skolemized_terms)
+    serialized = serialize([quad], format=RdfFormat.N_QUADS)
+    assert serialized is not None
+    return serialized.decode().rstrip("\n")

@@ -1,6 +1,7 @@
-"""Records: what rows become before they are parts, all that one row says of a subject, or a row that was rejected.
+"""Records: the intermediate form between rows and parts.
 
-There are far fewer of them than of quads, so that there is less to be sorted.
+A record holds all quads that one row produces for one subject, or describes one rejected row. There are far
+fewer records than quads, so they are cheaper to sort.
 """
 
 from __future__ import annotations
@@ -9,25 +10,25 @@ from dataclasses import dataclass
 from typing import Final
 
 from pyspark.sql import Column, DataFrame
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.lexical import RDF, SOSA
 
 LINE: Final = "line"
 SUBJECT: Final = "subject"
-"""An IRI in its brackets; of a rejected row, which says nothing, the JSON object that tells of it; null where there is nothing."""
+"""The subject IRI in angle brackets, or the JSON description of a rejected row, or null for a row without quads."""
 QUADS: Final = "quads"
-"""The quads, in order, each once, with a line end between two; null where there are none."""
+"""The sorted, distinct quads, separated by line feeds, or null if there are none."""
 MADE: Final = "made"
-"""How many these are."""
+"""The number of quads in the record."""
 TYPED: Final = "typed"
-"""Whether one of them says that it is an observation."""
+"""Whether a quad gives the subject the type sosa:Observation."""
 SENSOR: Final = "sensor"
-"""By which it was made, without brackets, if one of them says that."""
+"""The subject's sosa:madeBySensor without angle brackets, or null."""
 TIME: Final = "time"
-"""When, likewise, in microseconds since 1970."""
+"""The subject's sosa:resultTime in microseconds since 1970, or null."""
 ROWS: Final = "rows"
-"""How many rows of a source it stands for: of the records of one row one has 1, the others 0."""
+"""The number of source rows that the record counts for: 1 for one record of each row, and 0 for the others."""
 
 TYPE: Final = f"<{RDF}type>"
 OBSERVATION: Final = f"<{SOSA}Observation>"
@@ -38,7 +39,7 @@ _ALL: Final = 2**31 - 1
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """The columns of one."""
+    """The Spark columns of one record."""
 
     subject: Column
     quads: Column
@@ -47,8 +48,8 @@ class Record:
     sensor: Column
     time: Column
 
-    def columns(self, rows: Column) -> list[Column]:
-        """By their names and types."""
+    def columns(self, row_count: Column) -> list[Column]:
+        """Return the columns with their final names and types."""
         return [
             self.subject.cast("string").alias(SUBJECT),
             self.quads.cast("string").alias(QUADS),
@@ -56,50 +57,58 @@ class Record:
             self.typed.cast("boolean").alias(TYPED),
             self.sensor.cast("string").alias(SENSOR),
             self.time.cast("bigint").alias(TIME),
-            rows.cast("int").alias(ROWS),
+            row_count.cast("int").alias(ROWS),
         ]
 
     def when(self, condition: Column) -> Record:
-        """The same where that is so, else nothing but nulls."""
-        return Record(*[F.when(condition, column) for column in self._all()])
+        """Return a record that has these values if `condition` is true, and nulls otherwise."""
+        return Record(*[F.when(condition, column) for column in self._list_columns()])
 
     def otherwise(self, other: Record) -> Record:
-        """What was made by `when`, and another where that was not so."""
+        """Complete a record from `when` with the values of `other` for rows that fail the condition."""
         return Record(
-            *[mine.otherwise(theirs) for mine, theirs in zip(self._all(), other._all(), strict=True)]
+            *[
+                column.otherwise(fallback)
+                for column, fallback in zip(self._list_columns(), other._list_columns(), strict=True)
+            ]
         )
 
-    def _all(self) -> list[Column]:
+    def _list_columns(self) -> list[Column]:
         return [self.subject, self.quads, self.made, self.typed, self.sensor, self.time]
 
 
-def rejected_record(told: Column) -> Record:
-    """Of a row that makes no quads: `told` is a JSON object."""
-    nothing = F.lit(None)
-    return Record(told, nothing, F.lit(0), nothing, nothing, nothing)
+def rejected_record(description: Column) -> Record:
+    """Return the record of a row that produces no quads. `description` is a JSON object."""
+    null = F.lit(None)
+    return Record(description, null, F.lit(0), null, null, null)
 
 
 def record_of(line: Column) -> Record:
-    """Of one line of N-Quads."""
+    """Return the record of one line of N-Quads."""
     subject = F.substring_index(line, " ", 1)
-    rest = F.substring(line, F.length(subject) + 2, F.lit(_ALL))
+    after_subject = F.substring(line, F.length(subject) + 2, F.lit(_ALL))
     return Record(
         subject,
         line,
         F.lit(1),
-        F.when(rest.startswith(f"{TYPE} {OBSERVATION} "), F.lit(True)),
-        F.when(rest.startswith(f"{MADE_BY} <"), F.regexp_extract(rest, "^[^ ]+ <([^>]*)>", 1)),
-        F.when(rest.startswith(f'{RESULT_TIME} "'), micros(F.regexp_extract(rest, '^[^ ]+ "([^"]*)"', 1))),
+        F.when(after_subject.startswith(f"{TYPE} {OBSERVATION} "), F.lit(True)),
+        F.when(
+            after_subject.startswith(f"{MADE_BY} <"), F.regexp_extract(after_subject, "^[^ ]+ <([^>]*)>", 1)
+        ),
+        F.when(
+            after_subject.startswith(f'{RESULT_TIME} "'),
+            micros(F.regexp_extract(after_subject, '^[^ ]+ "([^"]*)"', 1)),
+        ),
     )
 
 
 def records_of(lines: DataFrame, rows: int = 0) -> DataFrame:
-    """Lines of N-Quads (column `line`), and among them JSON objects of rejected rows, as records; each is so many rows."""
+    """Convert the column `line`, which holds N-Quads or JSON rejections, to records that each count for `rows` source rows."""
     line = F.col(LINE)
-    found = record_of(line).when(line.startswith("<")).otherwise(rejected_record(line))
-    return lines.select(*found.columns(F.lit(rows)))
+    record = record_of(line).when(line.startswith("<")).otherwise(rejected_record(line))
+    return lines.select(*record.columns(F.lit(rows)))
 
 
 def micros(time: Column) -> Column:
-    """A text's moment in microseconds since 1970; null where it is none."""
+    """Parse a time text to microseconds since 1970, or to null if the text is invalid."""
     return F.unix_micros(time.try_cast("timestamp"))

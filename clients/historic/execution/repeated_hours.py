@@ -1,8 +1,9 @@
-"""Which of two hours a time is in, where clocks showed both alike: in the night when summer time ends.
+"""Resolves wall-clock times in the hour that repeats when daylight saving time ends.
 
-The order of the rows tells it.  In the rows of one series (a sensor and what it observes), a time that is not later than the
-one before is in the second hour, and so are those behind it; in rows that are sorted by their clock, the second of each pair.
-Only rows of such nights are looked at for that, and found with their places.
+The order of the rows decides. Within one series (a sensor and its property), the first time that is not later
+than its predecessor starts the second hour. If the rows are sorted by wall-clock time, the second row of each
+equal pair is in the second hour. Only the rows near a transition are collected, with their positions in the
+file.
 """
 
 from __future__ import annotations
@@ -18,8 +19,8 @@ from typing import Final
 from zoneinfo import ZoneInfo
 
 from pyspark.sql import Column
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
-from pyspark.sql import types as T  # noqa: N812 - likewise
+from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import types as T  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import Mapping, Moment, Reference, Template, references_in
@@ -32,15 +33,15 @@ from .texts import Texts
 from .time_patterns import EPOCHS
 
 _HOUR_US: Final = 3_600_000_000
-_MOST: Final = 1_000_000
-_HOURS: Final = frozenset("HhKk")
-_FIRST_DAY: Final = date(1970, 1, 1).toordinal()
-_LAST_DAY: Final = date(2038, 1, 1).toordinal()
+_MAX_TRANSITION_ROWS: Final = 1_000_000
+_HOUR_PATTERN_LETTERS: Final = frozenset("HhKk")
+_FIRST_CHECKED_DAY: Final = date(1970, 1, 1).toordinal()
+_LAST_CHECKED_DAY: Final = date(2038, 1, 1).toordinal()
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One of such a night: where it stands, what its clock showed (microseconds), and whether clocks showed that twice."""
+    """A row near the end of daylight saving time: its file position, its wall-clock time, and whether that time repeats."""
 
     file: str
     block: int
@@ -51,61 +52,65 @@ class Row:
 
 
 def with_repeated_hours(table: Table, mapping: Mapping) -> Table:
-    """The table, which knows where a time is in the second of two hours.
+    """Return the table with a column that marks the rows in the second occurrence of a repeated hour.
 
     Raises:
-        SourceError: there are too many rows in such nights.
+        SourceError: Too many rows are near a transition.
     """
-    times = _times(mapping, table.source.name)
-    if not times:
+    time_columns = _find_repeatable_times(mapping, table.source.name)
+    if not time_columns:
         return table
-    rows = [row for time, reading, series in times for row in _rows(table, time, reading, series)]
+    rows = [
+        row
+        for time, time_format, series in time_columns
+        for row in _collect_transition_rows(table, time, time_format, series)
+    ]
     if not any(row.is_repeated for row in rows):
         return table
-    second, unclear = second_hours(rows)
+    second_hour_rows, ambiguous_rows = second_hours(rows)
     notes = table.notes
-    if unclear:
-        first = unclear[0]
-        clock = datetime.fromtimestamp(first.shown / 1e6, ZoneInfo("UTC")).strftime("%Y-%m-%d %H:%M")
-        many = "1 time is" if len(unclear) == 1 else f"{len(unclear):,} times are"
+    if ambiguous_rows:
+        first = ambiguous_rows[0]
+        wall_time = datetime.fromtimestamp(first.shown / 1e6, ZoneInfo("UTC")).strftime("%Y-%m-%d %H:%M")
+        count_phrase = "1 time is" if len(ambiguous_rows) == 1 else f"{len(ambiguous_rows):,} times are"
         notes = (
             *notes,
-            f"{many} in an hour that came twice, and the order of the rows does not tell in which: "
-            f"taken as the first, as {clock} in {shown(first.file)}",
+            f"{count_phrase} in an hour that came twice, and the order of the rows does not show which is meant: "
+            f"the first was assumed, as for {wall_time} in {shown(first.file)}",
         )
-    return replace(table, later=_in_spans(spans(rows, second)), notes=notes)
+    return replace(table, later=_is_row_in_spans(spans(rows, second_hour_rows)), notes=notes)
 
 
 def second_hours(rows: Iterable[Row]) -> tuple[set[Row], list[Row]]:
-    """The rows in second hours, and those of nights in which one hour may be missing."""
-    series: dict[tuple[str, str], list[Row]] = defaultdict(list)
+    """Return the rows in second hours, and the ambiguous rows of nights in which one of the two hours may be missing."""
+    rows_by_series: dict[tuple[str, str], list[Row]] = defaultdict(list)
     for row in sorted(rows, key=lambda row: (row.file, row.block, row.place)):
-        series[row.file, row.series].append(row)
-    second: set[Row] = set()
-    unclear: list[Row] = []
-    for found in series.values():
-        for night in _nights(found):
-            later, left = _later_half(night)
-            second.update(later)
-            unclear += left
-    return second, unclear
+        rows_by_series[row.file, row.series].append(row)
+    second_hour_rows: set[Row] = set()
+    ambiguous_rows: list[Row] = []
+    for series_rows in rows_by_series.values():
+        for night in _split_into_nights(series_rows):
+            second_of_night, ambiguous_of_night = _resolve_night(night)
+            second_hour_rows.update(second_of_night)
+            ambiguous_rows += ambiguous_of_night
+    return second_hour_rows, ambiguous_rows
 
 
-def spans(rows: Iterable[Row], second: set[Row]) -> dict[str, list[tuple[int, int, int]]]:
-    """By file: block, first and last place of rows that follow each other and are all in second hours."""
-    found: dict[str, list[tuple[int, int, int]]] = defaultdict(list)
-    before: Row | None = None
+def spans(rows: Iterable[Row], second_hour_rows: set[Row]) -> dict[str, list[tuple[int, int, int]]]:
+    """Group consecutive second-hour rows into spans of (block, first index, last index), by file."""
+    spans_by_file: dict[str, list[tuple[int, int, int]]] = defaultdict(list)
+    previous: Row | None = None
     for row in sorted(rows, key=lambda row: (row.file, row.block, row.place)):
-        if row in second:
-            place = row.place
-            if before in second and (before.file, before.block) == (row.file, row.block):
-                place = found[row.file].pop()[1]
-            found[row.file].append((row.block, place, row.place))
-        before = row
-    return dict(found)
+        if row in second_hour_rows:
+            first_index = row.place
+            if previous in second_hour_rows and (previous.file, previous.block) == (row.file, row.block):
+                first_index = spans_by_file[row.file].pop()[1]
+            spans_by_file[row.file].append((row.block, first_index, row.place))
+        previous = row
+    return dict(spans_by_file)
 
 
-def _nights(rows: Sequence[Row]) -> Iterable[list[Row]]:
+def _split_into_nights(rows: Sequence[Row]) -> Iterable[list[Row]]:
     night: list[Row] = []
     for row in rows:
         if night and abs(row.shown - night[-1].shown) > 4 * _HOUR_US:
@@ -116,102 +121,119 @@ def _nights(rows: Sequence[Row]) -> Iterable[list[Row]]:
         yield night
 
 
-def _later_half(night: list[Row]) -> tuple[list[Row], list[Row]]:
-    """Decides which of two equal times is the later: one night's rows of the second hour, and those that may be of either.
+def _resolve_night(night: list[Row]) -> tuple[list[Row], list[Row]]:
+    """Return the rows of one night that are in the second hour, and the rows that may be in either hour.
 
-    A file may have its newest row first.
+    The file may list its newest row first.
     """
-    steps = [(later.shown > one.shown) - (later.shown < one.shown) for one, later in pairwise(night)]
-    ordered = night[::-1] if sum(steps) < 0 else night
-    twice = [row for row in ordered if row.is_repeated]
-    pairs = {row.shown: row for one, row in pairwise(twice) if row.shown == one.shown}
-    if len(pairs) > 1 and all(one.shown <= row.shown for one, row in pairwise(twice)):
-        return list(pairs.values()), [row for row in twice if row.shown not in pairs]
-    found: list[Row] = []
-    before: Row | None = None
+    directions = [
+        (next_row.shown > previous_row.shown) - (next_row.shown < previous_row.shown)
+        for previous_row, next_row in pairwise(night)
+    ]
+    ordered = night[::-1] if sum(directions) < 0 else night
+    repeated_rows = [row for row in ordered if row.is_repeated]
+    pairs = {
+        row.shown: row for previous_row, row in pairwise(repeated_rows) if row.shown == previous_row.shown
+    }
+    if len(pairs) > 1 and all(
+        previous_row.shown <= row.shown for previous_row, row in pairwise(repeated_rows)
+    ):
+        return list(pairs.values()), [row for row in repeated_rows if row.shown not in pairs]
+    second_hour_rows: list[Row] = []
+    previous: Row | None = None
     for row in ordered:
         if not row.is_repeated:
-            before = None
+            previous = None
             continue
-        if found or (before is not None and row.shown <= before.shown):
-            found.append(row)
-        before = row
-    return found, [] if found else twice
+        if second_hour_rows or (previous is not None and row.shown <= previous.shown):
+            second_hour_rows.append(row)
+        previous = row
+    return second_hour_rows, [] if second_hour_rows else repeated_rows
 
 
-def _times(mapping: Mapping, source: str) -> list[tuple[Reference, Moment, tuple[Reference, ...]]]:
-    """Times without an offset in a zone with summer time, and what tells the series of their rows apart."""
-    found: dict[tuple[Reference, Moment], dict[Reference, None]] = {}
+def _find_repeatable_times(
+    mapping: Mapping, source: str
+) -> list[tuple[Reference, Moment, tuple[Reference, ...]]]:
+    """Find the time columns that can hold repeated times, each with the references that identify a row's series."""
+    series_by_time: dict[tuple[Reference, Moment], dict[Reference, None]] = {}
     for rule in mapping.rules:
         if rule.source != source or not isinstance(rule.subject.expression, Template):
             continue
         references = references_in(rule.subject.expression)
         for time in references:
             if isinstance(time.reading, Moment) and may_repeat(time.reading):
-                others = [reference for reference in references if not isinstance(reference.reading, Moment)]
-                found.setdefault((replace(time, reading=None), time.reading), {}).update(
-                    dict.fromkeys(others)
+                series_references = [
+                    reference for reference in references if not isinstance(reference.reading, Moment)
+                ]
+                series_by_time.setdefault((replace(time, reading=None), time.reading), {}).update(
+                    dict.fromkeys(series_references)
                 )
-    return [(time, reading, tuple(series)) for (time, reading), series in found.items()]
+    return [(time, time_format, tuple(series)) for (time, time_format), series in series_by_time.items()]
 
 
 @cache
-def may_repeat(reading: Moment) -> bool:
-    """Whether there can be times that clocks showed twice: dates alone are midnights, and counts from 1970 no clock's."""
-    shown = [pattern for pattern in reading.formats if pattern not in EPOCHS]
-    if not reading.zone or (reading.formats and not shown):
+def may_repeat(time_format: Moment) -> bool:
+    """Return whether times of this format can be ambiguous. A date counts as midnight, and an epoch count is never ambiguous."""
+    wall_time_patterns = [pattern for pattern in time_format.formats if pattern not in EPOCHS]
+    if not time_format.zone or (time_format.formats and not wall_time_patterns):
         return False
-    there = ZoneInfo(reading.zone)
-    if shown and not any(_HOURS & set(pattern) for pattern in shown):
-        days = (date.fromordinal(day) for day in range(_FIRST_DAY, _LAST_DAY))
-        return any(_is_repeated(datetime(day.year, day.month, day.day, tzinfo=there)) for day in days)
+    zone = ZoneInfo(time_format.zone)
+    if wall_time_patterns and not any(_HOUR_PATTERN_LETTERS & set(pattern) for pattern in wall_time_patterns):
+        days = (date.fromordinal(day) for day in range(_FIRST_CHECKED_DAY, _LAST_CHECKED_DAY))
+        return any(_is_repeated_time(datetime(day.year, day.month, day.day, tzinfo=zone)) for day in days)
     return any(
-        datetime(year, 1, 1, tzinfo=there).utcoffset() != datetime(year, 7, 1, tzinfo=there).utcoffset()
+        datetime(year, 1, 1, tzinfo=zone).utcoffset() != datetime(year, 7, 1, tzinfo=zone).utcoffset()
         for year in range(1970, 2038)
     )
 
 
-def _is_repeated(shown: datetime) -> bool:
-    first, second = shown.utcoffset(), shown.replace(fold=1).utcoffset()
-    return first is not None and second is not None and first > second
+def _is_repeated_time(wall_time: datetime) -> bool:
+    first_offset, second_offset = wall_time.utcoffset(), wall_time.replace(fold=1).utcoffset()
+    return first_offset is not None and second_offset is not None and first_offset > second_offset
 
 
-def _rows(table: Table, time: Reference, reading: Moment, series: tuple[Reference, ...]) -> list[Row]:
-    texts = Texts(table)
-    value, type_, _ = texts.cell(time)
+def _collect_transition_rows(
+    table: Table, time: Reference, time_format: Moment, series: tuple[Reference, ...]
+) -> list[Row]:
+    builder = Texts(table)
+    value, type_, _ = builder.cell(time)
     if isinstance(type_, T.TimestampType):
         return []
-    clock = _clock(value, type_, reading)
-    names = [text_of(*texts.cell(reference)[:2]) for reference in series]
-    frame = texts.steps.on(table.frame).select(
-        FILE, BLOCK, PLACE, clock.alias("clock"), F.concat_ws("\t", *names, F.lit("")).alias("series")
+    wall_time = _parse_wall_time(value, type_, time_format)
+    series_keys = [text_of(*builder.cell(reference)[:2]) for reference in series]
+    frame = builder.steps.on(table.frame).select(
+        FILE,
+        BLOCK,
+        PLACE,
+        wall_time.alias("clock"),
+        F.concat_ws("\t", *series_keys, F.lit("")).alias("series"),
     )
     is_near = [
-        repeated(F.col("clock") + F.expr(f"INTERVAL {hours} HOUR"), reading.zone) for hours in (-1, 0, 1)
+        repeated(F.col("clock") + F.expr(f"INTERVAL {hours} HOUR"), time_format.zone) for hours in (-1, 0, 1)
     ]
-    near = frame.where(is_near[0] | is_near[1] | is_near[2])
-    found = near.select(
+    near_rows = frame.where(is_near[0] | is_near[1] | is_near[2])
+    rows = near_rows.select(
         FILE, BLOCK, PLACE, F.unix_micros("clock"), F.coalesce(is_near[1], F.lit(False)), "series"
-    ).take(_MOST + 1)
-    if len(found) > _MOST:
+    ).take(_MAX_TRANSITION_ROWS + 1)
+    if len(rows) > _MAX_TRANSITION_ROWS:
         raise SourceError(
-            f"{table.source.name}: more than {_MOST:,} rows are in nights when summer time ended"
+            f"{table.source.name}: more than {_MAX_TRANSITION_ROWS:,} rows are in nights when summer time ended"
         )
-    return [Row(*row) for row in found]
+    return [Row(*row) for row in rows]
 
 
-def _clock(value: Column, type_: T.DataType, reading: Moment) -> Column:
+def _parse_wall_time(value: Column, type_: T.DataType, time_format: Moment) -> Column:
     if not isinstance(type_, T.StringType | T.VariantType):
         return value.cast("timestamp")
-    found = clocks(spelled(text_of(value, type_), reading), reading)
-    return F.coalesce(*[F.when(~F.lit(clock.is_utc), clock.shown) for clock in found])
+    parsed_times = clocks(spelled(text_of(value, type_), time_format), time_format)
+    return F.coalesce(*[F.when(~F.lit(parsed.is_utc), parsed.shown) for parsed in parsed_times])
 
 
-def _in_spans(places: dict[str, list[tuple[int, int, int]]]) -> Column:
-    known = F.from_json(F.lit(json.dumps(places)), "map<string,array<array<bigint>>>")
+def _is_row_in_spans(spans_by_file: dict[str, list[tuple[int, int, int]]]) -> Column:
+    spans_column = F.from_json(F.lit(json.dumps(spans_by_file)), "map<string,array<array<bigint>>>")
 
-    def has(span: Column) -> Column:
+    def contains_row(span: Column) -> Column:
         first, last = F.get(span, F.lit(1)), F.get(span, F.lit(2))
         return (F.col(BLOCK) == F.get(span, F.lit(0))) & F.col(PLACE).between(first, last)
 
-    return F.coalesce(F.exists(F.try_element_at(known, F.col(FILE)), has), F.lit(False))
+    return F.coalesce(F.exists(F.try_element_at(spans_column, F.col(FILE)), contains_row), F.lit(False))

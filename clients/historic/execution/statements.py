@@ -1,6 +1,7 @@
-"""Puts together what one row says of one subject: its quads, in the order of their bytes, each once.
+"""Builds the record for one subject of a row: its distinct quads in byte order.
 
-Mostly the mapping tells that order beforehand, as each rule has a predicate of its own; else each row's are sorted.
+Usually each rule has a different constant predicate, so the order is known in advance. Otherwise the quads of
+each row are sorted.
 """
 
 from __future__ import annotations
@@ -11,122 +12,137 @@ from itertools import pairwise
 from typing import Final
 
 from pyspark.sql import Column
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F  # noqa: N812
 
 from .records import MADE_BY, OBSERVATION, RESULT_TIME, TYPE, Record, micros, record_of
 from .term_maps import Made
 from .texts import LINES, Steps
 
-_END: Final = "\n"
+_LINE_SEPARATOR: Final = "\n"
 
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """Subject, predicate, object and graph of one rule; a row without all of `given` does not say it."""
+    """The subject, predicate, object and graph of one rule. A row produces the quad only if it satisfies `condition`."""
 
     terms: tuple[Made, ...]
     given: Column | None = None
 
     def line(self) -> Column:
-        """The quad, or an array of them; null where it is not said."""
+        """Return the quad as a line or an array of lines, or null if the row does not produce it."""
         line = as_line(self.terms)
         return line if self.given is None else F.when(self.given, line)
 
     @property
     def start(self) -> str:
-        """What comes behind the subject, whatever the row."""
-        first = _pieces(self.terms[1:])[0]
-        return first if isinstance(first, str) else ""
+        """The text that follows the subject in every row."""
+        first_piece = _merge_constant_pieces(self.terms[1:])[0]
+        return first_piece if isinstance(first_piece, str) else ""
 
     @property
     def is_certain(self) -> bool:
-        """Whether each row says it, if it has the subject."""
+        """Whether every row that has the subject produces this quad."""
         return self.given is None and all(term.constant is not None for term in self.terms[1:])
 
 
-def statements(subject: Column, said: Sequence[Said], steps: Steps, key: Hashable) -> Record:
-    """All that a row says of this subject."""
-    if any(_is_many(one.terms) for one in said):
-        return _sorted(subject, said, steps, key)
-    ordered = sorted(said, key=lambda one: one.start.encode())
-    if any(later.start.startswith(one.start) for one, later in pairwise(ordered)):
-        return _sorted(subject, said, steps, key)
-    return _ordered(subject, ordered, steps, key)
+def statements(subject: Column, quads: Sequence[Said], steps: Steps, key: Hashable) -> Record:
+    """Return the record with all quads that a row produces for `subject`."""
+    if any(_has_array_term(quad.terms) for quad in quads):
+        return _build_sorted_record(subject, quads, steps, key)
+    ordered = sorted(quads, key=lambda quad: quad.start.encode())
+    if any(next_quad.start.startswith(quad.start) for quad, next_quad in pairwise(ordered)):
+        return _build_sorted_record(subject, quads, steps, key)
+    return _build_presorted_record(subject, ordered, steps, key)
 
 
-def as_line(made: Sequence[Made]) -> Column:
-    """A line of these terms, or an array of lines for each combination; null where one of them is."""
-    if not _is_many(made):
-        return F.concat(*[F.lit(piece) if isinstance(piece, str) else piece for piece in _pieces(made)])
-    return _combined(list(made), [])
+def as_line(terms: Sequence[Made]) -> Column:
+    """Join terms into a line, or into an array with a line for each combination. The result is null if any term is null."""
+    if not _has_array_term(terms):
+        return F.concat(
+            *[F.lit(piece) if isinstance(piece, str) else piece for piece in _merge_constant_pieces(terms)]
+        )
+    return _build_line_combinations(list(terms), [])
 
 
-def _is_many(made: Sequence[Made]) -> bool:
-    """Whether one of them is an array."""
-    return any(one.many for one in made)
+def _has_array_term(terms: Sequence[Made]) -> bool:
+    """Return whether any of the terms is an array."""
+    return any(term.many for term in terms)
 
 
-def _ordered(subject: Column, said: Sequence[Said], steps: Steps, key: Hashable) -> Record:
-    lines = [steps.put(LINES, (key, number), one.line()) for number, one in enumerate(said)]
-    quads = F.concat_ws(_END, *lines) if len(lines) > 1 else lines[0]
-    made = F.lit(sum(one.is_certain for one in said))
-    for line, one in zip(lines, said, strict=True):
-        if not one.is_certain:
-            made = made + line.isNotNull().cast("int")
-    if not any(one.is_certain for one in said):
+def _build_presorted_record(
+    subject: Column, rule_quads: Sequence[Said], steps: Steps, key: Hashable
+) -> Record:
+    lines = [steps.put(LINES, (key, number), quad.line()) for number, quad in enumerate(rule_quads)]
+    quads = F.concat_ws(_LINE_SEPARATOR, *lines) if len(lines) > 1 else lines[0]
+    quad_count = F.lit(sum(quad.is_certain for quad in rule_quads))
+    for line, quad in zip(lines, rule_quads, strict=True):
+        if not quad.is_certain:
+            quad_count = quad_count + line.isNotNull().cast("int")
+    if not any(quad.is_certain for quad in rule_quads):
         subject = F.when(F.coalesce(*lines).isNotNull(), subject)
-    typed = _found(said, TYPE, lambda term: F.when(term == OBSERVATION, F.lit(True)))
-    sensor = _found(said, MADE_BY, _iri)
-    return Record(subject, quads, made, typed, sensor, _found(said, RESULT_TIME, _moment))
-
-
-def _sorted(subject: Column, said: Sequence[Said], steps: Steps, key: Hashable) -> Record:
-    none = F.array().cast("array<string>")
-    single = [one.line() for one in said if not _is_many(one.terms)]
-    arrays = [F.array(*single)] if single else []
-    arrays += [F.coalesce(one.line(), none) for one in said if _is_many(one.terms)]
-    found = F.sort_array(F.array_distinct(F.array_compact(F.concat(*arrays))))
-    lines = steps.put(LINES, key, found)
-    told = F.transform(lines, lambda line: F.struct(*record_of(line).columns(F.lit(0))))
+    is_observation = _extract_object_value(
+        rule_quads, TYPE, lambda term: F.when(term == OBSERVATION, F.lit(True))
+    )
+    sensor = _extract_object_value(rule_quads, MADE_BY, _strip_iri_brackets)
     return Record(
-        F.when(F.size(lines) > 0, subject),
-        F.array_join(lines, _END),
-        F.size(lines),
-        F.array_max(told.getField("typed")),
-        F.array_max(told.getField("sensor")),
-        F.array_max(told.getField("time")),
+        subject,
+        quads,
+        quad_count,
+        is_observation,
+        sensor,
+        _extract_object_value(rule_quads, RESULT_TIME, _literal_to_epoch_micros),
     )
 
 
-def _found(said: Sequence[Said], predicate: str, value: Callable[[Column], Column]) -> Column:
-    """What the objects of that predicate mean; null where there is none."""
-    found = []
-    for one in said:
-        verb, term = one.terms[1:3]
-        if verb.constant not in {None, predicate}:
+def _build_sorted_record(subject: Column, rule_quads: Sequence[Said], steps: Steps, key: Hashable) -> Record:
+    empty_array = F.array().cast("array<string>")
+    single_lines = [quad.line() for quad in rule_quads if not _has_array_term(quad.terms)]
+    arrays = [F.array(*single_lines)] if single_lines else []
+    arrays += [F.coalesce(quad.line(), empty_array) for quad in rule_quads if _has_array_term(quad.terms)]
+    sorted_lines = F.sort_array(F.array_distinct(F.array_compact(F.concat(*arrays))))
+    lines = steps.put(LINES, key, sorted_lines)
+    line_records = F.transform(lines, lambda line: F.struct(*record_of(line).columns(F.lit(0))))
+    return Record(
+        F.when(F.size(lines) > 0, subject),
+        F.array_join(lines, _LINE_SEPARATOR),
+        F.size(lines),
+        F.array_max(line_records.getField("typed")),
+        F.array_max(line_records.getField("sensor")),
+        F.array_max(line_records.getField("time")),
+    )
+
+
+def _extract_object_value(
+    quads: Sequence[Said], predicate: str, convert: Callable[[Column], Column]
+) -> Column:
+    """Apply `convert` to the objects of `predicate` and return the greatest result, or null if there is no such object."""
+    columns = []
+    for quad in quads:
+        predicate_term, object_term = quad.terms[1:3]
+        if predicate_term.constant not in {None, predicate}:
             continue
-        column = value(term.term)
-        if verb.constant is None:
-            column = F.when(verb.term == predicate, column)
-        found.append(column if one.given is None else F.when(one.given, column))
-    if not found:
+        column = convert(object_term.term)
+        if predicate_term.constant is None:
+            column = F.when(predicate_term.term == predicate, column)
+        columns.append(column if quad.given is None else F.when(quad.given, column))
+    if not columns:
         return F.lit(None)
-    return F.greatest(*found) if len(found) > 1 else found[0]
+    return F.greatest(*columns) if len(columns) > 1 else columns[0]
 
 
-def _iri(term: Column) -> Column:
+def _strip_iri_brackets(term: Column) -> Column:
     return F.when(term.startswith("<"), F.substring(term, F.lit(2), F.length(term) - 2))
 
 
-def _moment(term: Column) -> Column:
+def _literal_to_epoch_micros(term: Column) -> Column:
     return F.when(term.startswith('"'), micros(F.substring_index(F.substring_index(term, '"', 2), '"', -1)))
 
 
-def _pieces(made: Sequence[Made]) -> list[str | Column]:
-    """The columns of a line; constants that stand side by side are one text."""
+def _merge_constant_pieces(terms: Sequence[Made]) -> list[str | Column]:
+    """Return the pieces of a line, with adjacent constants merged into one string."""
     pieces: list[str | Column] = [""]
-    for one in made:
-        piece = one.constant if one.constant is not None else one.term
+    for term in terms:
+        piece = term.constant if term.constant is not None else term.term
         if isinstance(piece, str) and isinstance(pieces[-1], str):
             pieces[-1] += f"{piece} "
         elif isinstance(piece, str):
@@ -137,10 +153,12 @@ def _pieces(made: Sequence[Made]) -> list[str | Column]:
     return [piece for piece in pieces if not isinstance(piece, str) or piece]
 
 
-def _combined(rest: list[Made], chosen: list[Made]) -> Column:
-    if not rest:
-        return F.array(as_line(chosen))
-    first, *others = rest
+def _build_line_combinations(remaining_terms: list[Made], bound_terms: list[Made]) -> Column:
+    if not remaining_terms:
+        return F.array(as_line(bound_terms))
+    first, *others = remaining_terms
     if not first.many:
-        return _combined(others, [*chosen, first])
-    return F.flatten(F.transform(first.term, lambda term: _combined(others, [*chosen, Made(term)])))
+        return _build_line_combinations(others, [*bound_terms, first])
+    return F.flatten(
+        F.transform(first.term, lambda term: _build_line_combinations(others, [*bound_terms, Made(term)]))
+    )

@@ -1,4 +1,4 @@
-"""Writes texts as terms of N-Quads, in Spark's own expressions: escapes, percent-encoding, IRIs, language tags."""
+"""Spark SQL expressions for the syntax of N-Quads terms: escapes, percent-encoding, IRIs and language tags."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from typing import Final
 
 from pyspark.sql import Column
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.lexical import (
     GROUPS,
@@ -19,96 +19,103 @@ from triplewire.clients.historic.lexical import (
 )
 from triplewire.clients.historic.plan import Encoding
 
-# IRIs as Java's regular expressions read them: without groups in loops, which overflow its stack on long texts.
+# These patterns are for Java. They avoid repeated groups, which overflow Java's stack on long texts.
 _NAME: Final = rf"{IUNRESERVED}!$&'()*+,;=%"
 _AUTHORITY: Final = rf"(?:[{_NAME}:]*+@)?(?:\[[0-9A-Fa-f:]++\]|[{_NAME}]*+)(?::[0-9]*+)?"
 _PATH: Final = f"[{_NAME}:@/]*+"
 
 SHAPE: Final = f"^{SCHEME}(?://{_AUTHORITY}(?:/{_PATH})?|(?!//){_PATH})(?:\\?[{_NAME}{PRIVATE}:@/?]*+)?(?:#[{_NAME}:@/?]*+)?\\z"
-"""An absolute IRI (RFC 3987 2.2), but for what follows its percent signs, and what is in its brackets."""
+"""Matches an absolute IRI (RFC 3987 2.2), without checking percent-encodings and the content of square brackets."""
 
 STRAY_PERCENT: Final = "%(?![0-9A-Fa-f]{2})"
-"""A percent sign that encodes nothing."""
+"""Matches a percent sign that is not followed by two hexadecimal digits."""
 
 
 BAD_BRACKETS: Final = rf"^{SCHEME}//[^/?#]*\[(?!(?:{GROUPS}{{7}}|(?!(?:[^:\]]*:){{8}})(?:{GROUPS}{{0,6}})?::(?:{GROUPS}{{0,6}})?)\])"
-"""An IPv6 address that is none (RFC 3986 3.2.2), with the exceptions of `lexical`."""
+"""Matches an invalid IPv6 host (RFC 3986 3.2.2), or one of the rare valid forms that `lexical` also rejects."""
 
-# All of what comes before the first value: then whatever is percent-encoded in it can't break it.
-_SAFE_START: Final = re.compile(rf"{SCHEME}(?://[^/?#\[\]]*/|(?!/)|/(?!/)[^/])")
-_ESCAPES: Final = (
+# Matches a template prefix after which no percent-encoded value can make the IRI invalid.
+_SAFE_IRI_PREFIX: Final = re.compile(rf"{SCHEME}(?://[^/?#\[\]]*/|(?!/)|/(?!/)[^/])")
+_SHORT_ESCAPES: Final = (
     ("\\", "\\\\"),
     ('"', '\\"'),
     *((char, f"\\{name}") for char, name in zip("\n\r\t\b\f", "nrtbf", strict=True)),
 )
-_CONTROLS: Final = tuple(chr(code) for code in (*range(0x08), 0x0B, *range(0x0E, 0x20), 0x7F, 0xFFFE, 0xFFFF))
-# What JSON leaves as it is and N-Quads does not.
-_BEYOND_JSON: Final = tuple((char, f"\\u{ord(char):04X}") for char in "\x7f\ufffe\uffff")
+_CONTROL_CHARACTERS: Final = tuple(
+    chr(code) for code in (*range(0x08), 0x0B, *range(0x0E, 0x20), 0x7F, 0xFFFE, 0xFFFF)
+)
+# Characters that N-Quads escapes and JSON does not.
+_ESCAPES_BEYOND_JSON: Final = tuple((char, f"\\u{ord(char):04X}") for char in "\x7f\ufffe\uffff")
 _ESCAPED: Final = r"[\x00-\x1F\"\\\\\x7F\uFFFE\uFFFF]"
 
 
 def escaped(text: Column) -> Column:
-    """The inside of a literal's quotes (RDF 1.2 N-Quads 3: canonical form).
+    """Escape a column of texts for use between the quotes of a literal (RDF 1.2 N-Quads 3, canonical form).
 
-    Most texts need none, which one look tells.  The rest are written as JSON, whose escapes are the same but for three
-    characters: `{"t":"` and `"}` around them are cut off.
+    Most texts need no escapes, which one regular expression detects. Other texts are serialized as JSON,
+    whose escapes differ in only three characters, and the surrounding `{"t":"` and `"}` are removed.
     """
     json = F.to_json(F.struct(text.alias("t")))
-    inside = F.substring(json, F.lit(7), F.length(json) - 8)
-    return F.when(text.rlike(_ESCAPED), _replaced(inside, _BEYOND_JSON)).otherwise(text)
+    json_string = F.substring(json, F.lit(7), F.length(json) - 8)
+    return F.when(text.rlike(_ESCAPED), _replaced(json_string, _ESCAPES_BEYOND_JSON)).otherwise(text)
 
 
 def escaped_text(text: str) -> str:
-    """The same for what is known beforehand."""
-    table = dict(_ESCAPES) | {char: f"\\u{ord(char):04X}" for char in _CONTROLS}
-    return "".join(table.get(char, char) for char in text)
+    """Escape a Python string in the same way as `escape_literal` escapes a column."""
+    escapes = dict(_SHORT_ESCAPES) | {char: f"\\u{ord(char):04X}" for char in _CONTROL_CHARACTERS}
+    return "".join(escapes.get(char, char) for char in text)
 
 
 def encoded(text: Column, encoding: Encoding) -> Column:
-    """A value as it goes into an IRI's template (R2RML 7.3).
+    """Percent-encode a value for an IRI template (R2RML 7.3).
 
-    Most values need nothing, which one look tells.  ASCII goes by `url_encode`, which makes HTML's form encoding of it: its
-    three differences are set right.  Where letters of other scripts stay, the text is cut into what stays and what does not.
+    Most values need no encoding, which one regular expression detects. ASCII goes through `url_encode`, which
+    implements HTML form encoding, and its three differences are corrected. A text with letters of other
+    scripts is split into pieces that stay and pieces that are encoded.
     """
     if encoding is Encoding.NONE:
         return text
-    plain = text.rlike(rf"^[{UNRESERVED}]*\z")
+    needs_no_encoding = text.rlike(rf"^[{UNRESERVED}]*\z")
     if encoding is Encoding.URI:
-        return F.when(plain, text).otherwise(_form_encoded(text))
+        return F.when(needs_no_encoding, text).otherwise(_percent_encode_all(text))
     pieces = F.regexp_extract_all(text, F.lit(f"([{UCSCHAR}]+|[^{UCSCHAR}]+)"), F.lit(1))
-    kept = F.transform(
+    encoded_pieces = F.transform(
         pieces,
-        lambda piece: F.when(piece.rlike(f"^[{UCSCHAR}]"), piece).otherwise(_form_encoded(piece)),
+        lambda piece: F.when(piece.rlike(f"^[{UCSCHAR}]"), piece).otherwise(_percent_encode_all(piece)),
     )
-    ascii_ = text.rlike(r"^[\x00-\x7F]*\z")
-    return F.when(plain, text).when(ascii_, _form_encoded(text)).otherwise(F.array_join(kept, ""))
+    is_ascii = text.rlike(r"^[\x00-\x7F]*\z")
+    return (
+        F.when(needs_no_encoding, text)
+        .when(is_ascii, _percent_encode_all(text))
+        .otherwise(F.array_join(encoded_pieces, ""))
+    )
 
 
 def resolved(text: Column, base: str) -> Column:
-    """What is no absolute IRI goes behind the base, as it is (R2RML 7.3)."""
+    """Prepend the base to each text that is not an absolute IRI, without further resolution (R2RML 7.3)."""
     return F.when(text.rlike(f"^{SCHEME}"), text).otherwise(F.concat(F.lit(base), text))
 
 
 def is_safe_start(text: str) -> bool:
-    """Whether an IRI that begins like this stays one, whatever percent-encoded text and what the template has follows."""
-    return _SAFE_START.match(text) is not None and not text.endswith(":")
+    """Return whether an IRI with this prefix stays valid when percent-encoded values and the rest of its template follow."""
+    return _SAFE_IRI_PREFIX.match(text) is not None and not text.endswith(":")
 
 
 def is_bad_iri(iri: Column) -> Column:
-    """Whether it is no absolute IRI (RFC 3987 2.2)."""
+    """Return whether a text is not an absolute IRI (RFC 3987 2.2)."""
     return ~iri.rlike(SHAPE) | iri.rlike(STRAY_PERCENT) | (iri.contains("[") & iri.rlike(BAD_BRACKETS))
 
 
 def is_bad_language(tag: Column) -> Column:
-    """Whether it is no language tag in shape (BCP 47)."""
+    """Return whether a text does not have the syntax of a language tag (BCP 47)."""
     return ~tag.rlike(LANGUAGE_TAG.removesuffix("$") + r"\z")
 
 
-def _form_encoded(text: Column) -> Column:
+def _percent_encode_all(text: Column) -> Column:
     return _replaced(F.url_encode(text), (("+", "%20"), ("*", "%2A"), ("%7E", "~")))
 
 
 def _replaced(text: Column, pairs: tuple[tuple[str, str], ...]) -> Column:
-    for found, put in pairs:
-        text = F.replace(text, F.lit(found), F.lit(put))
+    for old, new in pairs:
+        text = F.replace(text, F.lit(old), F.lit(new))
     return text

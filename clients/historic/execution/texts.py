@@ -1,6 +1,7 @@
-"""The texts of expressions as Spark's own: what a constant, a reference, a template or a lookup gives for a row.
+"""Compiles the expressions of a plan (constants, references, templates and lookups) to Spark columns of strings.
 
-A reference with `[*]` has many values: within a lambda it is `bound` to one of them, and no column can be made.
+A reference with `[*]` has many values. Inside a Spark lambda it is bound to one of them, and no columns can
+be stored.
 """
 
 from __future__ import annotations
@@ -10,8 +11,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final, TypeVar
 
 from pyspark.sql import Column, DataFrame
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
-from pyspark.sql import types as T  # noqa: N812 - likewise
+from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import types as T  # noqa: N812
 
 from triplewire.clients.historic.plan import (
     Constant,
@@ -32,11 +33,12 @@ from triplewire.clients.historic.sources.table import Table, all_of, at_each
 from .cells import Flag, Reader, Text, text_of
 from .terms import encoded
 
-# Each value takes six steps: the cell, what it is, its spelling, its digits or what a clock showed, the moment of that, its text.
+# A value takes six steps: the cell, its type, its normalized text, its digits or wall-clock time, its instant, and
+# its final text.
 TEXT: Final = 5
-# One that is joined takes six more behind them.
-JOINED: Final = 6
-ENCODED: Final = 12
+# A value that is joined from several columns takes six more steps after those.
+JOINED_STEP_OFFSET: Final = 6
+ENCODED_STEP: Final = 12
 TERM: Final = 13
 SOUND: Final = 14
 LINES: Final = 15
@@ -45,20 +47,23 @@ Kept = TypeVar("Kept")
 
 
 class Steps:
-    """Makes columns one step after the other, each from those before, so that what several rules need is made once."""
+    """Intermediate columns, added to a frame in steps, so that an expression that several rules use is computed once.
+
+    A column can refer to the columns of earlier steps.
+    """
 
     def __init__(self) -> None:
         self._steps: list[dict[Hashable, tuple[str, Column]]] = [{} for _ in range(LINES + 1)]
 
     def put(self, step: int, key: Hashable, column: Column) -> Column:
-        """The column of that key, which is this one if there is none yet."""
-        known = self._steps[step]
-        if key not in known:
-            known[key] = (f"_{step}_{len(known)}", column)
-        return F.col(known[key][0])
+        """Store `column` under `key` unless the step already has that key, and return a reference to the stored column."""
+        columns = self._steps[step]
+        if key not in columns:
+            columns[key] = (f"_{step}_{len(columns)}", column)
+        return F.col(columns[key][0])
 
     def on(self, frame: DataFrame) -> DataFrame:
-        """The frame with all columns; Spark leaves out those that nothing uses."""
+        """Return `frame` with all stored columns. Spark prunes the columns that are not used."""
         for step in self._steps:
             if step:
                 frame = frame.select("*", *[column.alias(name) for name, column in step.values()])
@@ -67,7 +72,7 @@ class Steps:
 
 @dataclass(frozen=True)
 class Texts:
-    """Makes the texts of one source's rows.  What it made it knows: each piece of an expression is a call to Java."""
+    """Builds the string columns for the rows of one source. Results are cached, because each expression costs calls to Java."""
 
     table: Table
     steps: Steps = field(default_factory=Steps)
@@ -75,117 +80,127 @@ class Texts:
     known: dict[Hashable, Any] = field(default_factory=dict)
 
     def of(self, expression: Expression, encoding: Encoding, term: TermMap | None = None) -> Text:
-        """The text of an expression; `term` is the map whose own it is, for the reading and the datatype."""
+        """Return the text of an expression. `term` is the term map that supplies its value format and datatype."""
         if isinstance(expression, Constant):
             return Text(F.lit(expression.value), start=expression.value)
         if isinstance(expression, Lookup):
-            return self.once(("lookup", expression), lambda: self._looked_up(expression))
+            return self.once(("lookup", expression), lambda: self._build_lookup(expression))
         if isinstance(expression, Template):
-            return self.once(("template", expression, encoding), lambda: self._filled(expression, encoding))
-        reading = (term.reading if term is not None else None) or expression.reading
+            return self.once(
+                ("template", expression, encoding), lambda: self._fill_template(expression, encoding)
+            )
+        value_format = (term.reading if term is not None else None) or expression.reading
         datatype = term.datatype if term is not None and isinstance(term.datatype, str) else None
         if expression in self.bound:
-            return Reader(datatype, self.table.later).read(self.bound[expression], T.VariantType(), reading)
-        key = ("read", replace(expression, reading=reading), datatype)
-        return self.once(key, lambda: self._columns(expression, reading, datatype))
+            return Reader(datatype, self.table.later).read(
+                self.bound[expression], T.VariantType(), value_format
+            )
+        key = ("read", replace(expression, reading=value_format), datatype)
+        return self.once(key, lambda: self._convert_cell(expression, value_format, datatype))
 
-    def once(self, key: Hashable, make: Callable[[], Kept]) -> Kept:
-        """What is known by that key; made where nothing is yet."""
+    def once(self, key: Hashable, build: Callable[[], Kept]) -> Kept:
+        """Return the cached value for `key`, and call `build` to create it on first use."""
         if key not in self.known:
-            self.known[key] = make()
-        found: Kept = self.known[key]
-        return found
+            self.known[key] = build()
+        value: Kept = self.known[key]
+        return value
 
     def cell(self, reference: Reference) -> tuple[Column, T.DataType, tuple[Flag, ...]]:
-        """What a reference names; of one that is joined the texts of its parts."""
+        """Return the column, type and rejection flags of a reference. A joined reference gives its concatenated parts."""
         if not reference.joined:
             return (*self.table.cell(reference), ())
-        found = self._filled(Template(reference.joined), Encoding.NONE)
-        return found.text, T.StringType(), found.broken
+        joined = self._fill_template(Template(reference.joined), Encoding.NONE)
+        return joined.text, T.StringType(), joined.broken
 
     def values(self, reference: Reference) -> Column:
-        """All values of a reference with `[*]`, without nulls."""
+        """Return an array of the non-null values of a reference with `[*]`."""
         cell, type_ = self.table.cell(reference)
         if not isinstance(type_, T.VariantType):
             cell = F.to_variant_object(cell)
         values = F.array(cell)
-        rest = reference.path[reference.path.index(None) :]
-        for step in rest:
+        wildcard_path = reference.path[reference.path.index(None) :]
+        for step in wildcard_path:
             values = all_of(values) if step is None else at_each(values, step)
         return F.filter(values, lambda value: value.isNotNull() & ~F.is_variant_null(value))
 
     def binding(self, reference: Reference, value: Column) -> Texts:
-        """The same where the reference is this one value; what is made of that stands nowhere else."""
+        """Return a builder in which `reference` is the single `value`. The new builder has its own cache."""
         return Texts(self.table, self.steps, {**self.bound, reference: value})
 
-    def _filled(self, template: Template, encoding: Encoding) -> Text:
+    def _fill_template(self, template: Template, encoding: Encoding) -> Text:
         pieces: list[Column] = []
-        broken: list[Flag] = []
+        flags: list[Flag] = []
         for part in template.parts:
             if isinstance(part, str):
                 pieces.append(F.lit(part))
                 continue
-            found = self.of(part, Encoding.NONE)
-            pieces.append(self._encoded(part, found.text, encoding))
-            broken += found.broken
-        start = template.parts[0] if template.parts and isinstance(template.parts[0], str) else ""
-        return Text(F.concat(*pieces) if pieces else F.lit(""), broken=tuple(broken), start=start)
+            value = self.of(part, Encoding.NONE)
+            pieces.append(self._encode_template_part(part, value.text, encoding))
+            flags += value.broken
+        constant_prefix = template.parts[0] if template.parts and isinstance(template.parts[0], str) else ""
+        return Text(F.concat(*pieces) if pieces else F.lit(""), broken=tuple(flags), start=constant_prefix)
 
-    def _encoded(self, part: Reference | Lookup, text: Column, encoding: Encoding) -> Column:
-        reading = part.reading if isinstance(part, Reference) else None
-        if encoding is Encoding.NONE or isinstance(reading, Number):
-            return text  # a number's canonical form needs nothing
-        if isinstance(reading, Moment):
-            return F.replace(text, F.lit(":"), F.lit("%3A"))  # and a moment's no more than this
+    def _encode_template_part(self, part: Reference | Lookup, text: Column, encoding: Encoding) -> Column:
+        value_format = part.reading if isinstance(part, Reference) else None
+        if encoding is Encoding.NONE or isinstance(value_format, Number):
+            return text  # The canonical form of a number needs no encoding.
+        if isinstance(value_format, Moment):
+            return F.replace(
+                text, F.lit(":"), F.lit("%3A")
+            )  # The colon is the only character of a timestamp that needs encoding.
         if references_in(part)[0] in self.bound:
             return encoded(text, encoding)
         key = ("encoded", part, encoding)
-        return self.once(key, lambda: self.steps.put(ENCODED, key, encoded(text, encoding)))
+        return self.once(key, lambda: self.steps.put(ENCODED_STEP, key, encoded(text, encoding)))
 
-    def _looked_up(self, lookup: Lookup) -> Text:
-        found = self.of(lookup.of, Encoding.NONE)
+    def _build_lookup(self, lookup: Lookup) -> Text:
+        key = self.of(lookup.of, Encoding.NONE)
         table = F.create_map(*[F.lit(text) for pair in lookup.table for text in pair])
-        text = F.try_element_at(table, found.text)
-        flag = (Reason.UNKNOWN_NAME, found.text.isNotNull() & text.isNull())
-        why = _explained(lookup.of, found.text, T.StringType(), "is none of the names that the mapping has")
-        self.known["why", id(flag[1])] = why
-        return Text(text, broken=(*found.broken, flag))
+        text = F.try_element_at(table, key.text)
+        flag = (Reason.UNKNOWN_NAME, key.text.isNotNull() & text.isNull())
+        explanation = _explained(lookup.of, key.text, T.StringType(), "is not among the names in the mapping")
+        self.known["why", id(flag[1])] = explanation
+        return Text(text, broken=(*key.broken, flag))
 
-    def _columns(self, reference: Reference, reading: Reading | None, datatype: str | None) -> Text:
-        """A value read, with columns of its own for all that is used often."""
-        value, type_, broken = self.cell(reference)
-        place = (reference.name, reference.path, reference.joined, reference.missing)
-        key = (*place, reading, datatype)
-        # What is joined comes out of the last step of its parts.
-        later = JOINED if reference.joined else 0
-        value = self.steps.put(later, ("cell", *place), value)
+    def _convert_cell(self, reference: Reference, value_format: Reading | None, datatype: str | None) -> Text:
+        """Convert the cell of a reference, and store each reused intermediate result as a column."""
+        value, type_, cell_flags = self.cell(reference)
+        cell_key = (reference.name, reference.path, reference.joined, reference.missing)
+        key = (*cell_key, value_format, datatype)
+        # A joined value is available only after the last step of its parts.
+        step_offset = JOINED_STEP_OFFSET if reference.joined else 0
+        value = self.steps.put(step_offset, ("cell", *cell_key), value)
 
-        def keep(step: int, name: str, column: Column) -> Column:
-            return self.steps.put(step + later, (name, *place), column)
+        def store_column(step: int, name: str, column: Column) -> Column:
+            return self.steps.put(step + step_offset, (name, *cell_key), column)
 
-        made = Reader(datatype, self.table.later, keep).read(value, type_, reading)
-        text = self.steps.put(TEXT + later, ("text", *key), made.text)
-        own = made.datatype
-        if isinstance(own, Column):
-            own = self.steps.put(TEXT + later, ("datatype", *key), own)
-        flags = [(reason, self.steps.put(TEXT + later, (reason, *key), flag)) for reason, flag in made.broken]
-        why = _explained(reference, value, type_, _expected(reading))
-        self.known.update({("why", id(flag)): why for _, flag in flags})
-        return Text(text, own, (*broken, *flags))
+        converted = Reader(datatype, self.table.later, store_column).read(value, type_, value_format)
+        text = self.steps.put(TEXT + step_offset, ("text", *key), converted.text)
+        natural_datatype = converted.datatype
+        if isinstance(natural_datatype, Column):
+            natural_datatype = self.steps.put(TEXT + step_offset, ("datatype", *key), natural_datatype)
+        flags = [
+            (reason, self.steps.put(TEXT + step_offset, (reason, *key), flag))
+            for reason, flag in converted.broken
+        ]
+        explanation = _explained(reference, value, type_, _describe_expected_format(value_format))
+        self.known.update({("why", id(flag)): explanation for _, flag in flags})
+        return Text(text, natural_datatype, (*cell_flags, *flags))
 
 
-def _explained(reference: Reference, value: Column, type_: T.DataType, what: str) -> Column:
-    """`t: '12,5' is no number with a decimal point`."""
+def _explained(reference: Reference, value: Column, type_: T.DataType, complaint: str) -> Column:
+    """Return a message that quotes a rejected value, such as `t: '12,5' is not a number with a decimal point`."""
     text = F.substring(text_of(value, type_), 1, _LONGEST)
-    return F.concat(F.lit(f"{reference.name}: '"), text, F.lit(f"' {what}"))
+    return F.concat(F.lit(f"{reference.name}: '"), text, F.lit(f"' {complaint}"))
 
 
-def _expected(reading: Reading | None) -> str:
-    """What a value is not that can't be read so."""
-    if isinstance(reading, Number):
-        mark = "point" if reading.decimal == "." else repr(reading.decimal)
-        return f"is no number with a decimal {mark}"
-    if not isinstance(reading, Moment):
-        return "is no single value"
-    forms = " or ".join(reading.formats) or "ISO 8601, as 2024-03-31T06:30:00"
-    return f"is no time of the form {forms}" + (f", or never was in {reading.zone}" if reading.zone else "")
+def _describe_expected_format(value_format: Reading | None) -> str:
+    """Return the end of the message for a value that does not match `value_format`."""
+    if isinstance(value_format, Number):
+        separator = "point" if value_format.decimal == "." else repr(value_format.decimal)
+        return f"is not a number with a decimal {separator}"
+    if not isinstance(value_format, Moment):
+        return "is not a single value"
+    formats = " or ".join(value_format.formats) or "ISO 8601, as 2024-03-31T06:30:00"
+    suffix = f", or does not exist in {value_format.zone}" if value_format.zone else ""
+    return f"is not a time of the form {formats}{suffix}"

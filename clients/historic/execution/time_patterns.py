@@ -1,4 +1,4 @@
-r"""Spark's datetime patterns as people mean them: `HH` reads 9:00, too, and 24:00 is the next midnight (ISO 8601-1:2019, 4.3.8)."""
+"""Makes Spark's datetime patterns lenient: `HH` also reads 9:00, and 24:00 is the next midnight (ISO 8601-1:2019, 4.3.8)."""
 
 from __future__ import annotations
 
@@ -6,19 +6,19 @@ import re
 from functools import cache
 from typing import Final
 
-_RUNS: Final = re.compile(r"'(?:[^']|'')*'|([A-Za-z])\1*|[^A-Za-z']")
-# Of these one letter reads one digit or two, if no digits follow at once.
-_PADDED: Final = frozenset(("dd", "MM", "HH", "hh", "kk"))
-_DIGITS: Final = dict.fromkeys("yudM", "[0-9]{%s}") | dict.fromkeys("ms", "0{%s}")
+_PATTERN_TOKEN: Final = re.compile(r"'(?:[^']|'')*'|([A-Za-z])\1*|[^A-Za-z']")
+# With a single letter, these fields read one or two digits, unless more digits follow directly.
+_PADDED_FIELDS: Final = frozenset(("dd", "MM", "HH", "hh", "kk"))
+_FIELD_REGEXES: Final = dict.fromkeys("yudM", "[0-9]{%s}") | dict.fromkeys("ms", "0{%s}")
 EPOCHS: Final = {"epoch_s": 0, "epoch_ms": 1, "epoch_us": 2, "epoch_ns": 3}
-"""Counts from 1970, and by how many thousands each is divided for seconds."""
+"""Formats that count from 1970, each with the power of 1000 that divides it into seconds."""
 
 OFFSET: Final = r"(?:Z|[+-](?:(?:0[0-9]|1[0-3])(?::?[0-5][0-9])?|14(?::?00)?))"
 _DATE: Final = "[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}"
 ISO: Final = rf"^{_DATE}(?:T(?:[01]?[0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{{1,9}})?{OFFSET}?)?$"
-"""Dates and times as Spark's cast takes them, once they are in one spelling."""
+"""Matches the normalized dates and times that Spark's cast accepts."""
 ISO_END_OF_DAY: Final = rf"^({_DATE}T)24(:00:00(?:\.0+)?{OFFSET}?)$"
-"""One whose hour is 24, in two groups around it."""
+"""Matches a time whose hour is 24. The two groups hold the text before and after the hour."""
 ISO_SPELLINGS: Final = (
     (r"^([0-9]{4})/([0-9]{1,2})/", "$1-$2-"),
     (r"^([0-9]{4})([0-9]{2})([0-9]{2})(?=[Tt]|$)", "$1-$2-$3"),
@@ -29,46 +29,50 @@ ISO_SPELLINGS: Final = (
     (r"(:[0-9.]+) *(?:UTC|GMT|[Zz])(?:\[[A-Za-z/_+-]+\])?$", "$1Z"),
     (r"(:[0-9.]+) *([+-][0-9]{2}(?::?[0-9]{2})?)(?:\[[A-Za-z/_+-]+\])?$", "$1$2"),
 )
-"""What people, loggers and Java write for ISO 8601, in turn: 2026/3/1, 20260301T063000, no seconds, a comma, UTC, a space."""
+"""Replacements, applied in order, for common variants: 2026/3/1, 20260301T063000, no seconds, a comma, UTC, a space."""
 
 
 def relaxed(pattern: str) -> str:
-    """The pattern that reads numbers with and without a zero before them; `k`, the hour from 1 to 24, is `H` then."""
-    runs = _runs(pattern)
-    found = []
-    for place, run in enumerate(runs):
-        alone = not any(
-            0 <= other < len(runs) and runs[other][0].isalpha() for other in (place - 1, place + 1)
+    """Return a pattern that reads numbers with or without a leading zero. The hour field `k` (1 to 24) becomes `H`."""
+    tokens = _tokenize_pattern(pattern)
+    relaxed_tokens = []
+    for index, token in enumerate(tokens):
+        is_delimited = not any(
+            0 <= neighbor < len(tokens) and tokens[neighbor][0].isalpha()
+            for neighbor in (index - 1, index + 1)
         )
-        run = run[0] if run in _PADDED and alone else run  # noqa: PLW2901 - the same, shorter
-        found.append(run.replace("k", "H") if run[0] == "k" else run)
-    return "".join(found)
+        token = token[0] if token in _PADDED_FIELDS and is_delimited else token  # noqa: PLW2901 - shortened in place
+        relaxed_tokens.append(token.replace("k", "H") if token[0] == "k" else token)
+    return "".join(relaxed_tokens)
 
 
 @cache
 def end_of_day(pattern: str) -> str | None:
-    """What matches a text of this pattern whose hour is 24 and all behind it 0, in two groups around the hour."""
-    runs = _runs(pattern)
-    hours = [run for run in runs if run[0] in "Hk"]
-    if len(hours) != 1 or any(run[0] in "ha" for run in runs):
+    """Return a regular expression for texts of `pattern` whose time is 24:00, or None if the pattern has no 24-hour field.
+
+    The two groups hold the text before and after the hour.
+    """
+    tokens = _tokenize_pattern(pattern)
+    hour_tokens = [token for token in tokens if token[0] in "Hk"]
+    if len(hour_tokens) != 1 or any(token[0] in "ha" for token in tokens):
         return None
-    return "^(" + "".join(_matching(run) for run in runs) + ")$"
+    return "^(" + "".join(_token_to_regex(token) for token in tokens) + ")$"
 
 
-def _matching(run: str) -> str:
-    letter, count = run[0], len(run)
+def _token_to_regex(token: str) -> str:
+    letter, count = token[0], len(token)
     if letter in "Hk":
         return ")24("
     if letter == "'":
-        return re.escape(run[1:-1].replace("''", "'") or "'")
+        return re.escape(token[1:-1].replace("''", "'") or "'")
     if not letter.isalpha():
-        return re.escape(run)
+        return re.escape(token)
     if letter == "S":
         return "0+"
-    if letter in _DIGITS and count < (3 if letter == "M" else 9):
-        return _DIGITS[letter] % ("1,2" if count == 1 else count)
+    if letter in _FIELD_REGEXES and count < (3 if letter == "M" else 9):
+        return _FIELD_REGEXES[letter] % ("1,2" if count == 1 else count)
     return ".+?"
 
 
-def _runs(pattern: str) -> list[str]:
-    return [found.group() for found in _RUNS.finditer(pattern)]
+def _tokenize_pattern(pattern: str) -> list[str]:
+    return [match.group() for match in _PATTERN_TOKEN.finditer(pattern)]

@@ -1,1 +1,1 @@
-"""The broker's journal as a source for Spark."""
+"""Reads a broker's journal as a Spark data source."""

@@ -1,4 +1,4 @@
-"""The journal of a running broker elsewhere, asked for as its followers do (`gates/journal_feed.py`)."""
+"""Reads the journal of a running broker over HTTP, through the same routes that followers use."""
 
 from __future__ import annotations
 
@@ -20,17 +20,18 @@ from triplewire.clients.settings import ClientSettings
 
 from .place import Beginning, JournalGap, Origin, OriginAway, OriginError, Place
 
-RECORD_BYTES: Final = 1024 * 1024 * 1024  # a change larger than this is none
-SILENCE_S: Final = 15.0  # beats come each second
-_PASSING: Final = frozenset({429, 500, 502, 503, 504})
-_EPOCH, _WRITER = "Triplewire-Epoch", "Triplewire-Writer"
+RECORD_BYTES: Final = 1024 * 1024 * 1024  # A larger size can only be corrupt data.
+SILENCE_S: Final = 15.0  # The broker sends a heartbeat every second.
+_RETRYABLE_STATUSES: Final = frozenset({429, 500, 502, 503, 504})
+_EPOCH, _WRITER_HEADER = "Triplewire-Epoch", "Triplewire-Writer"
 _GZIP: Final = 31
 
 
 class JournalBroker(Origin):
-    """An `Origin` behind HTTP: needs the scope admin where the broker is secure, and one of its journal.followers.
+    """The journal of a running broker, read over HTTP.
 
-    There are few places for followers, so all is read in one piece.
+    A secure broker requires the scope admin. Each connection takes one of the few slots in
+    `journal.followers`, so a range is read in a single stream.
     """
 
     def __init__(self, url: str, tokens: TokenSource, settings: ClientSettings) -> None:
@@ -39,80 +40,80 @@ class JournalBroker(Origin):
         self._settings = settings
 
     def beginning(self) -> Beginning:
-        """See `Origin`."""
-        head = self._head()
+        """Return the oldest position that the broker retains, and its newest snapshot."""
+        head = self._read_snapshot_head()
         with self._client() as client:
             try:
-                state = client.get(f"{self._base}/health").json()
+                health = client.get(f"{self._base}/health").json()
             except (httpx.HTTPError, ValueError) as error:
-                raise self._unreachable(error) from error
-        journal = state.get("journal", {})
-        first = min(int(journal.get("first_sequence", head.sequence + 1)), head.sequence + 1)
-        place = Place(first - 1, head.epoch)
-        time_ms, until = self._told(place)
-        # Without a snapshot the broker tells of an empty one before record 1.
+                raise self._connection_error(error) from error
+        journal = health.get("journal", {})
+        first_sequence = min(int(journal.get("first_sequence", head.sequence + 1)), head.sequence + 1)
+        position = Place(first_sequence - 1, head.epoch)
+        time_ms, until = self._read_first_time_and_end(position)
+        # A broker without a snapshot reports an empty snapshot before record 1.
         snapshot = head.sequence if head.sequence or head.quads else None
-        return Beginning(place, time_ms, snapshot, until)
+        return Beginning(position, time_ms, snapshot, until)
 
-    def _told(self, after: Place) -> tuple[int, int]:
-        """The time of the first record behind a place, that of now where there is none; and the last one told of."""
+    def _read_first_time_and_end(self, after: Place) -> tuple[int, int]:
+        """Return the time of the first record after a position (the current time if there is none), and the last sequence number."""
         time_ms: int | None = None
-        with self._stream(after) as (_, items):
-            for item in items:
+        with self._open_feed(after) as (_, messages):
+            for message in messages:
                 if time_ms is None:
-                    time_ms = item.time_ms
-                if isinstance(item, Beat):
-                    return time_ms, item.sequence
+                    time_ms = message.time_ms
+                if isinstance(message, Beat):
+                    return time_ms, message.sequence
         raise OriginAway(f"{self._base}: the broker ended the connection")
 
-    def end(self, after: Place, most_bytes: int) -> Place:
-        """See `Origin`; what is between is fetched to see where it ends, and again to be read."""
-        last, size = after.sequence, 0
-        with self._stream(after) as (response, items):
+    def end(self, after: Place, max_bytes: int) -> Place:
+        """Return the end of the next batch. The records are downloaded to find the end, and again when they are read."""
+        last_sequence, size = after.sequence, 0
+        with self._open_feed(after) as (response, messages):
             epoch = response.headers.get(_EPOCH, "")
-            for item in items:
-                if isinstance(item, Beat):
+            for message in messages:
+                if isinstance(message, Beat):
                     break
-                last = item.sequence
-                size += len(item.payload)
-                if size >= most_bytes:
+                last_sequence = message.sequence
+                size += len(message.payload)
+                if size >= max_bytes:
                     break
-        return Place(last, epoch) if last > after.sequence else after
+        return Place(last_sequence, epoch) if last_sequence > after.sequence else after
 
     def records(self, after: Place, upto: int) -> Iterator[Record]:
-        """See `Origin`."""
+        """Stream the records after `after`, up to and including `upto`."""
         if after.sequence >= upto:
             return
-        with self._stream(after) as (response, items):
-            writer = response.headers.get(_WRITER, WRITER)
-            for item in items:
-                if isinstance(item, Beat):
+        with self._open_feed(after) as (response, messages):
+            writer = response.headers.get(_WRITER_HEADER, WRITER)
+            for message in messages:
+                if isinstance(message, Beat):
                     continue
-                yield record_of(item, writer)
-                if item.sequence >= upto:
+                yield record_of(message, writer)
+                if message.sequence >= upto:
                     return
         raise OriginAway(f"{self._base}: the broker ended the connection before record {upto}")
 
     def snapshot_texts(self, snapshot: int, part: str) -> Iterator[bytes]:  # noqa: ARG002 - there is one part
-        """See `Origin`."""
-        with self._snapshot() as (head, texts):
+        """Stream the broker's snapshot as chunks of N-Quads."""
+        with self._open_snapshot() as (head, chunks):
             if head.sequence != snapshot:
                 raise JournalGap(
                     f"{self._base}: snapshot {snapshot} has been replaced by {head.sequence}: try again"
                 )
-            yield from texts
+            yield from chunks
 
-    def _head(self) -> SnapshotHead:
-        with self._snapshot() as (head, _):
+    def _read_snapshot_head(self) -> SnapshotHead:
+        with self._open_snapshot() as (head, _):
             return head
 
     @contextlib.contextmanager
-    def _snapshot(self) -> Iterator[tuple[SnapshotHead, Iterator[bytes]]]:
+    def _open_snapshot(self) -> Iterator[tuple[SnapshotHead, Iterator[bytes]]]:
         with self._answer("/journal/snapshot", {}) as response:
             yield snapshot_in(response.iter_raw(), self._base)
 
     @contextlib.contextmanager
-    def _stream(self, after: Place) -> Iterator[tuple[httpx.Response, Iterator[Item]]]:
+    def _open_feed(self, after: Place) -> Iterator[tuple[httpx.Response, Iterator[Item]]]:
         parameters = {"epoch": after.epoch, "after": str(after.sequence)}
         with self._answer("/journal", parameters) as response:
             yield response, self._parsed(response)
@@ -123,9 +124,7 @@ class JournalBroker(Origin):
             for data in response.iter_raw():
                 yield from parser.feed(data)
         except (ValueError, SyntaxError) as error:
-            raise OriginError(
-                f"{self._base}: the broker's bytes are not to be understood: {error}"
-            ) from error
+            raise OriginError(f"{self._base}: the broker sent an invalid journal feed: {error}") from error
 
     @contextlib.contextmanager
     def _answer(self, path: str, parameters: dict[str, str]) -> Iterator[httpx.Response]:
@@ -135,11 +134,13 @@ class JournalBroker(Origin):
                     if response.status_code == httpx.codes.GONE:
                         raise JournalGap(f"{self._base}: {_reason(response)}: begin a new archive")
                     if not response.is_success:
-                        kind = OriginAway if response.status_code in _PASSING else OriginError
-                        raise kind(f"{self._base}{path}: {response.status_code} {_reason(response)}")
+                        error_class = (
+                            OriginAway if response.status_code in _RETRYABLE_STATUSES else OriginError
+                        )
+                        raise error_class(f"{self._base}{path}: {response.status_code} {_reason(response)}")
                     yield response
             except httpx.HTTPError as error:
-                raise self._unreachable(error) from error
+                raise self._connection_error(error) from error
 
     def _client(self) -> httpx.Client:
         timeout = httpx.Timeout(self._settings.timeout_s, read=max(SILENCE_S, self._settings.timeout_s))
@@ -150,12 +151,12 @@ class JournalBroker(Origin):
             auth=auth,
         )
 
-    def _unreachable(self, error: Exception) -> OriginAway:
+    def _connection_error(self, error: Exception) -> OriginAway:
         return OriginAway(f"{self._base}: the connection broke: {error!r:.200}")
 
 
 class _Bearer(httpx.Auth):
-    """Sends a token where there is one, and once another one where the broker did not take it."""
+    """Sends a bearer token if one is configured, and retries once with a fresh token after a 401 response."""
 
     def __init__(self, tokens: TokenSource, base: str) -> None:
         self._tokens = tokens
@@ -170,11 +171,11 @@ class _Bearer(httpx.Auth):
             request.headers["Authorization"] = f"Bearer {token.text}"
             response: httpx.Response = yield request  # type: ignore[assignment]
             if response.status_code == httpx.codes.UNAUTHORIZED:
-                other = self._tokens.token(token.text)
-                request.headers["Authorization"] = f"Bearer {other.text}"
+                fresh_token = self._tokens.token(token.text)
+                request.headers["Authorization"] = f"Bearer {fresh_token.text}"
                 yield request
         except ClientError as error:
-            raise OriginError(f"{self._base}: there is no token for it: {error}") from error
+            raise OriginError(f"{self._base}: cannot get a token: {error}") from error
 
 
 def _reason(response: httpx.Response) -> str:
@@ -186,46 +187,46 @@ def _reason(response: httpx.Response) -> str:
 
 
 def snapshot_in(chunks: Iterator[bytes], origin: str) -> tuple[SnapshotHead, Iterator[bytes]]:
-    """The head and the N-Quads in the bytes of a snapshot.
+    """Parse a compressed snapshot into its head and an iterator over chunks of N-Quads.
 
     Raises:
-        OriginError: they are none; also from the N-Quads, where they are not all.
+        JournalReadError: The data is not a snapshot. The iterator also raises this if quads are missing.
     """
-    texts = _whole_lines(chunks)
+    line_chunks = _decompress_lines(chunks)
     try:
-        content = json.loads(next(texts))
+        content = json.loads(next(line_chunks))
         head = SnapshotHead(**{**content, "graphs": tuple(content["graphs"])})
     except (StopIteration, ValueError, KeyError, TypeError) as error:
-        raise OriginError(f"{origin}: what came is no snapshot: {error!r:.200}") from error
+        raise OriginError(f"{origin}: the data is not a snapshot: {error!r:.200}") from error
 
-    def counted() -> Iterator[bytes]:
-        quads = 0
-        for text in texts:
+    def iter_verified_chunks() -> Iterator[bytes]:
+        quad_count = 0
+        for text in line_chunks:
             yield text if head.writer == WRITER else rewritten(text)
-            quads += text.count(b"\n")
-        if quads != head.quads:
-            raise OriginError(f"{origin}: {quads} quads came of {head.quads} of the snapshot")
+            quad_count += text.count(b"\n")
+        if quad_count != head.quads:
+            raise OriginError(f"{origin}: received {quad_count} of the snapshot's {head.quads} quads")
 
-    return head, counted()
+    return head, iter_verified_chunks()
 
 
-def _whole_lines(chunks: Iterator[bytes]) -> Iterator[bytes]:
-    """Members of gzip one after another, unpacked, in pieces that end with a line's end."""
-    inflate = zlib.decompressobj(_GZIP)
-    rest = b""
+def _decompress_lines(chunks: Iterator[bytes]) -> Iterator[bytes]:
+    """Decompress concatenated gzip members, and yield chunks that end at the end of a line."""
+    decompressor = zlib.decompressobj(_GZIP)
+    partial_line = b""
     for chunk in chunks:
         data = chunk
         while data:
             try:
-                text = rest + inflate.decompress(data)
+                text = partial_line + decompressor.decompress(data)
             except zlib.error as error:
-                raise OriginError(f"what came is no snapshot: {error}") from error
-            data = inflate.unused_data
-            if inflate.eof:
-                inflate = zlib.decompressobj(_GZIP)
+                raise OriginError(f"the data is not a snapshot: {error}") from error
+            data = decompressor.unused_data
+            if decompressor.eof:
+                decompressor = zlib.decompressobj(_GZIP)
             end = text.rfind(b"\n") + 1
-            rest = text[end:]
+            partial_line = text[end:]
             if end:
                 yield text[:end]
-    if rest:
+    if partial_line:
         raise OriginError("the snapshot is cut off")

@@ -1,7 +1,7 @@
-"""Changes of the journal as rows: one for each quad that came or went, its terms as texts of N-Triples.
+"""Converts journal records to rows: one row for each added or removed quad, with terms in N-Triples syntax.
 
-Oxigraph writes a line of N-Quads in one form only, so a line falls into its terms by one regular expression; what that
-does not know (RDF 1.2 has triples as terms) goes through Oxigraph's parser, which takes twice as long.
+Oxigraph writes N-Quads in only one form, so a regular expression can split a line into its terms. Lines that
+it does not match (RDF 1.2 triple terms) go through Oxigraph's parser, which takes twice as long.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from pyoxigraph import BlankNode, NamedNode, Quad, Triple
 from triplewire.broker.journal.quad_lines import read_lines
 from triplewire.broker.journal.record import Record
 
-# As Spark has it; `graph` is null for the default graph.
+# The schema in Spark's syntax. `graph` is null for the default graph.
 SCHEMA: Final = (
     "sequence bigint, time timestamp, client string, added boolean, "
     "graph string, subject string, predicate string, object string"
 )
 QUAD: Final = ("graph", "subject", "predicate", "object")
-_ARROW: Final = pa.schema(
+_ARROW_SCHEMA: Final = pa.schema(
     [
         ("sequence", pa.int64()),
         ("time", pa.timestamp("us", tz="UTC")),
@@ -34,18 +34,19 @@ _ARROW: Final = pa.schema(
         ("object", pa.string()),
     ]
 )
-_AT_ONCE: Final = 10_000
-_BYTES_AT_ONCE: Final = 4 * 1024 * 1024
+_MAX_BATCH_ROWS: Final = 10_000
+_MAX_BATCH_BYTES: Final = 4 * 1024 * 1024
 _IRI: Final = "<[^>]*>"
-_BLANK: Final = r"_:\S+"
+_BLANK_NODE: Final = r"_:\S+"
 _LITERAL: Final = rf'"[^"\\]*(?:\\.[^"\\]*)*"(?:\^\^{_IRI}|@[A-Za-z0-9-]+)?'
-_LINE: Final = re.compile(
-    rf"({_IRI}|{_BLANK}) ({_IRI}) ({_IRI}|{_BLANK}|{_LITERAL})(?: ({_IRI}|{_BLANK}))? \.", re.DOTALL
+_QUAD_LINE: Final = re.compile(
+    rf"({_IRI}|{_BLANK_NODE}) ({_IRI}) ({_IRI}|{_BLANK_NODE}|{_LITERAL})(?: ({_IRI}|{_BLANK_NODE}))? \.",
+    re.DOTALL,
 )
 
 
 class QuadTexts(NamedTuple):
-    """The terms of a quad as N-Triples writes them."""
+    """The terms of a quad in N-Triples syntax."""
 
     graph: str | None
     subject: str
@@ -54,7 +55,7 @@ class QuadTexts(NamedTuple):
 
 
 class ChangeRow(NamedTuple):
-    """One row; `time_ms` is since 1970, and `added` False says that the quad went."""
+    """One added or removed quad of a journal record. `time_ms` counts from 1970, and `added` is false for a removal."""
 
     sequence: int
     time_ms: int
@@ -64,48 +65,48 @@ class ChangeRow(NamedTuple):
 
 
 def quads_of(lines: bytes) -> Iterator[QuadTexts]:
-    """The quads of canonical N-Quads.
+    """Yield the terms of each quad in canonical N-Quads.
 
     Raises:
-        SyntaxError: it is not that.
+        SyntaxError: A line is not valid N-Quads.
     """
-    # Not splitlines: a literal may hold what Unicode takes for the end of a line.
+    # splitlines() would also split at Unicode line separators inside literals.
     for line in lines.decode().split("\n"):
-        if found := _LINE.fullmatch(line):
-            subject, predicate, object_, graph = found.groups()
+        if match := _QUAD_LINE.fullmatch(line):
+            subject, predicate, object_, graph = match.groups()
             yield QuadTexts(graph, subject, predicate, object_)
         elif line:
-            yield from map(_texts, read_lines(f"{line}\n".encode()))
+            yield from map(_quad_to_texts, read_lines(f"{line}\n".encode()))
 
 
-def _texts(quad: Quad) -> QuadTexts:
+def _quad_to_texts(quad: Quad) -> QuadTexts:
     graph = str(quad.graph_name) if isinstance(quad.graph_name, NamedNode | BlankNode) else None
     object_ = f"<<( {quad.object} )>>" if isinstance(quad.object, Triple) else str(quad.object)
     return QuadTexts(graph, str(quad.subject), str(quad.predicate), object_)
 
 
 def rows_of(record: Record) -> Iterator[ChangeRow]:
-    """What went and then what came by one change; nothing for one of empty graphs only."""
+    """Yield the rows of a record, removals first. A record that changes only empty graphs has no rows."""
     for added, lines in ((False, record.deleted), (True, record.inserted)):
         for quad in quads_of(lines):
             yield ChangeRow(record.sequence, record.time_ms, record.client, added, quad)
 
 
 def arrow_batches(rows: Iterable[ChangeRow]) -> Iterator[pa.RecordBatch]:
-    """The rows in batches that Spark takes as they are."""
-    waiting: list[ChangeRow] = []
-    size = 0
+    """Yield the rows as Arrow batches, which Spark accepts without conversion."""
+    pending_rows: list[ChangeRow] = []
+    pending_bytes = 0
     for row in rows:
-        waiting.append(row)
-        size += len(row.quad.object)
-        if len(waiting) >= _AT_ONCE or size >= _BYTES_AT_ONCE:
-            yield _batch(waiting)
-            waiting, size = [], 0
-    if waiting:
-        yield _batch(waiting)
+        pending_rows.append(row)
+        pending_bytes += len(row.quad.object)
+        if len(pending_rows) >= _MAX_BATCH_ROWS or pending_bytes >= _MAX_BATCH_BYTES:
+            yield _build_arrow_batch(pending_rows)
+            pending_rows, pending_bytes = [], 0
+    if pending_rows:
+        yield _build_arrow_batch(pending_rows)
 
 
-def _batch(rows: list[ChangeRow]) -> pa.RecordBatch:
+def _build_arrow_batch(rows: list[ChangeRow]) -> pa.RecordBatch:
     columns: list[list[object]] = [
         [row.sequence for row in rows],
         [row.time_ms * 1000 for row in rows],
@@ -113,4 +114,4 @@ def _batch(rows: list[ChangeRow]) -> pa.RecordBatch:
         [row.added for row in rows],
         *map(list, zip(*[row.quad for row in rows], strict=True)),
     ]
-    return pa.record_batch(columns, schema=_ARROW)
+    return pa.record_batch(columns, schema=_ARROW_SCHEMA)

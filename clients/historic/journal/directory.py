@@ -1,7 +1,7 @@
-"""The journal in the directory of a broker that runs on this machine, or is stopped; it is only read.
+"""Reads the journal in the data directory of a local broker, which may be running or stopped. Nothing is written.
 
-The broker may still take back the record that it wrote last, where the store refuses it (`Journal.undo_last`), so a
-record counts when it is a second old.
+The broker may undo its last record if the store rejects it (`Journal.undo_last`). A record is therefore
+*settled*, and may be read, only when it is one second old.
 """
 
 from __future__ import annotations
@@ -24,39 +24,41 @@ from triplewire.broker.journal.snapshot import Snapshot, snapshot_sequences
 
 from .place import Beginning, JournalGap, Origin, OriginError, Place
 
-SETTLE_S: Final = 1.0
+SETTLE_DELAY_S: Final = 1.0
 
 
 class JournalDirectory(Origin):
-    """An `Origin` on the local disk; `end` remembers how far it looked, so that it costs what is new."""
+    """The journal in a local data directory. It remembers its position in the newest segment, so a poll reads only new records."""
 
-    def __init__(self, directory: Path, settle_s: float = SETTLE_S) -> None:
+    def __init__(self, directory: Path, settle_s: float = SETTLE_DELAY_S) -> None:
         self._directory = directory
         self._settle_s = settle_s
-        self._tail: SegmentReader | None = None
+        self._tail_reader: SegmentReader | None = None
 
     def beginning(self) -> Beginning:
-        """See `Origin`.
+        """Return the oldest position in the directory, and the newest complete snapshot.
 
         Raises:
-            OriginError: there is no journal, or no whole snapshot where one is needed.
+            JournalReadError: There is no journal, or a snapshot is needed and none is complete.
         """
-        snapshot = self._newest_snapshot()
-        firsts = first_sequences(self._directory)
-        header = read_header(segment_path(self._directory, firsts[0])) if firsts else None
+        snapshot = self._find_newest_snapshot()
+        segment_starts = first_sequences(self._directory)
+        header = read_header(segment_path(self._directory, segment_starts[0])) if segment_starts else None
         if snapshot is None:
             if not (self._directory / "journal").is_dir():
                 raise OriginError(f"{self._directory}: there is no journal")
-            if firsts and firsts[0] > 1:
+            if segment_starts and segment_starts[0] > 1:
                 raise OriginError(
-                    f"{self._directory}: the journal begins with record {firsts[0]}, and no snapshot is whole"
+                    f"{self._directory}: the journal begins with record {segment_starts[0]}, and no snapshot is complete"
                 )
             return Beginning(Place(0, self._epoch()), header.time_ms if header else 0, None, 0)
         manifest = snapshot.manifest
-        after, time_ms = (firsts[0] - 1, header.time_ms) if header else (manifest.until, manifest.time_ms)
+        after, time_ms = (
+            (segment_starts[0] - 1, header.time_ms) if header else (manifest.until, manifest.time_ms)
+        )
         return Beginning(Place(after, self._epoch()), time_ms, manifest.sequence, manifest.until)
 
-    def _newest_snapshot(self) -> Snapshot | None:
+    def _find_newest_snapshot(self) -> Snapshot | None:
         for sequence in reversed(snapshot_sequences(self._directory)):
             try:
                 snapshot = Snapshot.open(self._directory, sequence)
@@ -66,137 +68,143 @@ class JournalDirectory(Origin):
             return snapshot
         return None
 
-    def end(self, after: Place, most_bytes: int) -> Place:
-        """See `Origin`."""
-        epochs = self._epochs()
+    def end(self, after: Place, max_bytes: int) -> Place:
+        """Return the end of the next batch. Closed segments are included whole, and only the newest segment is scanned."""
+        epochs = self._read_epochs()
         if after.epoch and epochs is not None and not epochs.holds(after.epoch, after.sequence):
             raise JournalGap(
                 f"{self._directory}: the journal has lost record {after.sequence} as it was read, and given its number "
                 "to another change: begin a new archive"
             )
-        firsts = first_sequences(self._directory)
-        if firsts and after.sequence + 1 < firsts[0]:
-            raise self._gap(after.sequence + 1)
-        last, size = after.sequence, 0
-        for first, following in pairwise(firsts):
-            if following - 1 <= last:
+        segment_starts = first_sequences(self._directory)
+        if segment_starts and after.sequence + 1 < segment_starts[0]:
+            raise self._gap_error(after.sequence + 1)
+        last_sequence, size = after.sequence, 0
+        for first, next_start in pairwise(segment_starts):
+            if next_start - 1 <= last_sequence:
                 continue
-            size += self._size(first)
-            last = following - 1
-            if size >= most_bytes:
-                return Place(last, self._epoch())
-        if firsts:
-            last = self._in_tail(firsts[-1], last, most_bytes - size)
-        # Asked for last: whatever was just read is known in this epoch, too.
-        return Place(last, self._epoch()) if last > after.sequence else after
+            size += self._segment_size(first)
+            last_sequence = next_start - 1
+            if size >= max_bytes:
+                return Place(last_sequence, self._epoch())
+        if segment_starts:
+            last_sequence = self._find_end_in_tail(segment_starts[-1], last_sequence, max_bytes - size)
+        # Read the epoch last, so that it covers every record that was just seen.
+        return Place(last_sequence, self._epoch()) if last_sequence > after.sequence else after
 
     def settle(self) -> None:
-        """See `Origin`."""
+        """Wait until the records that exist now can no longer be undone."""
         time.sleep(self._settle_s)
 
-    def _size(self, first: int) -> int:
+    def _segment_size(self, first: int) -> int:
         try:
             return segment_path(self._directory, first).stat().st_size
         except FileNotFoundError as error:
-            raise self._gap(first) from error
+            raise self._gap_error(first) from error
 
-    def _in_tail(self, first: int, last: int, most_bytes: int) -> int:
-        """The last settled record of the newest segment."""
-        tail = self._tail
-        # Behind `last`, a query has been started anew from an earlier place.
-        if tail is None or tail.first != first or tail.next - 1 > last:
+    def _find_end_in_tail(self, first: int, last_sequence: int, max_bytes: int) -> int:
+        """Return the sequence number of the last settled record in the newest segment, within `max_bytes`."""
+        tail = self._tail_reader
+        # If the reader is past `last_sequence`, the streaming query was restarted from an earlier position.
+        if tail is None or tail.first != first or tail.next - 1 > last_sequence:
             if tail is not None:
                 tail.close()
             try:
-                tail = self._tail = SegmentReader(segment_path(self._directory, first))
+                tail = self._tail_reader = SegmentReader(segment_path(self._directory, first))
             except FileNotFoundError as error:
-                raise self._gap(first) from error
+                raise self._gap_error(first) from error
             except JournalDamaged as error:
                 raise OriginError(str(error)) from error
-        return self._walked(tail, last, most_bytes)
+        return self._scan_settled_frames(tail, last_sequence, max_bytes)
 
-    def _walked(self, tail: SegmentReader, last: int, most_bytes: int) -> int:
+    def _scan_settled_frames(self, tail: SegmentReader, last_sequence: int, max_bytes: int) -> int:
         now_ms = time.time() * 1000
         size = 0
         try:
             for frame in tail.frames():
                 frame_bytes = HEADER.size + len(frame.payload)
                 if 0 <= now_ms - frame.time_ms < self._settle_s * 1000:
-                    tail.offset -= frame_bytes  # looked at again next time: it may be taken back
+                    tail.offset -= (
+                        frame_bytes  # The broker may still undo this record, so read it again next time.
+                    )
                     tail.next -= 1
                     break
-                if frame.sequence > last:
-                    last = frame.sequence
+                if frame.sequence > last_sequence:
+                    last_sequence = frame.sequence
                     size += frame_bytes
-                    if size >= most_bytes:
+                    if size >= max_bytes:
                         break
         except JournalDamaged as error:
             raise OriginError(str(error)) from error
-        if tail.header is None:  # its writing is under way
+        if tail.header is None:  # The broker is still writing the segment's header.
             tail.close()
-            self._tail = None
-        return last
+            self._tail_reader = None
+        return last_sequence
 
     def pieces(self, after: Place, upto: int) -> list[tuple[Place, int]]:
-        """See `Origin`: one for each segment."""
+        """Split a range of records at the segment boundaries."""
         starts = [first - 1 for first in first_sequences(self._directory)]
         bounds = [after.sequence, *(start for start in starts if after.sequence < start < upto), upto]
         return [(Place(start, after.epoch), end) for start, end in pairwise(bounds) if start < end]
 
     def records(self, after: Place, upto: int) -> Iterator[Record]:
-        """See `Origin`."""
-        last = after.sequence
+        """Yield the records after `after`, up to and including `upto`."""
+        last_sequence = after.sequence
         try:
             with JournalReader(self._directory, after.sequence) as reader:
                 for record in reader:
                     if record.sequence > upto:
                         break
-                    last = record.sequence
+                    last_sequence = record.sequence
                     yield record
-                    if last == upto:  # what lies behind it may not be settled
+                    if last_sequence == upto:  # Later records may not be settled.
                         break
         except StoreError as error:
-            raise self._gap(last + 1) from error
+            raise self._gap_error(last_sequence + 1) from error
         except JournalDamaged as error:
             raise OriginError(str(error)) from error
-        if last < upto:
-            raise JournalGap(f"{self._directory}: the journal ends with record {last}; {upto} was there")
+        if last_sequence < upto:
+            raise JournalGap(
+                f"{self._directory}: the journal ends with record {last_sequence}; record {upto} existed before"
+            )
 
     def snapshot_parts(self, snapshot: int) -> list[str]:
-        """See `Origin`: its files."""
-        with self._snapshot(snapshot) as whole:
-            return [part.name for part in whole.manifest.parts]
+        """Return the names of the snapshot's files."""
+        with self._open_snapshot(snapshot) as opened:
+            return [part.name for part in opened.manifest.parts]
 
     def snapshot_texts(self, snapshot: int, part: str) -> Iterator[bytes]:
-        """See `Origin`."""
-        with self._snapshot(snapshot) as whole:
-            parts = tuple(one for one in whole.manifest.parts if one.name == part)
-            yield from Snapshot(whole.path, replace(whole.manifest, parts=parts)).texts()
+        """Yield the N-Quads of one file of a snapshot, in chunks."""
+        with self._open_snapshot(snapshot) as opened:
+            parts = tuple(candidate for candidate in opened.manifest.parts if candidate.name == part)
+            yield from Snapshot(opened.path, replace(opened.manifest, parts=parts)).texts()
 
     @contextmanager
-    def _snapshot(self, sequence: int) -> Iterator[Snapshot]:
+    def _open_snapshot(self, sequence: int) -> Iterator[Snapshot]:
         try:
             yield Snapshot.open(self._directory, sequence)
         except JournalDamaged as error:
-            raise JournalGap(
-                f"{self._directory}: snapshot {sequence} is not there any more: {error}"
-            ) from error
+            raise JournalGap(f"{self._directory}: snapshot {sequence} no longer exists: {error}") from error
 
-    def _epochs(self) -> Epochs | None:
+    def _read_epochs(self) -> Epochs | None:
         try:
             entries = json.loads((self._directory / "epochs.json").read_bytes())
-            return Epochs([(str(name), int(last)) for name, last in entries]) if entries else None
+            return (
+                Epochs([(str(name), int(last_sequence)) for name, last_sequence in entries])
+                if entries
+                else None
+            )
         except (OSError, ValueError, TypeError):
             return None
 
     def _epoch(self) -> str:
-        epochs = self._epochs()
+        epochs = self._read_epochs()
         return epochs.current if epochs is not None else ""
 
-    def _gap(self, wanted: int) -> JournalGap:
-        firsts = first_sequences(self._directory)
-        kept = f"it begins with record {firsts[0]}" if firsts else "it keeps none"
+    def _gap_error(self, missing_sequence: int) -> JournalGap:
+        segment_starts = first_sequences(self._directory)
+        retained = f"it begins with record {segment_starts[0]}" if segment_starts else "it keeps none"
         return JournalGap(
-            f"{self._directory}: record {wanted} of the journal is not kept any more, {kept}: begin a new archive, and "
+            f"{self._directory}: record {missing_sequence} of the journal is not kept any more, {retained}: begin a new archive, and "
             "let the broker keep more (journal.keep_bytes, journal.keep_s)"
         )

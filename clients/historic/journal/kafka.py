@@ -1,7 +1,7 @@
-"""The journal of brokers that share a dataset, read from their topics with its snapshots, for the archive.
+"""Reads the journal and the snapshots that a group of brokers keeps in Kafka topics.
 
-The epoch of a place is a bookmark: the offset, number and time of a record.  Reading goes on from there, and a topic that
-was made anew shows by having another record there.
+Here the epoch of a position is a *bookmark*: the Kafka offset, sequence number and time of a record. Reading
+resumes at that offset. If a different record is found there, the topic was recreated.
 """
 
 from __future__ import annotations
@@ -28,7 +28,9 @@ _T = TypeVar("_T")
 _ANSWER_S: Final = 30.0
 
 
-class _Bookmark(NamedTuple):
+class _KafkaBookmark(NamedTuple):
+    """The Kafka offset, sequence number and time of one record."""
+
     offset: int
     sequence: int
     time_ms: int
@@ -38,125 +40,150 @@ class _Bookmark(NamedTuple):
 
 
 class JournalTopic(Origin):
-    """An `Origin` in Kafka: the topic has one partition, and what is committed is settled."""
+    """A journal in Kafka. The topic has one partition, and every committed record is final."""
 
     def __init__(self, config: JournalConfig) -> None:
-        """Raises OriginError where the settings can't be used."""
+        """Prepare access to the topics.
+
+        Raises:
+            JournalReadError: The Kafka settings are invalid.
+        """
         try:
             self._topics = JournalTopics(config)
         except ConfigError as error:
             raise OriginError(str(error)) from error
-        self._name = self._topics.address.shown
+        self._display_name = self._topics.address.shown
 
     def beginning(self) -> Beginning:
-        """See `Origin`."""
-        with self._reader() as reader:
-            head = _awaited(self._topics.newest(reader))
-            records = self._between(reader, *_awaited(bounds(reader, self._topics.records)))
-            first = next((record for _, record in records), None)
+        """Return the oldest position in the topic, and the snapshot that is needed if older records have expired."""
+        with self._open_consumer() as consumer:
+            head = _run_blocking(self._topics.newest(consumer))
+            records = self._between(consumer, *_run_blocking(bounds(consumer, self._topics.records)))
+            first_record = next((record for _, record in records), None)
             snapshot = None if head is None else head.sequence
-            if first is None:
+            if first_record is None:
                 return Beginning(Place(snapshot or 0, ""), int(time.time() * 1000), snapshot, snapshot or 0)
-            if first.sequence == 1:
-                return Beginning(Place(0, ""), first.time_ms, None, 0)
-            if snapshot is None or snapshot < first.sequence - 1:
-                raise JournalGap(f"{self._name}: no snapshot has what was before record {first.sequence}")
-            until = max((record.sequence for _, record in records), default=first.sequence)
-            return Beginning(Place(first.sequence - 1, ""), first.time_ms, snapshot, until)
+            if first_record.sequence == 1:
+                return Beginning(Place(0, ""), first_record.time_ms, None, 0)
+            if snapshot is None or snapshot < first_record.sequence - 1:
+                raise JournalGap(
+                    f"{self._display_name}: no snapshot covers the changes before record {first_record.sequence}"
+                )
+            until = max((record.sequence for _, record in records), default=first_record.sequence)
+            return Beginning(Place(first_record.sequence - 1, ""), first_record.time_ms, snapshot, until)
 
-    def end(self, after: Place, most_bytes: int) -> Place:
-        """See `Origin`; what is between is fetched to see where it ends, and again to be read."""
-        last, size = after, 0
-        with contextlib.closing(self._after(after)) as records:
+    def end(self, after: Place, max_bytes: int) -> Place:
+        """Return the end of the next batch. The records are fetched to find the end, and again when they are read."""
+        last_position, size = after, 0
+        with contextlib.closing(self._iter_records_after(after)) as records:
             for bookmark, record in records:
-                last = bookmark.place()
+                last_position = bookmark.place()
                 size += len(record.inserted) + len(record.deleted)
-                if size >= most_bytes:
+                if size >= max_bytes:
                     break
-        return last
+        return last_position
 
     def records(self, after: Place, upto: int) -> Iterator[Record]:
-        """See `Origin`."""
+        """Yield the records after `after`, up to and including `upto`."""
         if after.sequence >= upto:
             return
-        with contextlib.closing(self._after(after)) as records:
+        with contextlib.closing(self._iter_records_after(after)) as records:
             for _, record in records:
                 yield record
                 if record.sequence >= upto:
                     return
-        raise self._gap(f"it has no record {upto}")
+        raise self._gap_error(f"it has no record {upto}")
 
     def snapshot_texts(self, snapshot: int, part: str) -> Iterator[bytes]:  # noqa: ARG002 - there is one part
-        """See `Origin`."""
-        with self._reader() as reader:
-            head = _awaited(self._topics.newest(reader))
+        """Yield the newest snapshot as chunks of N-Quads."""
+        with self._open_consumer() as consumer:
+            head = _run_blocking(self._topics.newest(consumer))
             if head is None or head.sequence != snapshot:
-                raise JournalGap(f"{self._name}: snapshot {snapshot} has been replaced: try again")
-            yield from snapshot_in(_each(self._topics.chunks(reader, head)), self._name)[1]
+                raise JournalGap(f"{self._display_name}: snapshot {snapshot} has been replaced: try again")
+            yield from snapshot_in(
+                _iterate_blocking(self._topics.chunks(consumer, head)), self._display_name
+            )[1]
 
-    def _after(self, after: Place) -> Generator[tuple[_Bookmark, Record], None, None]:
-        """The records behind a place that are there now.  Raises JournalGap."""
+    def _iter_records_after(self, after: Place) -> Generator[tuple[_KafkaBookmark, Record], None, None]:
+        """Yield the records that currently follow a position, each with its bookmark.
+
+        Raises:
+            JournalGap: Records have expired, or the topic was recreated.
+        """
         try:
-            known = _Bookmark(*map(int, after.epoch.split(":"))) if after.epoch else _Bookmark(-1, 0, 0)
+            stored_bookmark = (
+                _KafkaBookmark(*map(int, after.epoch.split(":"))) if after.epoch else _KafkaBookmark(-1, 0, 0)
+            )
         except (TypeError, ValueError):
-            raise self._gap("what was read before is of another journal") from None
-        with self._reader() as reader:
-            first, end = _awaited(bounds(reader, self._topics.records))
-            if known.offset >= end:
-                raise self._gap("it has been made anew")
-            start = max(first, known.offset) if known.sequence <= after.sequence else first
-            is_checked, sequence = known.offset < first, after.sequence
-            for bookmark, record in self._between(reader, start, end):
-                if not is_checked and bookmark.offset >= known.offset:
-                    if bookmark != known:
-                        raise self._gap("it has been made anew")
-                    is_checked = True
+            raise self._gap_error("the stored position belongs to another journal") from None
+        with self._open_consumer() as consumer:
+            first_offset, end_offset = _run_blocking(bounds(consumer, self._topics.records))
+            if stored_bookmark.offset >= end_offset:
+                raise self._gap_error("the topic was recreated")
+            start = (
+                max(first_offset, stored_bookmark.offset)
+                if stored_bookmark.sequence <= after.sequence
+                else first_offset
+            )
+            is_bookmark_verified, sequence = stored_bookmark.offset < first_offset, after.sequence
+            for bookmark, record in self._between(consumer, start, end_offset):
+                if not is_bookmark_verified and bookmark.offset >= stored_bookmark.offset:
+                    if bookmark != stored_bookmark:
+                        raise self._gap_error("the topic was recreated")
+                    is_bookmark_verified = True
                 if record.sequence > sequence + 1:
-                    raise self._gap(f"it has forgotten record {sequence + 1} (journal.keep_s)")
+                    raise self._gap_error(f"the topic no longer has record {sequence + 1} (journal.keep_s)")
                 if record.sequence > sequence:
                     sequence = record.sequence
                     yield bookmark, record
-            # There may be no record left to show a gap
-            if known.offset < first and sequence == after.sequence:
-                head = _awaited(self._topics.newest(reader))
-                if head is not None and head.sequence > sequence and head.offset <= end:
-                    raise self._gap(f"it has forgotten record {sequence + 1} (journal.keep_s)")
+            # If all records have expired, only the snapshot can reveal the gap.
+            if stored_bookmark.offset < first_offset and sequence == after.sequence:
+                head = _run_blocking(self._topics.newest(consumer))
+                if head is not None and head.sequence > sequence and head.offset <= end_offset:
+                    raise self._gap_error(f"the topic no longer has record {sequence + 1} (journal.keep_s)")
 
-    def _between(self, reader: Any, first: int, end: int) -> Iterator[tuple[_Bookmark, Record]]:
-        for messages in _each(batches(reader, self._topics.records, first, end)):
+    def _between(self, consumer: Any, first: int, end: int) -> Iterator[tuple[_KafkaBookmark, Record]]:
+        for messages in _iterate_blocking(batches(consumer, self._topics.records, first, end)):
             for message in messages:
                 record = record_in(message)
-                yield _Bookmark(message.offset, record.sequence, record.time_ms), record
+                yield _KafkaBookmark(message.offset, record.sequence, record.time_ms), record
 
-    def _gap(self, why: str) -> JournalGap:
-        return JournalGap(f"{self._name}: {why}: begin a new archive")
+    def _gap_error(self, cause: str) -> JournalGap:
+        return JournalGap(f"{self._display_name}: {cause}: begin a new archive")
 
     @contextlib.contextmanager
-    def _reader(self) -> Iterator[Any]:
+    def _open_consumer(self) -> Iterator[Any]:
         try:
-            reader = _awaited(self._topics.reader())
+            consumer = _run_blocking(self._topics.reader())
             try:
-                # Asked for by name, Kafka would make them, with settings that brokers refuse
-                if not {self._topics.records.topic, self._topics.heads.topic} <= _awaited(reader.topics()):
-                    raise OriginError(f"{self._name}: no broker has its journal there (journal.topic)")
-                yield reader
+                # List all topics, because requesting them by name would create them with settings that brokers
+                # reject.
+                if not {self._topics.records.topic, self._topics.heads.topic} <= _run_blocking(
+                    consumer.topics()
+                ):
+                    raise OriginError(
+                        f"{self._display_name}: no broker has its journal there (journal.topic)"
+                    )
+                yield consumer
             finally:
-                LOOP.run(consumer_ended(reader))
+                LOOP.run(consumer_ended(consumer))
         except OffsetOutOfRangeError as error:
-            raise JournalGap(f"{self._name}: it has forgotten what was being read: try again") from error
+            raise JournalGap(
+                f"{self._display_name}: records expired while they were being read: try again"
+            ) from error
         except (KafkaError, OSError) as error:
-            raise OriginAway(f"{self._name}: {reason_of(error)}") from error
+            raise OriginAway(f"{self._display_name}: {reason_of(error)}") from error
         except StoreError as error:
             raise OriginError(error.description) from error
 
 
-def _awaited(answer: Awaitable[_T]) -> _T:
-    return LOOP.run(asyncio.wait_for(answer, _ANSWER_S))
+def _run_blocking(awaitable: Awaitable[_T]) -> _T:
+    return LOOP.run(asyncio.wait_for(awaitable, _ANSWER_S))
 
 
-def _each(items: AsyncGenerator[_T, None]) -> Iterator[_T]:
-    async def following() -> _T | None:
+def _iterate_blocking(items: AsyncGenerator[_T, None]) -> Iterator[_T]:
+    async def get_next() -> _T | None:
         return await anext(items, None)
 
-    while (item := _awaited(following())) is not None:
+    while (item := _run_blocking(get_next())) is not None:
         yield item

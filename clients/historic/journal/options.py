@@ -1,8 +1,12 @@
-"""Where a journal is, as the options of a Spark source: texts, as Spark has no other.
+"""The options of the Spark data source that locate a journal. Spark passes all options as strings.
 
-`data` is a broker's directory; or `url` is a running broker, with `token`, `token_file` (read anew each time) or
-`identity` (registered at first, kept in `credentials`) where it is secure, `ca`, and `insecure`; or `url` is the topic of
-brokers that share a dataset, as `kafka://host:9092/triplewire`, with `secret`, `ca` and `sasl` as in their settings.
+There are three kinds of location:
+
+- `data` is a broker's data directory.
+- `url` is a running broker. A secure broker needs `token`, `token_file` (read again for each request) or
+  `identity` (registered on first use and stored in `credentials`). `ca` and `insecure` configure TLS.
+- `url` is the Kafka topic of brokers that share a dataset, such as `kafka://host:9092/triplewire`. `secret`,
+  `ca` and `sasl` have the same meaning as in the brokers' settings.
 """
 
 from __future__ import annotations
@@ -25,7 +29,7 @@ from .place import Origin, OriginError
 
 @dataclass(frozen=True, slots=True)
 class JournalOptions:
-    """Which journal, and how whoever reads it proves who it is."""
+    """Location of a journal, and the credentials for reading it. The field names are the option names."""
 
     data: str = ""
     url: str = ""
@@ -40,59 +44,63 @@ class JournalOptions:
 
     @classmethod
     def of(cls, options: Mapping[str, str]) -> JournalOptions:
-        """The options of a source; Spark may have made their names lower case, and others may be among them.
+        """Parse the options of a Spark source. Names are case-insensitive, and unknown options are ignored.
 
         Raises:
-            OriginError: there is no journal named, or two.
+            JournalReadError: Neither or both of `data` and `url` are set.
         """
-        known = {one.name for one in fields(cls)}
-        given = {name.lower(): value for name, value in options.items() if name.lower() in known}
-        insecure = given.pop("insecure", "false") == "true"
-        made = cls(**given, insecure=insecure)
-        if bool(made.data) == bool(made.url):
+        field_names = {option_field.name for option_field in fields(cls)}
+        values = {name.lower(): value for name, value in options.items() if name.lower() in field_names}
+        insecure = values.pop("insecure", "false") == "true"
+        parsed = cls(**values, insecure=insecure)
+        if bool(parsed.data) == bool(parsed.url):
             raise OriginError("the journal's source needs one of `data` and `url`")
-        return made
+        return parsed
 
     def texts(self) -> dict[str, str]:
-        """The same as options of a source."""
-        given = {name: value for name, value in asdict(self).items() if value}
-        return given | {"insecure": "true" if self.insecure else "false"}
+        """Return the options as the strings that a Spark source takes."""
+        values = {name: value for name, value in asdict(self).items() if value}
+        return values | {"insecure": "true" if self.insecure else "false"}
 
     def origin(self) -> Origin:
-        """The journal itself."""
+        """Create the reader for the journal at this location."""
         if self.data:
             return JournalDirectory(Path(self.data))
         if self.url.startswith(("kafka://", "kafka+ssl://")):
-            return self._topic()
+            return self._create_kafka_origin()
         settings = ClientSettings(ca_file=self.ca or None, verify=not self.insecure)
-        return JournalBroker(self.url, source_of(self._authorization(settings)), settings)
+        return JournalBroker(self.url, source_of(self._create_authorization(settings)), settings)
 
-    def _topic(self) -> Origin:
+    def _create_kafka_origin(self) -> Origin:
         try:
-            from .kafka import JournalTopic  # noqa: PLC0415 - it needs an extra
+            from .kafka import JournalTopic  # noqa: PLC0415 - needs the extra `kafka`
         except ModuleNotFoundError as error:
             raise OriginError(f"{error.name} is missing: pip install 'triplewire[kafka]'") from error
-        url, usual = urlsplit(self.url), JournalConfig()
-        topic, sasl = url.path.strip("/") or usual.topic, self.sasl or usual.sasl
+        url, defaults = urlsplit(self.url), JournalConfig()
+        topic, sasl = url.path.strip("/") or defaults.topic, self.sasl or defaults.sasl
         servers = f"{url.scheme}://{url.netloc}"
         return JournalTopic(
             JournalConfig(kafka=servers, topic=topic, secret=self.secret, ca=self.ca, sasl=sasl)
         )
 
-    def _authorization(self, settings: ClientSettings) -> Authorization | None:
+    def _create_authorization(self, settings: ClientSettings) -> Authorization | None:
         if self.token_file:
-            return lambda: _first_line(self.token_file)
+            return lambda: _read_token_file(self.token_file)
         if self.token:
             return lambda: self.token
         if not self.identity:
             return None
-        at = Addresses.of(self.url)
+        addresses = Addresses.of(self.url)
         return ClientCredentials(
-            self.identity, at.register, at.token, file=self.credentials or None, settings=settings
+            self.identity,
+            addresses.register,
+            addresses.token,
+            file=self.credentials or None,
+            settings=settings,
         )
 
 
-def _first_line(path: str) -> str:
+def _read_token_file(path: str) -> str:
     try:
         with Path(path).open(encoding="utf-8") as lines:
             return lines.readline(65_536).strip()

@@ -1,4 +1,4 @@
-"""A place in a journal, and whose journal it is: what sources of it share."""
+"""The interface for reading a journal from a directory, a broker or Kafka, with its positions and errors."""
 
 from __future__ import annotations
 
@@ -11,35 +11,42 @@ from triplewire.clients.historic.errors import HistoryError
 
 
 class JournalGap(HistoryError):
-    """Records are asked for that the journal does not keep any more, or whose numbers it gave to other changes."""
+    """The requested records have expired, or the journal has reused their sequence numbers for other changes."""
 
 
 class OriginError(HistoryError):
-    """The journal can't be read: no broker answers, nothing is there, it is damaged, or an option is missing."""
+    """The journal cannot be read: it is missing or damaged, the broker does not respond, or an option is missing."""
 
 
 class OriginAway(OriginError):
-    """The broker can't be reached, or is too busy, or ended the connection: it may be there again soon."""
+    """The broker is unreachable or overloaded, or closed the connection. A retry may succeed."""
 
 
 class Place(NamedTuple):
-    """After a record, 0: before all; `epoch` names the opening of the journal in which it is known ("": not known)."""
+    """The position after the record `sequence`, or before all records if `sequence` is 0.
+
+    `epoch` identifies the opening of the journal in which the position is valid, and is empty if unknown. The
+    field names are stored in checkpoints and manifests.
+    """
 
     sequence: int
     epoch: str
 
     @classmethod
     def of(cls, offset: Mapping[str, Any]) -> Place:
-        """The place of an offset of Spark's, which is `_asdict()` as JSON."""
+        """Create a position from a Spark streaming offset, which is the position's `_asdict()` as JSON."""
         return cls(int(offset["sequence"]), str(offset["epoch"]))
 
 
 @dataclass(frozen=True, slots=True)
 class Beginning:
-    """Where the history begins that a journal can still tell, and what tells the dataset of then.
+    """The oldest state of the dataset that can be reconstructed from a journal.
 
-    That is the dataset after record `place.sequence`, at `time_ms` at the latest.  `snapshot` is the number of a whole
-    snapshot that may hold changes up to `until`; None where there is none.
+    Attributes:
+        position: The state is the dataset after the record at this position.
+        time_ms: Latest possible time of that state.
+        snapshot: Sequence number of a complete snapshot, or None if there is none.
+        snapshot_end_sequence: Sequence number of the last change that the snapshot may include.
     """
 
     place: Place
@@ -49,46 +56,46 @@ class Beginning:
 
 
 class Origin(Protocol):
-    """A journal somewhere.  What is read of it between two places is always the same, or an error."""
+    """Read access to a journal. Reading between two positions always gives the same records, or raises an error."""
 
     def beginning(self) -> Beginning:
-        """The first place that can be told, and a snapshot; the snapshot is there for some time."""
+        """Return the oldest readable position, and a snapshot that stays available for some time."""
         ...
 
-    def end(self, after: Place, most_bytes: int) -> Place:
-        """The place to read to next: what is settled, and about `most_bytes` of records at most; `after` for nothing.
+    def end(self, after: Place, max_bytes: int) -> Place:
+        """Return the position after about `max_bytes` of settled records, or `after` if there are no new records.
 
         Raises:
-            JournalGap: what follows `after` is not kept.
+            JournalGap: The records that follow `after` have expired.
         """
         ...
 
     def settle(self) -> None:
-        """Wait until all that is there now can be told by `end`; no wait where only settled records are told of."""
+        """Wait until `find_batch_end` can see all records that exist now. The default does not wait."""
         return
 
     def pieces(self, after: Place, upto: int) -> list[tuple[Place, int]]:
-        """What can be read apart from one another, in order; all in one where it comes in one stream."""
+        """Split a range of records into consecutive ranges that can be read in parallel. The default does not split."""
         return [(after, upto)] if after.sequence < upto else []
 
     def records(self, after: Place, upto: int) -> Iterator[Record]:
-        """All records between two places.
+        """Yield the records after `after`, up to and including `upto`.
 
         Raises:
-            JournalGap: some are not kept any more.
-            OriginError: they can't be read.
+            JournalGap: Some of the records have expired.
+            JournalReadError: The records cannot be read.
         """
         ...
 
     def snapshot_parts(self, snapshot: int) -> list[str]:
-        """What of a snapshot can be read apart from one another; one part where it comes in one stream."""
+        """Return the names of the parts of a snapshot that can be read in parallel. The default is a single part."""
         return [str(snapshot)]
 
     def snapshot_texts(self, snapshot: int, part: str) -> Iterator[bytes]:
-        """N-Quads of a part of a snapshot.
+        """Yield one part of a snapshot as chunks of N-Quads.
 
         Raises:
-            JournalGap: the snapshot has been replaced by a newer one.
-            OriginError: it can't be read.
+            JournalGap: A newer snapshot has replaced the requested snapshot.
+            JournalReadError: The snapshot cannot be read.
         """
         ...

@@ -1,4 +1,4 @@
-"""The journal of brokers that share a dataset is a topic of Kafka, which Spark reads with a source of its own.
+"""Helpers for reading a journal in Kafka with Spark's own Kafka source.
 
 ::
 
@@ -6,7 +6,8 @@
         "kafka.bootstrap.servers": "localhost:9092", "subscribe": "dataset"}).load()
     changes = changes_of(messages)
 
-The source is a package of Spark's: `spark.jars.packages org.apache.spark:spark-sql-kafka-0-10_2.13:` and Spark's version.
+The Kafka source is a separate Spark package. Set `spark.jars.packages` to
+`org.apache.spark:spark-sql-kafka-0-10_2.13:` followed by Spark's version.
 """
 
 from __future__ import annotations
@@ -31,27 +32,27 @@ if TYPE_CHECKING:
 READ: Final[Mapping[str, str]] = MappingProxyType(
     {"kafka.isolation.level": "read_committed", "startingOffsets": "earliest", "includeHeaders": "true"}
 )
-"""Options of Spark's source: all that is kept, and nothing that was given up."""
+"""Options for Spark's Kafka source that read all retained messages and skip aborted transactions."""
 
 
 def changes_of(messages: DataFrame) -> DataFrame:
-    """The rows of the source `triplewire-journal`, from what Spark's source `kafka` reads with `READ`; a stream of a stream.
+    """Convert Kafka messages that were read with `READ` to the rows of the source `triplewire-journal`.
 
-    It fails with an OriginError where a message is no record of a journal.
+    A streaming frame gives a streaming frame. The Spark job fails if a message is not a journal record.
     """
-    return messages.select("value", "headers").mapInArrow(_changes, SCHEMA)
+    return messages.select("value", "headers").mapInArrow(_convert_message_batches, SCHEMA)
 
 
-def _changes(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+def _convert_message_batches(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
     messages = (message for batch in batches for message in batch.to_pylist())
-    records = (_record(message["value"], message["headers"] or ()) for message in messages)
+    records = (_parse_record(message["value"], message["headers"] or ()) for message in messages)
     return arrow_batches(row for record in records for row in rows_of(record))
 
 
-def _record(value: bytes | None, headers: Iterable[Mapping[str, object]]) -> Record:
-    writer = next((each["value"] for each in headers if each["key"] == "writer"), b"")
+def _parse_record(value: bytes | None, headers: Iterable[Mapping[str, object]]) -> Record:
+    writer = next((header["value"] for header in headers if header["key"] == "writer"), b"")
     try:
         (frame,) = (item for item in FeedParser(RECORD_BYTES).feed(value or b"") if isinstance(item, Frame))
         return record_of(frame, writer.decode() if isinstance(writer, bytes) else "")
     except (ValueError, SyntaxError) as error:
-        raise OriginError(f"the topic has a message that is no record of a journal: {error}") from error
+        raise OriginError(f"the topic has a message that is not a journal record: {error}") from error

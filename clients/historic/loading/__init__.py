@@ -1,1 +1,1 @@
-"""Loads parts into a broker, running or not, going on where a load before came to."""
+"""Loads parts into a running or stopped broker, and resumes interrupted loads."""

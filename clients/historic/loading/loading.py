@@ -1,4 +1,4 @@
-"""Loads parts into a broker: a running one, going on where a load before came to, or the directory of a stopped one."""
+"""Entry points for loading parts into a running broker, or into the data directory of a stopped broker."""
 
 from __future__ import annotations
 
@@ -21,21 +21,21 @@ if TYPE_CHECKING:
     from triplewire.clients.sparql import SparqlClient
 
 
-_MISSING = "java.io.FileNotFoundException"
+_JAVA_FILE_NOT_FOUND = "java.io.FileNotFoundException"
 
 
 def open_parts(directory: str, spark: Callable[[], SparkSession] | None = None) -> PartFiles:
-    """The parts in a directory; `spark` is asked for a session where that is no folder of this machine.
+    """Open the parts in a directory. `spark` is called for a session only if the directory is not local.
 
     Raises:
-        PartsError: there are none, or they were never finished.
+        PartsError: The directory has no parts, or the parts are incomplete.
     """
     if is_local(directory) or spark is None:
         return PartFiles(directory)
     return PartFiles(directory, fetch_with(spark(), directory))
 
 
-def load_into_broker(  # noqa: PLR0913 - three are what and where, three have defaults
+def load_into_broker(  # noqa: PLR0913 - three of them have defaults
     files: PartFiles,
     client: SparqlClient,
     url: str,
@@ -44,9 +44,9 @@ def load_into_broker(  # noqa: PLR0913 - three are what and where, three have de
     anew: bool = False,
     told: Callable[[int], None] = lambda _: None,
 ) -> Loaded:
-    """Load what is not yet loaded; `url` is the client's.  See `OnlineLoad.run` for what is raised.
+    """Load the lines that are not yet loaded into the broker at `url`. See `OnlineLoader.run` for the exceptions.
 
-    With `anew` what was loaded before is loaded again.  `told` hears of the lines that are loaded, all in all.
+    `restart` ignores the saved progress. `on_progress` receives the total number of loaded lines.
     """
     settings = settings or OnlineSettings()
     destination = url if settings.graph is None else f"{url} {settings.graph}"
@@ -64,52 +64,52 @@ def load_offline(
     graph: str | None = None,
     told: Callable[[int], None] = lambda _: None,
 ) -> float:
-    """Load all parts into the directory of a stopped broker, at the speed of Oxigraph's bulk loader.
+    """Load all parts into the data directory of a stopped broker with Oxigraph's bulk loader, and return the seconds taken.
 
-    That makes one snapshot where the directory is new, else changes, and of what is new only.
-    `told` hears of the bytes read, all in all.  Returns the seconds that it took.  A load that was interrupted is
-    started again from its beginning, and comes to the same.
+    A new directory gets one snapshot. An existing directory gets journal records for the new quads only.
+    `on_progress` receives the total number of bytes read. An interrupted load starts from the beginning and
+    gives the same result.
 
     Raises:
-        StoreError: a broker has the directory, or it can't be written.
-        JournalDamaged: what is kept there can't be trusted.
-        PartsError: the parts can't be read; nothing of them is there.
+        StoreError: A broker uses the directory, or the directory cannot be written.
+        JournalDamaged: The directory's journal is damaged.
+        PartsError: The parts cannot be read. Nothing was loaded.
     """
-    # Here, so that loading into a running broker loads no engine.
+    # Imported here, so that loading into a running broker does not import the store.
     from triplewire.broker.dataset.offline import OfflineLoad  # noqa: PLC0415
 
-    began, read = time.monotonic(), 0
+    started_at, bytes_read = time.monotonic(), 0
 
-    def heard(size: int) -> None:
-        nonlocal read
-        read += size
-        told(read)
+    def count_bytes(size: int) -> None:
+        nonlocal bytes_read
+        bytes_read += size
+        told(bytes_read)
 
-    with OfflineLoad(data, engine) as into:
+    with OfflineLoad(data, engine) as loader:
         try:
-            into.load(files.stream(heard), RdfFormat.N_QUADS, files.directory, graph)
+            loader.load(files.stream(count_bytes), RdfFormat.N_QUADS, files.directory, graph)
         except SyntaxError as error:
             raise PartsError(f"{files.directory}: {error}") from error
-    return time.monotonic() - began
+    return time.monotonic() - started_at
 
 
 def fetch_with(spark: SparkSession, directory: str) -> Fetch:
-    """Copies files of that directory (HDFS, S3, ...) to this machine; one that is not there is a FileNotFoundError."""
-    from py4j.protocol import Py4JJavaError  # noqa: PLC0415 - parts in a folder are loaded without Spark
+    """Return a function that downloads a file of `directory` (HDFS, S3, ...), or raises FileNotFoundError if it is missing."""
+    from py4j.protocol import Py4JJavaError  # noqa: PLC0415 - local parts are loaded without Spark
 
     from triplewire.clients.historic.spark.internals import get_hadoop_configuration, get_jvm  # noqa: PLC0415
 
-    def fetch(name: str, to: Path) -> None:
-        java = get_jvm(spark)
-        there = java.org.apache.hadoop.fs.Path(directory.rstrip("/"), name)
-        here = java.org.apache.hadoop.fs.Path(to.resolve().as_uri())
+    def fetch(name: str, target: Path) -> None:
+        jvm = get_jvm(spark)
+        remote_path = jvm.org.apache.hadoop.fs.Path(directory.rstrip("/"), name)
+        local_copy = jvm.org.apache.hadoop.fs.Path(target.resolve().as_uri())
         try:
-            system = there.getFileSystem(get_hadoop_configuration(spark))
-            # The raw local file system: no .crc file beside the copy
-            system.copyToLocalFile(False, there, here, True)
+            file_system = remote_path.getFileSystem(get_hadoop_configuration(spark))
+            # The last argument selects the raw local file system, which writes no .crc file.
+            file_system.copyToLocalFile(False, remote_path, local_copy, True)
         except Py4JJavaError as error:
             cause = error.java_exception
-            if cause.getClass().getName() == _MISSING:
+            if cause.getClass().getName() == _JAVA_FILE_NOT_FOUND:
                 raise FileNotFoundError(f"{directory}/{name}") from error
             raise PartsError(f"{directory}/{name} can't be read: {cause.getMessage()!s:.300}") from error
 

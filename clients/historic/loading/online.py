@@ -1,11 +1,11 @@
-"""Loads parts of N-Quads into a running broker, beside whatever else it does, as updates that let all others go first.
+"""Loads parts into a running broker as low-priority updates, so that the broker keeps serving other clients.
 
-Each chunk of lines is one update, journaled and told to subscribers like any.  Its size follows the time of the answers
-(`ChunkSize`), while one is on its way the next is made ready, and what has been answered is kept in a progress file.
-A broker that is away is waited for.
+Each chunk of lines is an ordinary update, which is journaled and notifies subscribers. `ChunkSizer` adapts
+the chunk size to the response times. The next chunk is prepared while the current chunk is in flight, and a
+progress file records what the broker has acknowledged. An unavailable broker is retried.
 
-A broker without a journal forgets what it answered when it starts anew.  So before a load goes on, it asks whether
-anything is there of the lines before; where nothing is, it begins at the beginning.
+A broker without a journal loses acknowledged updates when it restarts. So before a load continues, it asks
+whether any of the last acknowledged lines is in the store. If none is, the load starts from the beginning.
 """
 
 from __future__ import annotations
@@ -29,101 +29,109 @@ if TYPE_CHECKING:
     from triplewire.clients.sparql import SparqlClient
 
 
-# One answer says little: a snapshot or a renewal may have been under way.
-_WEIGHT = 0.25
-_GROWTH, _SHRINKAGE = 1.5, 0.5
-TOO_LARGE, TOO_MANY, SERVER = 413, 429, 500
-# Of what was answered last, so many lines are asked for before a load goes on.
-_WITNESSES = 8
-# A broker that has not been heard of for so long may have been started anew.
-_SILENCE_S = 1.0
-_BEGINNINGS = 5
+# Response times are smoothed, because a snapshot or a compaction can delay a single response.
+_SMOOTHING_WEIGHT = 0.25
+_MAX_GROWTH_FACTOR, _MIN_SHRINK_FACTOR = 1.5, 0.5
+STATUS_TOO_LARGE, STATUS_TOO_MANY_REQUESTS, STATUS_SERVER_ERROR = 413, 429, 500
+# Number of recently acknowledged lines that are looked up before a load continues.
+_PROBE_LINE_COUNT = 8
+# A broker that has not responded for this long may have restarted.
+_RESTART_SUSPECTED_AFTER_S = 1.0
+_MAX_LOAD_ATTEMPTS = 5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChunkSettings:
-    """Seconds, lines and bytes as the names say."""
+    """Limits for the size and duration of one chunk."""
 
-    # What one chunk may take the broker.  Others wait no longer, but where it takes longer than ever before: Oxigraph in memory
-    # moves its tables each time that they have doubled, and the fewer a chunk fills the fewer it moves at once.
+    # Target time for the broker to apply one chunk, and so the usual longest wait of other clients. The exception
+    # is when in-memory Oxigraph doubles its hash tables; a smaller chunk makes fewer tables grow at the same time.
     target_s: float = 0.007
     least_lines: int = 50
     most_lines: int = 10_000
-    most_bytes: int = 1_000_000  # a broker's default bound for one SPARQL text is above it
+    most_bytes: int = 1_000_000  # Below the broker's default limit for one SPARQL text.
     first_lines: int = 200
 
 
 class ChunkSize:
-    """Sizes the next chunk: as many lines as the broker answers in a time that others can wait.
+    """Chooses the number of lines in the next chunk, so that the broker applies a chunk in about `target_s`.
 
-    Whoever updates the broker beside a load waits for at most one chunk of it, as the broker lets all others go first.  So
-    the size follows the answers' times: a slow machine, long lines or many subscriptions make chunks small, and an idle
-    fast one makes them large.  `overhead_s` is what a request costs that does nothing, as the way to a far broker.
+    The broker gives other updates priority, so they wait for at most one chunk. A slow machine, long lines or
+    many subscriptions make the chunks small, and a fast, idle broker makes them large. `overhead_s` is the
+    duration of an empty request, which is mostly network latency.
     """
 
     def __init__(self, settings: ChunkSettings, overhead_s: float = 0.0) -> None:
         self._settings = settings
         self._overhead_s = overhead_s
-        self._line_s: float | None = None
-        self._most = settings.most_lines
-        self.lines = self._bounded(settings.first_lines)
+        self._seconds_per_line: float | None = None
+        self._max_lines = settings.most_lines
+        self.lines = self._clamp_lines(settings.first_lines)
 
     def took(self, lines: int, seconds: float) -> None:
-        """A chunk of so many lines was answered after so many seconds."""
-        line_s = max(seconds - self._overhead_s, 1e-6) / max(lines, 1)
-        known = self._line_s
-        self._line_s = line_s if known is None else known + _WEIGHT * (line_s - known)
-        wanted = self._settings.target_s / self._line_s
-        self.lines = self._bounded(min(max(wanted, self.lines * _SHRINKAGE), self.lines * _GROWTH))
+        """Adapt the chunk size after the broker acknowledged `lines` lines in `seconds`."""
+        measured_per_line = max(seconds - self._overhead_s, 1e-6) / max(lines, 1)
+        previous_per_line = self._seconds_per_line
+        self._seconds_per_line = (
+            measured_per_line
+            if previous_per_line is None
+            else previous_per_line + _SMOOTHING_WEIGHT * (measured_per_line - previous_per_line)
+        )
+        ideal_lines = self._settings.target_s / self._seconds_per_line
+        self.lines = self._clamp_lines(
+            min(max(ideal_lines, self.lines * _MIN_SHRINK_FACTOR), self.lines * _MAX_GROWTH_FACTOR)
+        )
 
     def too_large(self, lines: int) -> None:
-        """A chunk of so many lines was refused for its size: none is so large again."""
-        self._most = max(lines // 2, 1)
-        self.lines = self._bounded(self._most)
+        """Lower the size limit after the broker rejected a chunk of `lines` lines as too large."""
+        self._max_lines = max(lines // 2, 1)
+        self.lines = self._clamp_lines(self._max_lines)
 
-    def _bounded(self, lines: float) -> int:
-        return max(1, min(max(int(lines), self._settings.least_lines), self._most))
+    def _clamp_lines(self, lines: float) -> int:
+        return max(1, min(max(int(lines), self._settings.least_lines), self._max_lines))
 
 
 class LoadInterrupted(ConnectionLost):
-    """The broker was away for too long; what it answered before is kept, and the same command goes on from there."""
+    """The broker was unavailable for too long. The progress is saved, and the same command resumes the load."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OnlineSettings:
-    """Seconds as the names say."""
+    """Settings for loading into a running broker."""
 
     chunks: ChunkSettings = field(default_factory=ChunkSettings)
-    give_up_s: float = 300.0  # how long a broker that is away is waited for
-    keep_s: float = 0.5  # how often the progress file is written: so much is sent again after a crash
-    graph: str | None = None  # for what is in no graph
+    give_up_s: float = 300.0  # How long to retry an unavailable broker.
+    keep_s: float = 0.5  # Interval between writes of the progress file. Later lines are resent after a crash.
+    graph: str | None = None  # Target graph of triples without a graph.
 
 
 @dataclass(slots=True)
 class Loaded:
-    """What a load came to: lines sent, lines that were there from a load before, requests, seconds."""
+    """Statistics of a load: lines sent, lines from an earlier run, requests, and duration."""
 
     lines: int = 0
     before: int = 0
     requests: int = 0
     seconds: float = 0.0
-    anew: bool = False  # the broker had lost what it had answered
+    anew: bool = False  # The broker had lost acknowledged lines.
 
 
 @dataclass(slots=True)
-class _Chunk:
+class _PreparedChunk:
+    """The lines of one chunk, and the updates that insert them."""
+
     lines: list[bytes]
     updates: list[str]
 
 
-class _Forgotten(Exception):
-    """Nothing of what the broker answered is there."""
+class _AcknowledgedDataLost(Exception):
+    """The broker has none of the lines that it last acknowledged."""
 
 
 class OnlineLoad:
-    """One load; `told` hears of the lines that have been loaded, all in all."""
+    """Loads one set of parts into a running broker. `on_progress` receives the total number of loaded lines."""
 
-    def __init__(  # noqa: PLR0913 - each is another's to make
+    def __init__(  # noqa: PLR0913 - the caller creates each dependency
         self,
         client: SparqlClient,
         files: PartFiles,
@@ -137,189 +145,202 @@ class OnlineLoad:
         self._files = files
         self._progress = progress
         self._settings = settings
-        self._told = told
+        self._on_progress = told
         self._sleep = sleep
-        self._witnesses: deque[bytes] = deque(maxlen=_WITNESSES)
-        self._doubtful = False  # whether the broker may have been started anew since it answered
-        self._kept_at = self._heard_at = 0.0
-        self._done = START
+        self._probe_lines: deque[bytes] = deque(maxlen=_PROBE_LINE_COUNT)
+        self._may_have_restarted = False  # True if the broker may have restarted since its last response.
+        self._progress_saved_at = self._last_response_at = 0.0
+        self._position = START
         self._sum = 0
-        self._size = ChunkSize(settings.chunks)
+        self._chunk_sizer = ChunkSize(settings.chunks)
         self.loaded = Loaded()
 
     def run(self) -> Loaded:
-        """Load what is not yet loaded.
+        """Load the lines that are not yet loaded.
 
         Raises:
-            LoadInterrupted: the broker was away for longer than the settings allow.
-            ConnectionLost: it can't be reached at all.
-            BrokerRefused: it refuses, as for a token without the right.
-            PartsError: the parts are not as the manifest says, or have a line that can't be sent.
-            HistoryError, OSError: the progress file can't be used.
+            LoadInterrupted: The broker was unavailable for longer than `give_up_s`.
+            ConnectionLost: The broker was unreachable from the start.
+            BrokerRefused: The broker rejected an update, for example because the token lacks the scope.
+            PartsError: The parts do not match their manifest, or have a line that cannot be sent.
+            HistoryError, OSError: The progress file cannot be used.
         """
-        began = time.monotonic()
-        self._size = ChunkSize(self._settings.chunks, self._overhead_s())
-        self._heard_at = time.monotonic()
-        self._done = self._progress.read()
-        self._doubtful = self._done != START
-        whole = self._files.parts[: self._done.part]
-        self.loaded.before = self._sum = sum(part.lines for part in whole) + self._done.lines
-        self._told(self._sum)
+        started_at = time.monotonic()
+        self._chunk_sizer = ChunkSize(self._settings.chunks, self._measure_request_overhead_s())
+        self._last_response_at = time.monotonic()
+        self._position = self._progress.read()
+        self._may_have_restarted = self._position != START
+        finished_parts = self._files.parts[: self._position.part]
+        self.loaded.before = self._sum = sum(part.lines for part in finished_parts) + self._position.lines
+        self._on_progress(self._sum)
         try:
-            for _ in range(_BEGINNINGS):
+            for _ in range(_MAX_LOAD_ATTEMPTS):
                 try:
                     self._parts()
                     break
-                except _Forgotten:
-                    self._begin_anew()
+                except _AcknowledgedDataLost:
+                    self._restart_from_beginning()
             else:
-                raise LoadInterrupted("the broker forgets what it has answered: has it no --data?")
+                raise LoadInterrupted(
+                    "the broker keeps losing acknowledged updates: does it run without --data?"
+                )
         finally:
-            self._progress.keep(self._done)
-        self.loaded.seconds = time.monotonic() - began
+            self._progress.keep(self._position)
+        self.loaded.seconds = time.monotonic() - started_at
         return self.loaded
 
-    def _begin_anew(self) -> None:
+    def _restart_from_beginning(self) -> None:
         self.loaded.anew, self.loaded.before = True, 0
-        self._done, self._sum, self._doubtful = START, 0, False
-        self._witnesses.clear()
-        self._told(0)
+        self._position, self._sum, self._may_have_restarted = START, 0, False
+        self._probe_lines.clear()
+        self._on_progress(0)
 
-    def _overhead_s(self) -> float:
-        """What a request costs that changes nothing; the first contact, where nothing is retried."""
-        fastest = 1e9
+    def _measure_request_overhead_s(self) -> float:
+        """Measure the duration of an empty update. This is the first contact with the broker, and is not retried."""
+        fastest_s = 1e9
         for _ in range(3):
-            began = time.perf_counter()
+            started_at = time.perf_counter()
             self._client.update("INSERT DATA { }")
-            fastest = min(fastest, time.perf_counter() - began)
-        return fastest
+            fastest_s = min(fastest_s, time.perf_counter() - started_at)
+        return fastest_s
 
     def _parts(self) -> None:
         parts = self._files.parts
-        if self._doubtful and not self._done.lines and self._done.part:
-            with self._files.open(parts[self._done.part - 1]) as lines:
-                self._witnesses.extend(lines)
-        with ThreadPoolExecutor(1, "chunks") as preparing:
-            for number in range(self._done.part, len(parts)):
-                self._part(number, parts[number], preparing)
-        if self._doubtful:
-            self._check()
+        if self._may_have_restarted and not self._position.lines and self._position.part:
+            with self._files.open(parts[self._position.part - 1]) as lines:
+                self._probe_lines.extend(lines)
+        with ThreadPoolExecutor(1, "chunks") as executor:
+            for number in range(self._position.part, len(parts)):
+                self._load_part(number, parts[number], executor)
+        if self._may_have_restarted:
+            self._verify_acknowledged_data()
 
-    def _part(self, number: int, part: Part, preparing: ThreadPoolExecutor) -> None:
+    def _load_part(self, number: int, part: Part, executor: ThreadPoolExecutor) -> None:
         with self._files.open(part) as file:
             lines = iter(file)
-            self._witnesses.extend(islice(lines, self._done.lines))
-            coming = preparing.submit(self._prepare, lines)
-            at = self._done.lines
-            while chunk := self._result(coming.result, part, at):
-                coming = preparing.submit(self._prepare, lines)
+            self._probe_lines.extend(islice(lines, self._position.lines))
+            next_chunk = executor.submit(self._prepare_next_chunk, lines)
+            line_index = self._position.lines
+            while chunk := self._wait_for_chunk(next_chunk.result, part, line_index):
+                next_chunk = executor.submit(self._prepare_next_chunk, lines)
                 try:
-                    self._carry_out(chunk)
+                    self._send_chunk(chunk)
                 except BaseException:
-                    coming.cancel()
+                    next_chunk.cancel()
                     raise
-                at += len(chunk.lines)
-                self._answered(Position(number, at), chunk)
-        if at != part.lines:
+                line_index += len(chunk.lines)
+                self._record_acknowledged(Position(number, line_index), chunk)
+        if line_index != part.lines:
             raise PartsError(
-                f"{self._files.directory}/{part.name} has {at} lines, its manifest says {part.lines}"
+                f"{self._files.directory}/{part.name} has {line_index} lines, its manifest says {part.lines}"
             )
-        self._done = Position(number + 1)
+        self._position = Position(number + 1)
 
-    def _result(self, result: Callable[[], _Chunk | None], part: Part, at: int) -> _Chunk | None:
+    def _wait_for_chunk(
+        self, get_result: Callable[[], _PreparedChunk | None], part: Part, line_index: int
+    ) -> _PreparedChunk | None:
         try:
-            return result()
+            return get_result()
         except UnloadableLine as error:
-            place = f"{self._files.directory}/{part.name}, line {at + error.index + 1}"
-            raise PartsError(f"{place}: {error}; {self._so_far()}") from error
+            location = f"{self._files.directory}/{part.name}, line {line_index + error.index + 1}"
+            raise PartsError(f"{location}: {error}; {self._describe_progress()}") from error
 
-    def _prepare(self, lines: Iterator[bytes]) -> _Chunk | None:
-        """On a thread beside the one that waits for answers."""
-        most, size = self._size.lines, 0
+    def _prepare_next_chunk(self, lines: Iterator[bytes]) -> _PreparedChunk | None:
+        """Read and convert the next chunk. This runs in a worker thread while the main thread waits for a response."""
+        max_lines, size = self._chunk_sizer.lines, 0
         chunk: list[bytes] = []
-        for line in islice(lines, most):
+        for line in islice(lines, max_lines):
             chunk.append(line)
             size += len(line)
             if size >= self._settings.chunks.most_bytes:
                 break
-        return self._chunk(chunk) if chunk else None
+        return self._build_chunk(chunk) if chunk else None
 
-    def _chunk(self, lines: list[bytes]) -> _Chunk:
-        return _Chunk(lines, [text.decode() for text in insert_data(lines, self._settings.graph)])
+    def _build_chunk(self, lines: list[bytes]) -> _PreparedChunk:
+        return _PreparedChunk(lines, [text.decode() for text in insert_data(lines, self._settings.graph)])
 
-    def _answered(self, position: Position, chunk: _Chunk) -> None:
-        self._done = position
+    def _record_acknowledged(self, position: Position, chunk: _PreparedChunk) -> None:
+        self._position = position
         self._sum += len(chunk.lines)
         self.loaded.lines += len(chunk.lines)
-        self._witnesses.extend(chunk.lines[-_WITNESSES:])
-        self._told(self._sum)
+        self._probe_lines.extend(chunk.lines[-_PROBE_LINE_COUNT:])
+        self._on_progress(self._sum)
         now = time.monotonic()
-        if now >= self._kept_at + self._settings.keep_s:
+        if now >= self._progress_saved_at + self._settings.keep_s:
             self._progress.keep(position)
-            self._kept_at = now
+            self._progress_saved_at = now
 
-    def _carry_out(self, chunk: _Chunk) -> None:
-        began = time.perf_counter()
+    def _send_chunk(self, chunk: _PreparedChunk) -> None:
+        """Send a chunk, and split it in halves if the broker rejects it as too large."""
+        started_at = time.perf_counter()
         try:
             for update in chunk.updates:
-                self._patiently(update)
+                self._send_with_retries(update)
         except BrokerRefused as error:
-            if error.status != TOO_LARGE or len(chunk.lines) == 1:
+            if error.status != STATUS_TOO_LARGE or len(chunk.lines) == 1:
                 raise
             middle = len(chunk.lines) // 2
-            self._size.too_large(len(chunk.lines))
-            self._carry_out(self._chunk(chunk.lines[:middle]))
-            self._carry_out(self._chunk(chunk.lines[middle:]))
+            self._chunk_sizer.too_large(len(chunk.lines))
+            self._send_chunk(self._build_chunk(chunk.lines[:middle]))
+            self._send_chunk(self._build_chunk(chunk.lines[middle:]))
         else:
-            self._size.took(len(chunk.lines), time.perf_counter() - began)
+            self._chunk_sizer.took(len(chunk.lines), time.perf_counter() - started_at)
 
-    def _patiently(self, update: str) -> None:
-        backoff, since = Backoff(), time.monotonic()
+    def _send_with_retries(self, update: str) -> None:
+        backoff, first_attempt_at = Backoff(), time.monotonic()
         while True:
             try:
-                if self._doubtful or time.monotonic() > self._heard_at + _SILENCE_S:
-                    self._check()
+                if (
+                    self._may_have_restarted
+                    or time.monotonic() > self._last_response_at + _RESTART_SUSPECTED_AFTER_S
+                ):
+                    self._verify_acknowledged_data()
                 self.loaded.requests += 1
                 self._client.update(update)
             except (ConnectionLost, BrokerRefused) as error:
-                if isinstance(error, BrokerRefused) and not _passes(error.status):
+                if isinstance(error, BrokerRefused) and not _is_retryable_status(error.status):
                     raise
-                self._doubtful = True
-                if time.monotonic() - since >= self._settings.give_up_s:
-                    raise LoadInterrupted(f"{error}; {self._so_far()}") from error
+                self._may_have_restarted = True
+                if time.monotonic() - first_attempt_at >= self._settings.give_up_s:
+                    raise LoadInterrupted(f"{error}; {self._describe_progress()}") from error
                 self._sleep(backoff.next_s())
             else:
-                self._heard_at = time.monotonic()
+                self._last_response_at = time.monotonic()
                 return
 
-    def _check(self) -> None:
-        """Raises _Forgotten where nothing is there of what was answered last; ConnectionLost where nobody answers."""
-        lines = [line for line in self._witnesses if line.strip()]
+    def _verify_acknowledged_data(self) -> None:
+        """Check that the broker still has at least one of the lines that it last acknowledged.
+
+        Raises:
+            _AcknowledgedDataLost: The broker has none of the lines.
+            ConnectionLost: The broker did not respond.
+        """
+        lines = [line for line in self._probe_lines if line.strip()]
         if lines:
             try:
-                found = self._client.ask(_question(lines, self._settings.graph))
+                is_present = self._client.ask(_build_probe_query(lines, self._settings.graph))
             except BrokerRefused as error:
-                if _passes(error.status):
+                if _is_retryable_status(error.status):
                     raise
-                found = True  # whoever may not ask has to believe
+                is_present = True  # A client without the right to query must assume that the data is present.
             except ConnectionLost:
                 raise
             except ClientError:
-                found = True  # an endpoint that can be changed, but not asked
-            if not found:
-                raise _Forgotten
-        self._doubtful = False
+                is_present = True  # The endpoint accepts updates but no queries.
+            if not is_present:
+                raise _AcknowledgedDataLost
+        self._may_have_restarted = False
 
-    def _so_far(self) -> str:
-        return f"{self._sum} of {self._files.lines} lines are loaded, the same command goes on from there"
-
-
-def _passes(status: int) -> bool:
-    """Whether a refusal may be another time's acceptance."""
-    return status == TOO_MANY or status >= SERVER
+    def _describe_progress(self) -> str:
+        return f"{self._sum} of {self._files.lines} lines are loaded, the same command resumes from there"
 
 
-def _question(lines: list[bytes], graph: str | None) -> str:
+def _is_retryable_status(status: int) -> bool:
+    """Return whether a request that failed with this HTTP status may succeed later."""
+    return status == STATUS_TOO_MANY_REQUESTS or status >= STATUS_SERVER_ERROR
+
+
+def _build_probe_query(lines: list[bytes], graph: str | None) -> str:
     alternatives = [
         text.decode().removeprefix("INSERT DATA ") for line in lines for text in insert_data([line], graph)
     ]

@@ -1,7 +1,7 @@
-"""Keeps what an interrupted load resumes from: how far it has come, and what its parts were made of.
+"""State files for resuming an interrupted load: its progress, and the inputs from which its parts were mapped.
 
-What the progress file says has been answered by the broker; what came after the file was last written is sent again, which
-changes nothing, as sets of quads without blank nodes are the same however often they are added.
+The progress file lists only lines that the broker has acknowledged. Later lines are sent again after a crash.
+That changes nothing, because adding quads without blank nodes is idempotent.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from triplewire.broker.runtime.files import write_atomically
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.part_files import is_local, local_path
 
-_LARGEST_BYTES = 64 * 1024
+_MAX_STATE_FILE_BYTES = 64 * 1024
 
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """So many whole parts are loaded, and so many lines of the next one."""
+    """Progress of a load: the number of finished parts, and of loaded lines in the next part. Both names are JSON keys."""
 
     part: int = 0
     lines: int = 0
@@ -34,9 +34,9 @@ START = Position()
 
 
 class ProgressFile:
-    """Where the parts of one manifest are on their way to one destination.
+    """File that records how much of one manifest's parts has been loaded into one destination.
 
-    Replaced as a whole and synced, so that a loss of power leaves the old one or the new one.
+    It is replaced atomically and synced, so a power loss leaves the old or the new content.
     """
 
     def __init__(self, path: Path, manifest: str, destination: str) -> None:
@@ -45,15 +45,15 @@ class ProgressFile:
         self._destination = destination
 
     def read(self) -> Position:
-        """Where to go on; the start where nothing is kept, or the parts have been made anew since.
+        """Return the position at which to resume: the start if the file is missing or belongs to other parts.
 
         Raises:
-            HistoryError: it is no file of ours, or of another destination.
-            OSError: it can't be read.
+            HistoryError: The file is malformed, or belongs to another destination.
+            OSError: The file cannot be read.
         """
         try:
             with self.path.open("rb") as file:
-                text = file.read(_LARGEST_BYTES + 1)
+                text = file.read(_MAX_STATE_FILE_BYTES + 1)
         except FileNotFoundError:
             return START
         try:
@@ -63,14 +63,16 @@ class ProgressFile:
         except (ValueError, RecursionError, KeyError, TypeError):
             manifest, destination, part, lines = "", None, -1, -1
         if destination != self._destination or not _is_count(part) or not _is_count(lines):
-            raise HistoryError(f"{self.path} does not tell how far a load has come: remove it to begin anew")
+            raise HistoryError(
+                f"{self.path} is not a valid progress file for this load: remove it to start again"
+            )
         return Position(part, lines) if manifest == self._manifest else START
 
     def keep(self, position: Position) -> None:
-        """Put it in the place of what is there.
+        """Replace the saved position.
 
         Raises:
-            OSError: it can't be written.
+            OSError: The file cannot be written.
         """
         document = {"manifest": self._manifest, "destination": self._destination, **asdict(position)}
         write_atomically(self.path, f"{json.dumps(document)}\n".encode(), private=True)
@@ -79,36 +81,40 @@ class ProgressFile:
 def progress_file(
     directory: str, manifest: str, destination: str, environment: Mapping[str, str]
 ) -> ProgressFile:
-    """The file for these parts and this destination: beside the parts, or in the user's state directory.
+    """Return the progress file for these parts and this destination.
 
-    The latter where the parts are elsewhere, or may not be written (XDG Base Directory Specification).
+    The file is beside the parts if they are in a writable local folder, and otherwise in the user's state directory.
 
     Raises:
-        OSError: the state directory can't be made.
+        OSError: The state directory cannot be created.
     """
-    name = short_hash(destination)
+    destination_hash = short_hash(destination)
     if is_local(directory) and os.access(local_path(directory), os.W_OK):
-        # Spark leaves out names that begin with a dot
-        return ProgressFile(local_path(directory) / f".loading-{name}.json", manifest, destination)
-    where = short_hash(directory.rstrip("/"))
-    return ProgressFile(state_folder(environment) / f"loading-{where}-{name}.json", manifest, destination)
+        # Spark ignores files whose names start with a dot.
+        return ProgressFile(
+            local_path(directory) / f".loading-{destination_hash}.json", manifest, destination
+        )
+    directory_hash = short_hash(directory.rstrip("/"))
+    return ProgressFile(
+        state_folder(environment) / f"loading-{directory_hash}-{destination_hash}.json", manifest, destination
+    )
 
 
 def state_folder(environment: Mapping[str, str]) -> Path:
-    """Where what is under way is kept (XDG Base Directory Specification), made where it is not there.
+    """Create and return Triplewire's folder in the user's state directory (XDG Base Directory Specification).
 
     Raises:
-        OSError: it can't be made.
+        OSError: The folder cannot be created.
     """
-    home = environment.get("XDG_STATE_HOME", "")
-    state = Path(home) if Path(home).is_absolute() else Path.home() / ".local" / "state"
+    state_home = environment.get("XDG_STATE_HOME", "")
+    state = Path(state_home) if Path(state_home).is_absolute() else Path.home() / ".local" / "state"
     folder = state / "triplewire"
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     return folder
 
 
 def short_hash(text: str) -> str:
-    """What stands for a text in the name of a file."""
+    """Return a short hash of `text` for use in a file name."""
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
@@ -116,27 +122,27 @@ def _is_count(value: object) -> bool:
     return isinstance(value, int) and not isinstance(value, bool) and value >= 0
 
 
-def fingerprint(mapping: Path, sources: Iterable[str], *more: str) -> str:
-    """Tells these inputs from others: the mapping's text, and each source's files by name, size and time.
+def fingerprint(mapping: Path, sources: Iterable[str], *extra_texts: str) -> str:
+    """Return a hash of the mapping's text and of the name, size and modification time of each source file.
 
-    Of sources that are not here only the paths are known.
+    For a remote source, only the path is hashed.
 
     Raises:
-        OSError: the mapping can't be read.
+        OSError: The mapping cannot be read.
     """
-    hashed = hashlib.sha256(mapping.read_bytes())
-    for text in more:
-        hashed.update(f"\n{text}".encode())
+    digest = hashlib.sha256(mapping.read_bytes())
+    for text in extra_texts:
+        digest.update(f"\n{text}".encode())
     for source in sources:
-        hashed.update(f"\n\n{source}".encode())
+        digest.update(f"\n\n{source}".encode())
         for file in _paths(source) if is_local(source) else ():
-            told = file.stat()
-            hashed.update(f"\n{file} {told.st_size} {told.st_mtime_ns}".encode())
-    return hashed.hexdigest()
+            status = file.stat()
+            digest.update(f"\n{file} {status.st_size} {status.st_mtime_ns}".encode())
+    return digest.hexdigest()
 
 
 def bytes_of(sources: Iterable[str]) -> float:
-    """Of all files; without end where some are not here."""
+    """Return the total size of the source files, or infinity if any source is remote."""
     total = 0.0
     for source in sources:
         if not is_local(source):
@@ -146,39 +152,39 @@ def bytes_of(sources: Iterable[str]) -> float:
 
 
 def _paths(source: str) -> Iterator[Path]:
-    """The files of a path, a folder, a glob, or of several in braces, as Hadoop's globs have them."""
+    """Yield the files of a path, a folder, a glob, or a list in braces as in Hadoop's globs."""
     if source.startswith("{") and source.endswith("}"):
-        for one in source[1:-1].split(","):
-            yield from _paths(one)
+        for alternative in source[1:-1].split(","):
+            yield from _paths(alternative)
         return
-    there = local_path(source)
-    # What is the name of a file is no glob.
-    for path in [there] if there.exists() else map(Path, sorted(glob.glob(str(there)))):  # noqa: PTH207
+    literal_path = local_path(source)
+    # An existing name is taken literally, even if it has glob characters.
+    for path in [literal_path] if literal_path.exists() else map(Path, sorted(glob.glob(str(literal_path)))):  # noqa: PTH207
         for file in sorted(path.rglob("*")) if path.is_dir() else [path]:
             if file.is_file():
                 yield file
 
 
 class Inputs:
-    """Remembers the inputs of the parts in one directory, so that a load that goes on need not map again."""
+    """File that records the inputs of the parts in one directory, so that a resumed load can skip the mapping."""
 
     def __init__(self, directory: str, environment: Mapping[str, str]) -> None:
         name = short_hash(directory.rstrip("/"))
         self._path = state_folder(environment) / f"inputs-{name}.json"
 
     def made(self, fingerprint: str, manifest: str) -> bool:
-        """Whether the parts with this manifest were made of these inputs."""
+        """Return whether the parts with this manifest were mapped from the inputs with this fingerprint."""
         try:
             with self._path.open("rb") as file:
-                document = json.loads(file.read(_LARGEST_BYTES))
+                document = json.loads(file.read(_MAX_STATE_FILE_BYTES))
         except (OSError, ValueError, RecursionError):
             return False
         return bool(document == {"inputs": fingerprint, "manifest": manifest})
 
     def keep(self, fingerprint: str, manifest: str) -> None:
-        """The parts with this manifest were made of these inputs."""
+        """Record that the parts with this manifest were mapped from the inputs with this fingerprint."""
         self._path.write_text(json.dumps({"inputs": fingerprint, "manifest": manifest}), encoding="utf-8")
 
     def forget(self) -> None:
-        """The parts are gone."""
+        """Delete the file, after the parts have been removed."""
         self._path.unlink(missing_ok=True)

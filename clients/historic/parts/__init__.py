@@ -1,1 +1,1 @@
-"""What a mapping makes: sorted files of N-Quads, a report, and the rows that were rejected."""
+"""The output of a mapping: sorted N-Quads files, a report, and the rejected rows."""

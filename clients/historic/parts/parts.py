@@ -1,9 +1,11 @@
-"""Writes quads as parts: files of N-Quads, sorted and without duplicates, and a manifest that says what they hold.
+"""Writes quads as parts: sorted N-Quads files without duplicates, and a manifest that lists them.
 
-Spark's own writer makes them, so `out` may be any path that Spark knows, and a task that is done twice leaves one file.  Below `out`:
+Spark's own writer creates the files, so `out` may be any path that Spark supports, and a repeated task leaves
+only one file. `out` contains:
 
-- `records-.../kind=quads/part-*.txt.gz`, the parts; each line stands once, and lines are in the order of their bytes, from part to part;
-- `manifest.json`, written last: as long as it is not there, nothing was made.
+- `records-.../kind=quads/part-*.txt.gz`: the parts. Each line occurs once, and the lines are in byte order
+  across all parts.
+- `manifest.json`: written last, so the output is incomplete until it exists.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from typing import Any, Final
 from uuid import uuid4
 
 from pyspark.sql import Column, DataFrame, Observation, SparkSession
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.execution.records import QUADS, SENSOR, SUBJECT, TIME, TYPED, records_of
@@ -29,18 +31,18 @@ from .report import Coverage, Report
 from .sorting import CONFLICT, MOST_PARTS, NUMBERS, PART_BYTES, TOLD, Sample, put_together, shares_of, told_of
 
 COMPRESSIONS: Final = ("gzip", "none")
-_RECORDS: Final = "records-"
+_OUTPUT_FOLDER_PREFIX: Final = "records-"
 _NUMBER: Final = re.compile(r"part-([0-9]+)-[^/]*$")
 MOST_SENSORS: Final = 1000
-# The numbers that Spark gives to sets of (file, sensor): a bit for each that it is not of.
-_FILES: Final = 0b01
-_SENSORS: Final = 0b10
+# Spark's grouping IDs for the sets of (file, sensor). A bit is set for each column that is not grouped by.
+_PER_FILE_GROUPING: Final = 0b01
+_PER_SENSOR_GROUPING: Final = 0b10
 _ALL: Final = 0b11
 
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """The parts in order; `mapping` is the hash of what they were made by, `sources` what they were made of."""
+    """The list of parts, the hash of the mapping that produced them, and the source paths. The field names are JSON keys."""
 
     parts: tuple[Part, ...]
     mapping: str = ""
@@ -50,17 +52,17 @@ class Manifest:
 
     @property
     def lines(self) -> int:
-        """Of all parts."""
+        """The number of lines in all parts."""
         return sum(part.lines for part in self.parts)
 
     def document(self) -> bytes:
-        """As JSON."""
+        """Serialize the manifest as JSON."""
         return json.dumps(asdict(self), ensure_ascii=False, indent=1).encode()
 
 
 @dataclass(frozen=True, slots=True)
 class PartSettings:
-    """How parts are written; `part_bytes` is about how large each is, before compression."""
+    """Settings for writing parts. `part_bytes` is the approximate uncompressed size of one part."""
 
     compression: str = "gzip"
     part_bytes: int = PART_BYTES
@@ -68,52 +70,56 @@ class PartSettings:
 
     def __post_init__(self) -> None:
         if self.compression not in COMPRESSIONS:
-            raise HistoryError(f"the compression {self.compression!r} is none of {', '.join(COMPRESSIONS)}")
+            raise HistoryError(
+                f"the compression {self.compression!r} is not one of {', '.join(COMPRESSIONS)}"
+            )
 
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """What was written where; `has_large` is whether there are subjects too large to be put together."""
+    """The folder that one run wrote. `has_large_subjects` means that some subjects were too large to merge in memory."""
 
     folder: Folder
     name: str
     has_large: bool = False
 
     def of(self, kind: str) -> str:
-        """The directory of a kind: quads, rejected rows (a JSON object a line), or what is told of subjects."""
+        """Return the directory of one kind of output: quads, rejected rows (JSON lines), or subject statistics."""
         return f"{self.folder.path}/{self.name}/kind={kind}"
 
     def has(self, kind: str) -> bool:
-        """Whether there is any of that kind."""
+        """Return whether the run wrote any output of this kind."""
         return self.folder.has(f"{self.name}/kind={kind}")
 
     def drop(self, kind: str) -> None:
-        """Remove all of a kind."""
+        """Remove all output of one kind."""
         self.folder.remove(f"{self.name}/kind={kind}")
 
-    def parts(self, counted: Mapping[int, tuple[int, int]]) -> tuple[Part, ...]:
-        """The parts by their names; `counted` are lines and bytes by the number that each has in its name."""
+    def parts(self, sizes_by_partition: Mapping[int, tuple[int, int]]) -> tuple[Part, ...]:
+        """Return the parts in order. `sizes_by_partition` maps a partition number to its count of lines and bytes."""
         names = self.folder.names(f"{self.name}/kind={QUADS}", "part-")
         numbered = sorted((number_of(name), name) for name in names)
-        return tuple(Part(f"{self.name}/kind={QUADS}/{name}", *counted[number]) for number, name in numbered)
+        return tuple(
+            Part(f"{self.name}/kind={QUADS}/{name}", *sizes_by_partition[number]) for number, name in numbered
+        )
 
 
 def number_of(name: str) -> int:
-    """Spark's files have the numbers of their partitions at the start of their names.
+    """Return the partition number at the start of the name of a Spark output file.
 
     Raises:
-        ValueError: it is no file of a partition.
+        ValueError: The name is not that of a partition's file.
     """
-    found = _NUMBER.search(name)
-    if found is None:
-        raise ValueError(f"{name} is no part")
-    return int(found[1])
+    match = _NUMBER.search(name)
+    if match is None:
+        raise ValueError(f"{name} is not a part file")
+    return int(match[1])
 
 
 def write_records(records: DataFrame, out: str, settings: PartSettings, sample: Sample | None) -> Written:
-    """Quads and rejected rows, sorted, each once; without a sample as one part.
+    """Write the distinct quads in sorted order, and the rejected rows. Without a sample, the quads form one part.
 
-    Beside the quads of each subject goes a row that tells of them (`summary`).
+    A row of statistics is written for each subject; `summarize_output` reads these rows.
     """
     spark = records.sparkSession
     folder = Folder(spark, out)
@@ -123,40 +129,40 @@ def write_records(records: DataFrame, out: str, settings: PartSettings, sample: 
                 f"{out} has parts already: name another directory, or say that they shall be overwritten"
             )
         folder.remove(MANIFEST)
-    # What a run left that was cut off, or is overwritten now.
-    for left in folder.names(start=_RECORDS):
-        folder.remove(left)
-    # A name of its own: tasks of a run that was cut off may still be at work.
-    name = f"{_RECORDS}{uuid4().hex[:12]}"
+    # Remove the output of an interrupted run, or of the run that is being overwritten.
+    for stale_name in folder.names(start=_OUTPUT_FOLDER_PREFIX):
+        folder.remove(stale_name)
+    # Use a unique name, because tasks of an interrupted run may still be writing.
+    name = f"{_OUTPUT_FOLDER_PREFIX}{uuid4().hex[:12]}"
     with _settings(spark):
-        shares = shares_of(sample, settings.part_bytes, spark.sparkContext.defaultParallelism)
-        lines = put_together(records, shares)
+        partitioning = shares_of(sample, settings.part_bytes, spark.sparkContext.defaultParallelism)
+        lines = put_together(records, partitioning)
         writer = lines.write.partitionBy("kind").option("compression", settings.compression)
-        # Four times as fast as zlib's default, for a tenth more bytes.
+        # Four times as fast as zlib's default level, and the output is a tenth larger.
         writer.option("zlib.compress.level", "BEST_SPEED").text(f"{folder.path}/{name}")
-    return Written(folder, name, has_large=bool(shares.large))
+    return Written(folder, name, has_large=bool(partitioning.large))
 
 
 @contextmanager
 def _settings(spark: SparkSession) -> Iterator[None]:
-    """Records are put together in the order in which they are sorted, and a task has a file of each kind open: one sort is enough."""
-    wanted = {
+    """Configure Spark to sort only once: it aggregates records in sorted order, and a task keeps a file of each kind open."""
+    overrides = {
         "spark.sql.execution.useObjectHashAggregateExec": "false",
         "spark.sql.maxConcurrentOutputFileWriters": "8",
     }
-    before = {key: str(spark.conf.get(key)) for key in wanted}
-    for key, value in wanted.items():
+    previous = {key: str(spark.conf.get(key)) for key in overrides}
+    for key, value in overrides.items():
         spark.conf.set(key, value)
     try:
         yield
     finally:
-        for key, value in before.items():
+        for key, value in previous.items():
             spark.conf.set(key, value)
 
 
-def finish(written: Written, manifest: Manifest) -> None:
-    """The manifest, at last."""
-    written.folder.write(MANIFEST, manifest.document())
+def finish(output: Written, manifest: Manifest) -> None:
+    """Write the manifest, which marks the output as complete."""
+    output.folder.write(MANIFEST, manifest.document())
 
 
 def write_parts(
@@ -167,33 +173,35 @@ def write_parts(
     mapping: str = "",
     sources: tuple[str, ...] = (),
 ) -> Manifest:
-    """Lines of N-Quads (column `line`, without line ends, no blank nodes) as parts with their manifest.
+    """Write the column `line` as parts with a manifest. The lines are N-Quads without line ends or blank nodes.
 
     Raises:
-        HistoryError: there are parts already, and they shall not be overwritten, or it can't be written there.
+        HistoryError: `out` already has parts and `overwrite` is not set, or `out` cannot be written.
     """
-    written = write_records(records_of(quads), out, settings or PartSettings(), None)
-    parts, _ = summary(quads.sparkSession, written)
+    output = write_records(records_of(quads), out, settings or PartSettings(), None)
+    parts, _ = summary(quads.sparkSession, output)
     manifest = Manifest(parts, mapping, sources)
-    finish(written, manifest)
+    finish(output, manifest)
     return manifest
 
 
 def mapping_hash(mapping: Any) -> str:
-    """Tells one plan from another: dataclasses write themselves in full."""
+    """Return a hash that identifies a plan. The `repr` of a plan's dataclasses includes every field."""
     return hashlib.sha256(repr(mapping).encode()).hexdigest()
 
 
-def summary(spark: SparkSession, written: Written) -> tuple[tuple[Part, ...], Report]:
-    """The parts, and a report of them that knows no rejected rows: each file, each sensor and all, in one query.
+def summary(spark: SparkSession, output: Written) -> tuple[tuple[Part, ...], Report]:
+    """Return the list of parts and a report without rejected rows. One query aggregates by file, by sensor and in total.
 
-    It is read from what was told of each subject while its quads were written, a tenth of them in size; that is removed.
+    The query reads the subject statistics, which are a tenth of the size of the quads, and then removes them.
     """
-    if not written.has(TOLD):
+    if not output.has(TOLD):
         return (), Report()
-    sensors = Observation("sensors")
-    told = (
-        _by_file_and_sensor(_subjects(spark.read.text(written.of(TOLD)), has_large=written.has_large))
+    sensor_counter = Observation("sensors")
+    statistics = (
+        _aggregate_by_file_and_sensor(
+            _read_subject_statistics(spark.read.text(output.of(TOLD)), has_large_subjects=output.has_large)
+        )
         .groupingSets([["file"], ["sensor"], []], "file", "sensor")
         .agg(
             F.grouping_id().alias("set"),
@@ -202,40 +210,44 @@ def summary(spark: SparkSession, written: Written) -> tuple[tuple[Part, ...], Re
             _written(F.min("first")).alias("first"),
             _written(F.max("last")).alias("last"),
         )
-        .where((F.col("set") != _SENSORS) | F.col("sensor").isNotNull())
-        .observe(sensors, F.count_if(F.col("set") == _SENSORS).alias("count"))
-        .orderBy(F.col("set") == _SENSORS, F.desc("made"), "sensor")
+        .where((F.col("set") != _PER_SENSOR_GROUPING) | F.col("sensor").isNotNull())
+        .observe(sensor_counter, F.count_if(F.col("set") == _PER_SENSOR_GROUPING).alias("count"))
+        .orderBy(F.col("set") == _PER_SENSOR_GROUPING, F.desc("made"), "sensor")
         .limit(MOST_PARTS + 2 + MOST_SENSORS)
     )
-    rows = told.collect()
-    files = {number_of(row["file"]): (row["lines"], row["bytes"]) for row in rows if row["set"] == _FILES}
-    (all_,) = (row for row in rows if row["set"] == _ALL)
-    found = [row for row in rows if row["set"] == _SENSORS][:MOST_SENSORS]
-    written.drop(TOLD)
-    parts = written.parts(files)
+    rows = statistics.collect()
+    sizes_by_partition = {
+        number_of(row["file"]): (row["lines"], row["bytes"])
+        for row in rows
+        if row["set"] == _PER_FILE_GROUPING
+    }
+    (totals,) = (row for row in rows if row["set"] == _ALL)
+    sensor_rows = [row for row in rows if row["set"] == _PER_SENSOR_GROUPING][:MOST_SENSORS]
+    output.drop(TOLD)
+    parts = output.parts(sizes_by_partition)
     return parts, Report(
-        rows=all_["rows"],
+        rows=totals["rows"],
         quads=sum(part.lines for part in parts),
         bytes=sum(part.bytes for part in parts),
         parts=len(parts),
-        duplicates=all_["again"],
-        observations=all_["observations"] or 0,
-        first=all_["first"],
-        last=all_["last"],
-        sensor_count=sensors.get["count"],
-        sensors=tuple(Coverage(row["sensor"], row["made"], row["first"], row["last"]) for row in found),
-        notes=(_conflicts(all_["conflicts"], all_[CONFLICT]),) if all_["conflicts"] else (),
+        duplicates=totals["again"],
+        observations=totals["observations"] or 0,
+        first=totals["first"],
+        last=totals["last"],
+        sensor_count=sensor_counter.get["count"],
+        sensors=tuple(Coverage(row["sensor"], row["made"], row["first"], row["last"]) for row in sensor_rows),
+        notes=(_describe_conflicts(totals["conflicts"], totals[CONFLICT]),) if totals["conflicts"] else (),
     )
 
 
-def _conflicts(count: int, example: str) -> str:
+def _describe_conflicts(count: int, example: str) -> str:
     return (
-        f"observations with more than one value: {count:,}, as {example}.  Rows have the same sensor, property and"
-        " time: name the column that tells them apart, or the `zone` if it is the hour that comes twice in autumn"
+        f"observations with more than one value: {count:,}, such as {example}. Rows have the same sensor, property and"
+        " time: name the column that distinguishes them, or the `zone` if the hour repeats when daylight saving time ends"
     )
 
 
-def _by_file_and_sensor(subjects: DataFrame) -> DataFrame:
+def _aggregate_by_file_and_sensor(subjects: DataFrame) -> DataFrame:
     return subjects.groupBy("file", SENSOR).agg(
         *[F.sum(name).alias(name) for name in NUMBERS],
         F.count_if(TYPED).alias("observations"),
@@ -247,20 +259,20 @@ def _by_file_and_sensor(subjects: DataFrame) -> DataFrame:
     )
 
 
-def _subjects(texts: DataFrame, *, has_large: bool) -> DataFrame:
-    """One row for each subject: the very large ones were told of line by line."""
-    told = told_of(texts)
-    if not has_large:
-        return told
-    large = (
-        told.where(F.col(SUBJECT).isNotNull())
+def _read_subject_statistics(texts: DataFrame, *, has_large_subjects: bool) -> DataFrame:
+    """Return one row of statistics for each subject, merging the per-line rows of very large subjects."""
+    statistics = told_of(texts)
+    if not has_large_subjects:
+        return statistics
+    merged_large = (
+        statistics.where(F.col(SUBJECT).isNotNull())
         .groupBy("file", SUBJECT)
         .agg(
             *[F.sum(name).alias(name) for name in NUMBERS],
             *[F.max(name).alias(name) for name in (TYPED, TIME, SENSOR, CONFLICT)],
         )
     )
-    return told.where(F.col(SUBJECT).isNull()).unionByName(large)
+    return statistics.where(F.col(SUBJECT).isNull()).unionByName(merged_large)
 
 
 def _written(time: Column) -> Column:

@@ -1,7 +1,8 @@
-"""Keeps the rows that make no quads: where each stood, why, and its text.
+"""The quarantine: the rejected rows of a mapping run, with their locations, reasons and raw text.
 
-They come out of the mapping as JSON objects beside the quads (`clients/historic/execution/execution.py`), and are kept as such, in order: `file`, `line`,
-`source`, `reasons`, `why` (what was expected instead of which value), `raw`.
+The mapping emits rejected rows as JSON objects beside the quads (see `execution/execution.py`). They are
+written as sorted JSON lines with the keys `file`, `line`, `source`, `reasons`, `why` (the offending value and
+what was expected) and `raw`.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from functools import reduce
 from typing import Any, Final
 
 from pyspark.sql import DataFrame, SparkSession, Window
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.sources.files import shown, start_of
 from triplewire.clients.historic.sources.table import BLOCK, FILE, HEIGHT, PLACE, RAW, Table
@@ -21,93 +22,97 @@ from triplewire.clients.historic.spark.hadoop import Folder
 from .parts import Written
 from .sorting import REJECTED
 
-_SCHEMA: Final = f"source string, {FILE} string, {BLOCK} bigint, {PLACE} bigint, reasons array<string>, why array<string>, {RAW} string"
-# A row's text is for people to look at; what is longer is cut there.
+_REJECTION_SCHEMA: Final = f"source string, {FILE} string, {BLOCK} bigint, {PLACE} bigint, reasons array<string>, why array<string>, {RAW} string"
+# The raw text is only for people to read, so a longer text is truncated.
 LONGEST_RAW: Final = 10_000
-_SHOWN: Final = 60
+_MAX_EXAMPLE_CHARS: Final = 60
 
 
 class Quarantine:
-    """The rejected rows of one run."""
+    """The rejected rows of one mapping run."""
 
-    def __init__(self, spark: SparkSession, written: Written, tables: Sequence[Table]) -> None:
+    def __init__(self, spark: SparkSession, output: Written, tables: Sequence[Table]) -> None:
         self._spark = spark
         self._tables = tables
         self._rows: DataFrame | None = None
         self._counts: dict[str | None, int] = {}
-        if written.has(REJECTED):
-            lines = spark.read.text(written.of(REJECTED))
-            self._rows = lines.select(F.from_json("value", _SCHEMA).alias("r")).select("r.*")
-            self._counts = _counted(self._rows)
+        if output.has(REJECTED):
+            lines = spark.read.text(output.of(REJECTED))
+            self._rows = lines.select(F.from_json("value", _REJECTION_SCHEMA).alias("r")).select("r.*")
+            self._counts = _count_by_reason(self._rows)
 
     def counts(self) -> tuple[int, dict[str, int]]:
-        """How many rows there are, and how many have each reason."""
+        """Return the number of rejected rows, and the number of rows for each reason."""
         reasons = {reason: count for reason, count in self._counts.items() if reason is not None}
         return self._counts.get(None, 0), dict(sorted(reasons.items()))
 
     def frame(self) -> DataFrame | None:
-        """The rows with their lines; None where there are none."""
+        """Return the rejected rows with their line numbers, or None if there are none."""
         if self._rows is None:
             return None
-        found = [
+        frames = [
             numbered(self._rows.where(F.col("source") == table.source.name), table) for table in self._tables
         ]
-        rows = reduce(lambda one, other: one.unionByName(other), found)
+        rows = reduce(lambda left, right: left.unionByName(right), frames)
         return rows.select(
             FILE, "line", "source", "reasons", "why", F.substring(RAW, 1, LONGEST_RAW).alias(RAW)
         )
 
     def examples(self, path: str) -> dict[str, str]:
-        """For each reason the first row that was written there, in words."""
-        found: dict[str, str] = {}
+        """Return a description of the first row for each reason, read from the quarantine at `path`."""
+        examples: dict[str, str] = {}
         folder = Folder(self._spark, path)
         for name in folder.names(start="part-"):
             for line in start_of(self._spark, f"{folder.uri}/{name}").splitlines():
                 row = json.loads(line)
                 for reason in row["reasons"]:
-                    found.setdefault(reason, f"{shown(row['file'])}:{row.get('line', '?')}: {_words(row)}")
-        return found
+                    examples.setdefault(
+                        reason, f"{shown(row['file'])}:{row.get('line', '?')}: {_describe_rejection(row)}"
+                    )
+        return examples
 
     def write(self, path: str) -> None:
-        """As lines of JSON, sorted by file and line; whatever was there is replaced."""
+        """Write the rejected rows as JSON lines, sorted by file and line, replacing the folder's content."""
         rows = self.frame()
         if rows is not None:
             rows.coalesce(1).sortWithinPartitions(FILE, "line").write.mode("overwrite").json(path)
 
 
-def _words(row: dict[str, Any]) -> str:
-    return "; ".join(row["why"]) or repr(row["raw"][:_SHOWN])
+def _describe_rejection(row: dict[str, Any]) -> str:
+    return "; ".join(row["why"]) or repr(row["raw"][:_MAX_EXAMPLE_CHARS])
 
 
-def _counted(rows: DataFrame) -> dict[str | None, int]:
-    """How many rows have each reason; None is for all rows."""
+def _count_by_reason(rows: DataFrame) -> dict[str | None, int]:
+    """Count the rows for each reason. The key None has the total."""
     reasons = F.array_append(F.col("reasons"), F.lit(None).cast("string"))
-    counted = rows.select(F.explode(reasons).alias("reason")).groupBy("reason").count().toLocalIterator()
-    return {row["reason"]: row["count"] for row in counted}
+    counts = rows.select(F.explode(reasons).alias("reason")).groupBy("reason").count().toLocalIterator()
+    return {row["reason"]: row["count"] for row in counts}
 
 
 def numbered(rows: DataFrame, table: Table) -> DataFrame:
-    """The rows (with `file`, `block` and `place`) with a column `line`, from 1; null where it can't be told any more.
+    """Add a 1-based column `line` to rows that have `file`, `block` and `place`. It is null if the line cannot be determined.
 
-    Counting lines while they are read would bind each file to one task.  So a row only has the byte at which its split begins and
-    a number that grows by one from row to row; here the lines of the splits before are counted, in files that have such rows.
+    Counting lines during the first read would limit each file to one task. So a row records only the byte
+    offset of its split and a consecutive index within the split. This function counts the lines of the
+    preceding splits, only in the files that `rows` refers to.
     """
     files = rows.select(FILE).distinct()
     lines = table.lines.join(F.broadcast(files), FILE, "left_semi")
     if HEIGHT in lines.columns:
-        return _by_height(rows, lines)
+        return _add_multiline_numbers(rows, lines)
     splits = lines.groupBy(FILE, BLOCK).agg(F.min(PLACE).alias("_first"), F.count("*").alias("_count"))
-    before = Window.partitionBy(FILE).orderBy(BLOCK).rowsBetween(Window.unboundedPreceding, -1)
-    starts = splits.withColumn("_before", F.coalesce(F.sum("_count").over(before), F.lit(0)))
-    # Rows of a JSON document and of Parquet are numbered from the start; what is not read there is no row.
-    found = rows.join(F.broadcast(starts), [FILE, BLOCK], "left")
+    preceding = Window.partitionBy(FILE).orderBy(BLOCK).rowsBetween(Window.unboundedPreceding, -1)
+    starts = splits.withColumn("_before", F.coalesce(F.sum("_count").over(preceding), F.lit(0)))
+    # Rows of JSON documents and Parquet files are numbered from the start of the file; there, only rows are
+    # counted.
+    joined = rows.join(F.broadcast(starts), [FILE, BLOCK], "left")
     line = F.col("_before") + F.col(PLACE) - F.col("_first") + 1
-    return found.withColumn("line", line).drop("_first", "_count", "_before")
+    return joined.withColumn("line", line).drop("_first", "_count", "_before")
 
 
-def _by_height(rows: DataFrame, lines: DataFrame) -> DataFrame:
-    """Rows that take several lines: the heights of all rows before them are added up."""
-    before = Window.partitionBy(FILE).orderBy(PLACE).rowsBetween(Window.unboundedPreceding, -1)
-    starts = lines.select(FILE, PLACE, F.coalesce(F.sum(HEIGHT).over(before), F.lit(0)).alias("_before"))
-    found = rows.join(starts, [FILE, PLACE], "left")
-    return found.withColumn("line", F.col("_before") + 1).drop("_before")
+def _add_multiline_numbers(rows: DataFrame, lines: DataFrame) -> DataFrame:
+    """Number rows that can span several lines, by adding up the heights of all preceding rows."""
+    preceding = Window.partitionBy(FILE).orderBy(PLACE).rowsBetween(Window.unboundedPreceding, -1)
+    starts = lines.select(FILE, PLACE, F.coalesce(F.sum(HEIGHT).over(preceding), F.lit(0)).alias("_before"))
+    joined = rows.join(starts, [FILE, PLACE], "left")
+    return joined.withColumn("line", F.col("_before") + 1).drop("_before")

@@ -1,4 +1,4 @@
-"""What a run made of its sources, as JSON and as a text, and how many rows it may reject."""
+"""The report of a mapping run, as JSON and as text, and the limit on rejected rows."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from typing import Any, Final, Self
 
 from triplewire.clients.historic.errors import HistoryError
 
-_MOST_SHOWN: Final = 20
-_WRITTEN = re.compile(r"(?P<number>[0-9]+(?:\.[0-9]+)?)\s*(?P<percent>%)?")
+_MAX_LISTED_SENSORS: Final = 20
+_LIMIT_PATTERN = re.compile(r"(?P<number>[0-9]+(?:\.[0-9]+)?)\s*(?P<percent>%)?")
 
 
 @dataclass(frozen=True, slots=True)
 class Coverage:
-    """What there is of one sensor: how many observations, and when the first and the last was (UTC)."""
+    """The number of observations of one sensor, and the times (UTC) of the first and the last."""
 
     sensor: str
     observations: int
@@ -26,12 +26,17 @@ class Coverage:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """Numbers of one run.
+    """Statistics of one mapping run. The field names are the keys of the JSON report.
 
-    `rejected` are rows, `reasons` how many rows have each (a row may have several); `duplicates` are quads that were made
-    more than once; `observations` are subjects of type sosa:Observation.  `sensors` are those with most observations, at most
-    `parts.MOST_SENSORS`; `sensor_count` is how many there are.  `notes` say what was
-    taken to be so and may be otherwise; `examples` has a row for each reason.
+    Attributes:
+        rejected: Number of rejected rows.
+        reasons: Number of rows for each rejection reason. A row can have several reasons.
+        duplicates: Number of quads that were produced more than once.
+        observations: Number of subjects of type sosa:Observation.
+        sensors: The sensors with the most observations, at most `parts.MAX_REPORTED_SENSORS`.
+        sensor_count: Number of all sensors.
+        notes: Assumptions that the run made and that may be wrong.
+        examples: One rejected row for each reason.
     """
 
     rows: int = 0
@@ -51,26 +56,26 @@ class Report:
     examples: Mapping[str, str] = field(default_factory=dict)
 
     def document(self) -> dict[str, Any]:
-        """For JSON."""
+        """Return the report as a dictionary that can be serialized as JSON."""
         return asdict(self)
 
-    def _reason(self, reason: str, count: int) -> list[str]:
+    def _format_reason(self, reason: str, count: int) -> list[str]:
         example = self.examples.get(reason)
         return [f"  {reason:<21}{count:>6,}", *([f"    {example}"] if example else [])]
 
     def json(self) -> str:
-        """As a JSON text."""
+        """Serialize the report as JSON."""
         return json.dumps(self.document(), ensure_ascii=False, indent=1)
 
     def text(self) -> str:
-        """For people."""
+        """Format the report as a table for the terminal."""
         lines = [
             f"rows in        {self.rows:>14,}",
             f"quads out      {self.quads:>14,}",
             f"observations   {self.observations:>14,}",
             f"duplicates     {self.duplicates:>14,}",
             f"rejected rows  {self.rejected:>14,}",
-            *[line for reason, count in self.reasons.items() for line in self._reason(reason, count)],
+            *[line for reason, count in self.reasons.items() for line in self._format_reason(reason, count)],
         ]
         if self.quarantine is not None:
             lines.append(f"quarantine     {self.quarantine}")
@@ -79,43 +84,43 @@ class Report:
         if self.sensors:
             lines.append(f"sensors        {self.sensor_count:>14,}")
             lines += [
-                f"  {one.observations:>10,}  {one.first or '-'} to {one.last or '-'}  {one.sensor}"
-                for one in self.sensors[:_MOST_SHOWN]
+                f"  {coverage.observations:>10,}  {coverage.first or '-'} to {coverage.last or '-'}  {coverage.sensor}"
+                for coverage in self.sensors[:_MAX_LISTED_SENSORS]
             ]
-            if self.sensor_count > _MOST_SHOWN:
-                lines.append(f"  and {self.sensor_count - _MOST_SHOWN:,} more")
+            if self.sensor_count > _MAX_LISTED_SENSORS:
+                lines.append(f"  and {self.sensor_count - _MAX_LISTED_SENSORS:,} more")
         lines += [f"note           {note}" for note in self.notes]
         return "\n".join(lines)
 
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """At most `count` rows, or at most a `share` (0 to 1) of all; what is None sets none."""
+    """Maximum number of rejected rows, as a `count` or as a `share` (0 to 1) of all rows. None means no limit."""
 
     count: int | None = None
     share: float | None = None
 
     @classmethod
     def of(cls, text: str) -> Self:
-        """`100` is a number of rows, `1%` and `0.5 %` are shares.
+        """Parse a number of rows such as `100`, or a share such as `1%` or `0.5 %`.
 
         Raises:
-            HistoryError: it is neither.
+            HistoryError: The text is neither a number nor a share.
         """
-        found = _WRITTEN.fullmatch(text.strip())
-        if found is None or (found["percent"] is None and "." in found["number"]):
+        match = _LIMIT_PATTERN.fullmatch(text.strip())
+        if match is None or (match["percent"] is None and "." in match["number"]):
             raise HistoryError(
-                f"{text!r} is no limit: it must be a number of rows, as 100, or a share, as 1%"
+                f"{text!r} is not a valid limit: give a number of rows, such as 100, or a share, such as 1%"
             )
-        if found["percent"] is None:
-            return cls(count=int(found["number"]))
-        share = float(found["number"]) / 100
+        if match["percent"] is None:
+            return cls(count=int(match["number"]))
+        share = float(match["number"]) / 100
         if share > 1:
-            raise HistoryError(f"{text!r} is no limit: a share is at most 100%")
+            raise HistoryError(f"{text!r} is not a valid limit: a share is at most 100%")
         return cls(share=share)
 
     def allows(self, rejected: int, rows: int) -> bool:
-        """Whether so many of so many rows are within it."""
+        """Return whether `rejected` rows out of `rows` are within the limit."""
         if self.count is not None and rejected > self.count:
             return False
         return self.share is None or rejected <= self.share * rows
@@ -127,7 +132,7 @@ class Limit:
 
 
 class TooManyRejected(HistoryError):
-    """More rows broke than the limit allows: nothing can be loaded; `report` has what is known of the run."""
+    """More rows were rejected than the limit allows, so nothing can be loaded. `report` describes the run."""
 
     def __init__(self, description: str, report: Report) -> None:
         super().__init__(description)

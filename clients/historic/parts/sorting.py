@@ -1,7 +1,7 @@
-"""Sorts records into parts of like size, and puts together what all rows say of a subject: in order, each quad once.
+"""Sorts records into parts of similar size, and merges the records of each subject into sorted, distinct quads.
 
-A sample tells where one part ends and the next begins.  A boundary is a subject, so all records of a subject are in one
-partition, sorted, and come one behind the other.
+A sample determines the boundaries between the parts. Each boundary is a subject, so all records of a subject
+land in one partition, where they are adjacent after sorting.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from math import ceil
 from typing import Final
 
 from pyspark.sql import Column, DataFrame
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.execution.records import (
     LINE,
@@ -30,30 +30,30 @@ from triplewire.clients.historic.lexical import SOSA
 
 PART_BYTES: Final = 64 << 20
 MOST_PARTS: Final = 4096
-_MOST_SAMPLED: Final = 200_000
-# Which part of a source is looked at, and how many bytes at least and at most.
-_SAMPLED: Final = 1e-3
-_LEAST: Final = 256 << 10
-_MOST: Final = 4 << 20
-# Where all fits into a moment of one core, a second part only costs.
+_MAX_SAMPLED_RECORDS: Final = 200_000
+# The fraction of a source that is sampled, and the bounds on the sample's size.
+_SAMPLE_FRACTION: Final = 1e-3
+_MIN_SAMPLE_BYTES: Final = 256 << 10
+_MAX_SAMPLE_BYTES: Final = 4 << 20
+# One core processes this much so quickly that a second part would only add overhead.
 _SMALL: Final = 4 << 20
-# Of a subject with so many different records in a sample, there may be too many to be put together in memory.
+# A subject with this many distinct records in the sample may be too large to merge in memory.
 _LARGE: Final = 30
 REJECTED: Final = "rejected"
 TOLD: Final = "told"
-"""A row for each subject, of what its quads tell: see `told_of`."""
+"""The kind of output that has one row of statistics for each subject (see `parse_subject_statistics`)."""
 NUMBERS: Final = ("lines", "bytes", "again", ROWS)
-"""What is told of each subject in numbers that are added up."""
+"""The subject statistics that are aggregated by summing."""
 CONFLICT: Final = "conflict"
-"""The subject, where several rows give it different results; else null."""
+"""Column with the subject if several rows give it different results, and null otherwise."""
 _BUCKET: Final = "bucket"
-_END: Final = "\n"
-_TAB: Final = "\t"
+_LINE_SEPARATOR: Final = "\n"
+_FIELD_SEPARATOR: Final = "\t"
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """Records that stand for all; `fraction` is which part of all they are."""
+    """A sample of records, and the fraction of all records that it represents."""
 
     frame: DataFrame
     fraction: float
@@ -61,68 +61,77 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class Shares:
-    """The subjects with which all parts but the first begin, in order; and those of which there is very much."""
+    """The sorted subjects at which each part after the first starts, and the subjects that are too large to merge."""
 
     starts: Sequence[str] = ()
     large: Sequence[str] = ()
 
 
 def fraction_of(size: int) -> float:
-    """Which part of a source of so many bytes is enough for a sample; 0 where none is needed."""
-    return 0.0 if size < _SMALL else min(max(_LEAST, size * _SAMPLED), _MOST) / size
+    """Return the fraction to sample of a source with `size` bytes, or 0 if no sample is needed."""
+    return (
+        0.0
+        if size < _SMALL
+        else min(max(_MIN_SAMPLE_BYTES, size * _SAMPLE_FRACTION), _MAX_SAMPLE_BYTES) / size
+    )
 
 
 def shares_of(sample: Sample | None, part_bytes: int, cores: int) -> Shares:
-    """By a sample; without one, all is one part."""
+    """Choose the part boundaries from a sample. Without a sample, there is one part."""
     if sample is None:
         return Shares()
     size = F.octet_length(QUADS) + 1
-    told = sample.frame.select(SUBJECT, size.alias("size"), F.xxhash64(QUADS).alias("hash"))
-    subjects, total = [], 0
-    records: defaultdict[str, set[int]] = defaultdict(set)
-    for row in told.limit(_MOST_SAMPLED).collect():
+    sizes = sample.frame.select(SUBJECT, size.alias("size"), F.xxhash64(QUADS).alias("hash"))
+    subjects, sampled_bytes = [], 0
+    hashes_by_subject: defaultdict[str, set[int]] = defaultdict(set)
+    for row in sizes.limit(_MAX_SAMPLED_RECORDS).collect():
         if row["size"] is None or row[SUBJECT] is None:
             continue
         subjects.append(row[SUBJECT])
-        total += row["size"]
-        records[row[SUBJECT]].add(row["hash"])
-    wanted = ceil(total / sample.fraction / part_bytes)
-    if total / sample.fraction > _SMALL * cores:
-        wanted = max(wanted, cores)
-    large = sorted(subject for subject, found in records.items() if len(found) >= _LARGE)
-    return Shares(_quantiles(sorted(subjects), min(wanted, MOST_PARTS)), large)
+        sampled_bytes += row["size"]
+        hashes_by_subject[row[SUBJECT]].add(row["hash"])
+    part_count = ceil(sampled_bytes / sample.fraction / part_bytes)
+    if sampled_bytes / sample.fraction > _SMALL * cores:
+        part_count = max(part_count, cores)
+    large_subjects = sorted(subject for subject, hashes in hashes_by_subject.items() if len(hashes) >= _LARGE)
+    return Shares(_quantiles(sorted(subjects), min(part_count, MOST_PARTS)), large_subjects)
 
 
-def bucket(subject: Column, starts: Sequence[str]) -> Column:
-    """The number of the part in which a subject belongs: the boundaries are looked through by halves."""
-    return _between(subject, starts, 0, len(starts))
+def bucket(subject: Column, boundaries: Sequence[str]) -> Column:
+    """Return the number of the part that a subject belongs to, by binary search in `boundaries`."""
+    return _binary_search(subject, boundaries, 0, len(boundaries))
 
 
-def _between(subject: Column, starts: Sequence[str], low: int, high: int) -> Column:
+def _binary_search(subject: Column, boundaries: Sequence[str], low: int, high: int) -> Column:
     if low == high:
         return F.lit(low)
     middle = (low + high) // 2
-    below, above = _between(subject, starts, low, middle), _between(subject, starts, middle + 1, high)
-    return F.when(subject < starts[middle], below).otherwise(above)
+    below, above = (
+        _binary_search(subject, boundaries, low, middle),
+        _binary_search(subject, boundaries, middle + 1, high),
+    )
+    return F.when(subject < boundaries[middle], below).otherwise(above)
 
 
 def _quantiles(subjects: list[str], count: int) -> list[str]:
     if count < 2 or not subjects:
         return []
     step = len(subjects) / count
-    chosen = sorted({subjects[int(number * step)] for number in range(1, count)})
-    # The smallest subject of all would leave the first part empty.
-    return [one for one in chosen if one > subjects[0]]
+    quantiles = sorted({subjects[int(number * step)] for number in range(1, count)})
+    # A boundary at the smallest subject would leave the first part empty.
+    return [subject for subject in quantiles if subject > subjects[0]]
 
 
-def put_together(records: DataFrame, shares: Shares) -> DataFrame:
-    """Texts (`value`) and what kind each is (`kind`), those of quads in the order of their bytes within each part."""
-    records, more = _single_lines(records, shares)
-    place = F.when(F.col(SUBJECT).startswith("{"), len(shares.starts) + 1)
-    placed = records.withColumn(_BUCKET, place.otherwise(bucket(F.col(SUBJECT), shares.starts)))
-    keys = [_BUCKET, SUBJECT, *more]
+def put_together(records: DataFrame, partitioning: Shares) -> DataFrame:
+    """Return the output lines (`value`) and their `kind`. Within each part, the quads are in byte order."""
+    records, extra_keys = _split_large_subjects(records, partitioning)
+    rejected_bucket = F.when(F.col(SUBJECT).startswith("{"), len(partitioning.starts) + 1)
+    bucketed = records.withColumn(
+        _BUCKET, rejected_bucket.otherwise(bucket(F.col(SUBJECT), partitioning.starts))
+    )
+    keys = [_BUCKET, SUBJECT, *extra_keys]
     grouped = (
-        placed.repartitionById(len(shares.starts) + 2, F.col(_BUCKET))
+        bucketed.repartitionById(len(partitioning.starts) + 2, F.col(_BUCKET))
         .groupBy(*keys)
         .agg(
             F.collect_set(QUADS).alias("each"),
@@ -133,27 +142,28 @@ def put_together(records: DataFrame, shares: Shares) -> DataFrame:
             F.max(SENSOR).alias(SENSOR),
             F.max(TIME).alias(TIME),
         )
-        # They are in that order already.
+        # The aggregation already produces this order, so this sort is free.
         .sortWithinPartitions(*keys)
     )
-    once = _once(grouped, more)
+    merged = _merge_distinct_quads(grouped, extra_keys)
     subject = F.col(SUBJECT)
     quads = F.struct(F.col("text").alias("value"), F.lit(QUADS).alias("kind"))
-    told = F.struct(_told(more).alias("value"), F.lit(TOLD).alias("kind"))
+    statistics = F.struct(_format_subject_statistics(extra_keys).alias("value"), F.lit(TOLD).alias("kind"))
     rejected = F.struct(subject.alias("value"), F.lit(REJECTED).alias("kind"))
     is_rejected = subject.startswith("{")
-    # Of rows that say nothing there is only to tell that there were any.
-    rows = F.when(is_rejected, F.array(rejected)).when(subject.isNull(), F.array(told))
-    return once.select(F.inline(rows.otherwise(F.array(quads, told))))
+    # Rows without quads contribute only to the row count.
+    rows = F.when(is_rejected, F.array(rejected)).when(subject.isNull(), F.array(statistics))
+    return merged.select(F.inline(rows.otherwise(F.array(quads, statistics))))
 
 
 def told_of(texts: DataFrame) -> DataFrame:
-    """What was told of each subject: the `file`, how many `lines` and `bytes` it has there, its `typed`, `sensor`, `time`.
+    """Parse the statistics rows that `sort_and_merge` wrote.
 
-    Also how many quads were made of it more than once (`again`), the `rows` of its records, and its own name, where it is
-    told of in several rows.
+    Each row has a subject's `file`, its `lines` and `bytes` there, its duplicate quads (`again`), its source
+    `rows`, and `typed`, `sensor` and `time`. The subject itself is included only if it has several statistics
+    rows.
     """
-    fields = F.split("value", _TAB)
+    fields = F.split("value", _FIELD_SEPARATOR)
     return texts.select(
         F.col("_metadata.file_path").alias("file"),
         *[fields[number].cast("bigint").alias(name) for number, name in enumerate(NUMBERS)],
@@ -165,37 +175,47 @@ def told_of(texts: DataFrame) -> DataFrame:
     )
 
 
-def _single_lines(records: DataFrame, shares: Shares) -> tuple[DataFrame, list[str]]:
-    """Of subjects that are too large to be put together, each line is a record, and sorted as one."""
-    if not shares.large:
+def _split_large_subjects(records: DataFrame, partitioning: Shares) -> tuple[DataFrame, list[str]]:
+    """Split the records of very large subjects into single lines. Return the records and the extra grouping keys."""
+    if not partitioning.large:
         return records, []
-    is_large = F.coalesce(F.col(SUBJECT).isin(list(shares.large)), F.lit(False))
+    is_large = F.coalesce(F.col(SUBJECT).isin(list(partitioning.large)), F.lit(False))
 
-    def single(line: Column, number: Column) -> Column:
+    def line_to_record(line: Column, number: Column) -> Column:
         rows = F.when(number == 0, F.col(ROWS)).otherwise(0)
         return F.struct(*record_of(line).columns(rows), line.alias(LINE))
 
-    whole = F.array(F.struct(*records.columns, F.lit("").alias(LINE)))
-    each = F.when(is_large, F.transform(F.split(QUADS, _END), single)).otherwise(whole)
-    return records.select(F.inline(each)), [LINE]
+    unsplit = F.array(F.struct(*records.columns, F.lit("").alias(LINE)))
+    split_records = F.when(is_large, F.transform(F.split(QUADS, _LINE_SEPARATOR), line_to_record)).otherwise(
+        unsplit
+    )
+    return records.select(F.inline(split_records)), [LINE]
 
 
-def _once(grouped: DataFrame, more: list[str]) -> DataFrame:
-    """With all that is said as one `text`, and how many `lines` that is; where all rows say the same, it is that."""
-    is_same = F.size("each") <= 1
-    split = F.flatten(F.transform("each", lambda quads: F.split(quads, _END)))
-    found = grouped.withColumn("sorted", F.when(~is_same, F.sort_array(F.array_distinct(split))))
-    text = F.when(is_same, F.get("each", F.lit(0))).otherwise(F.array_join("sorted", _END))
-    lines = F.when(is_same, F.expr("total div times")).otherwise(F.size("sorted"))
-    result = F.concat(F.col(SUBJECT), F.lit(f" <{SOSA}hasSimpleResult> "))
-    conflict = F.when(F.size(F.filter("sorted", lambda line: line.startswith(result))) > 1, F.col(SUBJECT))
-    kept = [SUBJECT, "total", ROWS, TYPED, SENSOR, TIME, *more]
-    return found.select(*kept, text.alias("text"), lines.alias("lines"), conflict.alias(CONFLICT))
+def _merge_distinct_quads(grouped: DataFrame, extra_keys: list[str]) -> DataFrame:
+    """Merge each subject's distinct quads into one `text`, and count its `lines`. Equal records need no sorting."""
+    are_records_equal = F.size("each") <= 1
+    all_lines = F.flatten(F.transform("each", lambda quads: F.split(quads, _LINE_SEPARATOR)))
+    with_sorted = grouped.withColumn(
+        "sorted", F.when(~are_records_equal, F.sort_array(F.array_distinct(all_lines)))
+    )
+    text = F.when(are_records_equal, F.get("each", F.lit(0))).otherwise(
+        F.array_join("sorted", _LINE_SEPARATOR)
+    )
+    lines = F.when(are_records_equal, F.expr("total div times")).otherwise(F.size("sorted"))
+    result_prefix = F.concat(F.col(SUBJECT), F.lit(f" <{SOSA}hasSimpleResult> "))
+    conflict = F.when(
+        F.size(F.filter("sorted", lambda line: line.startswith(result_prefix))) > 1, F.col(SUBJECT)
+    )
+    passed_columns = [SUBJECT, "total", ROWS, TYPED, SENSOR, TIME, *extra_keys]
+    return with_sorted.select(
+        *passed_columns, text.alias("text"), lines.alias("lines"), conflict.alias(CONFLICT)
+    )
 
 
-def _told(more: list[str]) -> Column:
+def _format_subject_statistics(extra_keys: list[str]) -> Column:
     subject = F.col(SUBJECT)
-    told = [
+    fields = [
         F.when(subject.isNull(), 0).otherwise(F.col("lines")),
         F.when(subject.isNull(), 0).otherwise(F.octet_length("text") + 1),
         F.when(subject.isNull(), 0).otherwise(F.col("total") - F.col("lines")),
@@ -203,8 +223,8 @@ def _told(more: list[str]) -> Column:
         F.col(TIME),
         F.col(TYPED).cast("int"),
         F.col(SENSOR),
-        # What is told of its lines has to be put together.
-        F.when(F.col(LINE) != "", subject) if more else F.lit(""),
+        # A large subject has one statistics row for each line, and its name is needed to merge them.
+        F.when(F.col(LINE) != "", subject) if extra_keys else F.lit(""),
         F.col(CONFLICT),
     ]
-    return F.concat_ws(_TAB, *[F.coalesce(one.cast("string"), F.lit("")) for one in told])
+    return F.concat_ws(_FIELD_SEPARATOR, *[F.coalesce(column.cast("string"), F.lit("")) for column in fields])

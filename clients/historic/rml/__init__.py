@@ -1,1 +1,1 @@
-"""Mappings in RML and R2RML."""
+"""Parsers for mappings in RML, R2RML and YARRRML."""

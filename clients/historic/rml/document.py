@@ -1,4 +1,4 @@
-"""Reads an RML mapping in Turtle or YARRRML into nodes, which know their place in it for error messages."""
+"""Reads an RML mapping in Turtle or YARRRML into nodes, which know their role in the document for error messages."""
 
 from __future__ import annotations
 
@@ -15,45 +15,45 @@ from .yarrrml import SUFFIXES, triples_of
 
 
 class Document:
-    """The triples of a mapping, by subject and word."""
+    """The triples of a mapping, indexed by subject and by the local name of the property."""
 
     def __init__(self, path: Path, base_iri: str) -> None:
-        """Read the file at `path`, Turtle or YARRRML; relative IRIs in it are below `base_iri`, wherever the file lies.
+        """Read a Turtle or YARRRML file. Relative IRIs resolve against `base_iri` and not against the file's location.
 
         Raises:
-            MappingError: it can't be read, or is neither.
+            MappingError: The file cannot be read or parsed.
         """
         self.base_iri = base_iri
         self._said: dict[Term, dict[str, list[Term]]] = {}
-        self._typed: set[Term] = set()
+        self._typed_triples_maps: set[Term] = set()
         for subject, predicate, value in _triples(path, base_iri):
             name = word(predicate.value)
             is_type = predicate.value == f"{RDF}type"
             if is_type and isinstance(value, NamedNode) and word(value.value) == "TriplesMap":
                 self._said.setdefault(subject, {})
-                self._typed.add(subject)
+                self._typed_triples_maps.add(subject)
             if name is not None:
                 self._said.setdefault(subject, {}).setdefault(name, []).append(value)
 
     def triples_maps(self) -> list[Node]:
-        """Whatever is one by its type or by what only they say, in the order of the document."""
+        """Return the nodes that have the type TriplesMap or a property of triples maps, in document order."""
         return [
             Node(self, term, "triples map")
-            for term, said in self._said.items()
-            if OF_TRIPLES_MAPS & said.keys() or term in self._typed
+            for term, properties in self._said.items()
+            if OF_TRIPLES_MAPS & properties.keys() or term in self._typed_triples_maps
         ]
 
     def said_of(self, term: Term) -> dict[str, list[Term]]:
-        """Its words and what they say."""
+        """Return the values of a subject's properties, by local name."""
         return self._said.get(term, {})
 
 
 class Node:
-    """One resource of the document, in its part: `triples map`, `object map`, ..."""
+    """One resource of an RML document in a specific role, such as `triples map` or `object map`."""
 
-    def __init__(self, document: Document, term: Term, part: str) -> None:
+    def __init__(self, document: Document, term: Term, role: str) -> None:
         self.term = term
-        self.part = part
+        self.part = role
         self._document = document
         self._said = document.said_of(term)
 
@@ -65,70 +65,70 @@ class Node:
         return name if self.part == "triples map" else f"{self.part} {name}"
 
     def check(self) -> None:
-        """Refuse what this part can't say.
+        """Check that the node has only the properties that its role allows.
 
         Raises:
-            Problem: a word that is none, or that can't be carried out.
+            MappingProblem: A property is unknown or unsupported.
         """
-        known = PROPERTIES[self.part]
+        allowed = PROPERTIES[self.part]
         for name in self._said:
             if name in UNSUPPORTED:
                 raise Problem(f"{self.part}: {name} is not supported: {UNSUPPORTED[name]}")
-            if name not in known | IGNORED:
-                raise Problem(f"{self.part}: {name} means nothing here{near(name, known)}")
+            if name not in allowed | IGNORED:
+                raise Problem(f"{self.part}: {name} is not allowed here{near(name, allowed)}")
 
     def terms(self, *names: str) -> list[Term]:
-        """What it says by these words, in the order of the document."""
+        """Return the values of the named properties, in document order."""
         return [term for name in names for term in self._said.get(name, ())]
 
     def term_of(self, name: str) -> Term | None:
-        """What it says once at most.
+        """Return the value of a property that may occur at most once, or None.
 
         Raises:
-            Problem: it says it twice.
+            MappingProblem: The property has several values.
         """
-        found = self._said.get(name, [])
-        if len(found) > 1:
-            raise Problem(f"{self.part}: {name} stands {len(found)} times, and may stand once")
-        return found[0] if found else None
+        terms = self._said.get(name, [])
+        if len(terms) > 1:
+            raise Problem(f"{self.part}: {name} occurs {len(terms)} times, but may occur only once")
+        return terms[0] if terms else None
 
     def text(self, name: str) -> str | None:
-        """The text of a literal, or of an IRI where one stands instead.
+        """Return the lexical form or the IRI of a property's single value, or None.
 
         Raises:
-            Problem: it is a blank node, or stands twice.
+            MappingProblem: The value is a blank node, or there are several values.
         """
-        found = self.term_of(name)
-        if isinstance(found, BlankNode):
+        term = self.term_of(name)
+        if isinstance(term, BlankNode):
             raise Problem(f"{self.part}: {name} must be a text")
-        return None if found is None else found.value
+        return None if term is None else term.value
 
-    def nodes(self, name: str, part: str) -> list[Node]:
-        """The resources that it names by a word, as that part.
+    def nodes(self, name: str, role: str) -> list[Node]:
+        """Return the values of a property as nodes in the given role.
 
         Raises:
-            Problem: a literal stands there, or what a resource says can't be said by that part.
+            MappingProblem: A value is a literal, or has a property that the role does not allow.
         """
-        return [self.at(term, name, part) for term in self.terms(name)]
+        return [self.at(term, name, role) for term in self.terms(name)]
 
-    def node(self, name: str, part: str) -> Node | None:
-        """The one resource, or None.
+    def node(self, name: str, role: str) -> Node | None:
+        """Return the single value of a property as a node in the given role, or None.
 
         Raises:
-            Problem: as `nodes`, or there are several.
+            MappingProblem: There are several values, or the value is not valid in the role.
         """
-        found = self.term_of(name)
-        return None if found is None else self.at(found, name, part)
+        term = self.term_of(name)
+        return None if term is None else self.at(term, name, role)
 
-    def at(self, term: Term, name: str, part: str) -> Node:
-        """The resource that it names by a word, as that part.
+    def at(self, term: Term, name: str, role: str) -> Node:
+        """Wrap `term`, a value of the property `name`, as a validated node in the given role.
 
         Raises:
-            Problem: as `nodes`.
+            MappingProblem: The term is a literal, or has a property that the role does not allow.
         """
         if isinstance(term, Literal):
             raise Problem(f"{self.part}: {name} is a text, and must be a resource")
-        node = Node(self._document, term, part)
+        node = Node(self._document, term, role)
         node.check()
         return node
 
@@ -145,10 +145,10 @@ def _triples(path: Path, base_iri: str) -> list[tuple[Term, NamedNode, Term]]:
     try:
         quads = list(parse(input=text, format=RdfFormat.TURTLE, base_iri=base_iri))
     except (SyntaxError, ValueError) as error:
-        raise MappingError(f"{path}: no Turtle: {str(error)[:300]}") from error
-    found: list[tuple[Term, NamedNode, Term]] = []
+        raise MappingError(f"{path}: invalid Turtle: {str(error)[:300]}") from error
+    triples: list[tuple[Term, NamedNode, Term]] = []
     for quad in quads:
         if not isinstance(quad.subject, Term) or not isinstance(quad.object, Term):
-            raise MappingError(f"{path}: triple terms mean nothing in a mapping")
-        found.append((quad.subject, quad.predicate, quad.object))
-    return found
+            raise MappingError(f"{path}: triple terms are not supported in a mapping")
+        triples.append((quad.subject, quad.predicate, quad.object))
+    return triples

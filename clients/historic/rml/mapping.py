@@ -1,7 +1,8 @@
-"""Reads mappings in RML and R2RML (Turtle) into plans: each triples map becomes a rule for each shape of quad that it makes.
+"""Converts RML and R2RML documents to plans. A triples map gives one rule for each combination of predicate, object and graph.
 
-What is read is RML-Core and the sources of RML-IO that are files (https://w3id.org/rml/core/spec, /io/spec), the older RML with
-`rr:` and `ql:`, and R2RML over tables that were exported as CSV; all mixed, as people do.
+Supported are RML-Core and the file sources of RML-IO (https://w3id.org/rml/core/spec, /io/spec), the older
+RML with `rr:` and `ql:`, and R2RML over tables that were exported as CSV. A document may mix these
+vocabularies.
 """
 
 from __future__ import annotations
@@ -17,38 +18,38 @@ from triplewire.clients.historic.errors import Problem, Problems
 from triplewire.clients.historic.lexical import RDF
 from triplewire.clients.historic.plan import Constant, Join, Mapping, Rule, Source, TermMap, constant_iri
 
-from .document import Document, Node, Term
+from .document import Document, Node
 from .sources import Sources
 from .terms import Terms, terms_of
-from .vocabulary import word
+from .vocabulary import Term, word
 
 _TYPE = constant_iri(RDF + "type")
 
 
 def read_rml(path: Path, base_iri: str = "http://localhost/") -> Mapping:
-    """The plan of the RML or R2RML document at `path`.
+    """Parse the RML or R2RML document at `path` into a plan.
 
-    `base_iri` is for IRIs that rows make without a scheme, and for relative ones in the document.
+    `base_iri` applies to generated IRIs without a scheme, and to relative IRIs in the document.
 
     Raises:
-        MappingError: it can't be read, or something in it is wrong or not supported: all that is, at once.
+        MappingError: The file cannot be read, or is invalid or unsupported. The error lists all problems.
     """
     document = Document(path, base_iri)
     problems = Problems(str(path))
     sources = Sources(path.parent)
-    found = {node.term: node for node in document.triples_maps()}
-    if not found:
+    triples_maps = {node.term: node for node in document.triples_maps()}
+    if not triples_maps:
         problems.add("", "there is no triples map in it")
-    maps = _Maps(found, sources, problems)
-    for node in found.values():
+    parser = _TriplesMapParser(triples_maps, sources, problems)
+    for node in triples_maps.values():
         with problems.within(str(node)):
-            maps.read(node)
+            parser.read(node)
     problems.raise_if_any()
-    return Mapping(sources.all(), tuple(dict.fromkeys(maps.rules)), base_iri)
+    return Mapping(sources.all(), tuple(dict.fromkeys(parser.rules)), base_iri)
 
 
-class _Maps:
-    """The triples maps of a document, which refer to each other."""
+class _TriplesMapParser:
+    """Converts the triples maps of a document, which can refer to each other, to rules."""
 
     def __init__(self, nodes: dict[Term, Node], sources: Sources, problems: Problems) -> None:
         self.rules: list[Rule] = []
@@ -57,71 +58,71 @@ class _Maps:
         self._problems = problems
 
     def read(self, node: Node) -> None:
-        """Add the rules of a triples map; what is wrong with one predicate-object map is kept, and the next is read."""
+        """Add the rules of a triples map. A problem in one predicate-object map is recorded, and parsing continues."""
         node.check()
-        read = _read(node, self._sources.of(node))
-        for class_ in read.classes:
+        context = _read(node, self._sources.of(node))
+        for class_ in context.classes:
             if not isinstance(class_, NamedNode):
-                raise Problem(f"subject map: the class {class_} is no IRI")
-            for graph in _or_default(read.graphs):
+                raise Problem(f"subject map: the class {class_} is not an IRI")
+            for graph in _distinct_graphs_or_default(context.graphs):
                 self.rules.append(
-                    Rule(read.source.name, read.subject, _TYPE, constant_iri(class_.value), graph)
+                    Rule(context.source.name, context.subject, _TYPE, constant_iri(class_.value), graph)
                 )
         for term in node.terms("predicateObjectMap"):
             with self._problems.within(str(node)):
-                pair = node.at(term, "predicateObjectMap", "predicate-object map")
-                self.rules += self._predicate_object(pair, read)
+                predicate_object_map = node.at(term, "predicateObjectMap", "predicate-object map")
+                self.rules += self._parse_predicate_object_map(predicate_object_map, context)
 
-    def _predicate_object(self, pair: Node, read: _Read) -> Iterator[Rule]:
-        terms = read.terms
+    def _parse_predicate_object_map(self, node: Node, context: _TriplesMapContext) -> Iterator[Rule]:
+        term_parser = context.terms
         predicates = [
-            *(terms.constant(found, "predicate map") for found in pair.terms("predicate")),
-            *(terms.of(found) for found in pair.nodes("predicateMap", "predicate map")),
+            *(term_parser.constant(child, "predicate map") for child in node.terms("predicate")),
+            *(term_parser.of(child) for child in node.nodes("predicateMap", "predicate map")),
         ]
         objects: list[tuple[TermMap, Join | None]] = [
-            *((terms.constant(found, "object map"), None) for found in pair.terms("object")),
-            *(self._object(found, read) for found in pair.nodes("objectMap", "object map")),
+            *((term_parser.constant(child, "object map"), None) for child in node.terms("object")),
+            *(self._parse_object_map(child, context) for child in node.nodes("objectMap", "object map")),
         ]
-        for name, parts in (("predicate", predicates), ("object", objects)):
-            if not parts:
+        for name, term_maps in (("predicate", predicates), ("object", objects)):
+            if not term_maps:
                 raise Problem(f"predicate-object map: there is no {name}")
-        graphs = _or_default([*read.graphs, *_graphs(pair, terms)])
+        graphs = _distinct_graphs_or_default([*context.graphs, *_parse_graph_maps(node, term_parser)])
         for predicate, (object_, join), graph in itertools.product(predicates, objects, graphs):
-            yield Rule(read.source.name, read.subject, predicate, object_, graph, join)
+            yield Rule(context.source.name, context.subject, predicate, object_, graph, join)
 
-    def _object(self, node: Node, read: _Read) -> tuple[TermMap, Join | None]:
+    def _parse_object_map(self, node: Node, context: _TriplesMapContext) -> tuple[TermMap, Join | None]:
         parent_term = node.term_of("parentTriplesMap")
         if parent_term is None:
             if node.terms("joinCondition"):
                 raise Problem("object map: a joinCondition needs a parentTriplesMap")
-            return read.terms.of(node), None
+            return context.terms.of(node), None
         parent = self._nodes.get(parent_term)
         if parent is None:
             raise Problem(
-                f"object map: the parentTriplesMap {parent_term} is no triples map of this document"
+                f"object map: the parentTriplesMap {parent_term} is not a triples map of this document"
             )
-        other = _read(parent, self._sources.of(parent))
+        parent_context = _read(parent, self._sources.of(parent))
         conditions = node.nodes("joinCondition", "join condition")
         if conditions:
-            on = tuple(
+            key_pairs = tuple(
                 (
-                    read.terms.join_side(found, "child", "childMap"),
-                    other.terms.join_side(found, "parent", "parentMap"),
+                    context.terms.join_side(condition, "child", "childMap"),
+                    parent_context.terms.join_side(condition, "parent", "parentMap"),
                 )
-                for found in conditions
+                for condition in conditions
             )
-            return other.subject, Join(other.source.name, on)
-        if other.source != read.source:
+            return parent_context.subject, Join(parent_context.source.name, key_pairs)
+        if parent_context.source != context.source:
             raise Problem(
                 f"object map: without a joinCondition {parent} must have the same source (R2RML 8): "
-                f"{read.source.name} would be joined with all rows of {other.source.name}"
+                f"{context.source.name} would be joined with all rows of {parent_context.source.name}"
             )
-        return other.subject, None
+        return parent_context.subject, None
 
 
 @dataclass(frozen=True, slots=True)
-class _Read:
-    """What a triples map's rules share."""
+class _TriplesMapContext:
+    """The parts that all rules of one triples map share."""
 
     source: Source
     terms: Terms
@@ -130,36 +131,50 @@ class _Read:
     classes: list[Term]
 
 
-def _read(node: Node, source: Source) -> _Read:
-    terms = terms_of(node, source)
-    maps = node.nodes("subjectMap", "subject map")
+def _read(node: Node, source: Source) -> _TriplesMapContext:
+    term_parser = terms_of(node, source)
+    subject_maps = node.nodes("subjectMap", "subject map")
     shortcuts = node.terms("subject")
-    if len(maps) + len(shortcuts) != 1:
-        raise Problem(f"there must be one subjectMap or subject, and there are {len(maps) + len(shortcuts)}")
+    if len(subject_maps) + len(shortcuts) != 1:
+        raise Problem(
+            f"there must be one subjectMap or subject, and there are {len(subject_maps) + len(shortcuts)}"
+        )
     if shortcuts:
-        return _Read(source, terms, terms.constant(shortcuts[0], "subject map"), [], [])
-    return _Read(source, terms, terms.of(maps[0]), _graphs(maps[0], terms), maps[0].terms("class"))
+        return _TriplesMapContext(
+            source, term_parser, term_parser.constant(shortcuts[0], "subject map"), [], []
+        )
+    return _TriplesMapContext(
+        source,
+        term_parser,
+        term_parser.of(subject_maps[0]),
+        _parse_graph_maps(subject_maps[0], term_parser),
+        subject_maps[0].terms("class"),
+    )
 
 
-def _graphs(node: Node, terms: Terms) -> list[TermMap | None]:
-    """The graphs that a map names; None is the default graph."""
-    found: list[TermMap | None] = []
+def _parse_graph_maps(node: Node, term_parser: Terms) -> list[TermMap | None]:
+    """Return the graph maps of a node. None is the default graph."""
+    graphs: list[TermMap | None] = []
     for term in node.terms("graph"):
-        if isinstance(term, BlankNode):  # a graph map, by the older RML's habit
-            found += [
-                _graph(terms.of(map_)) for map_ in node.nodes("graph", "graph map") if map_.term == term
+        if isinstance(term, BlankNode):  # The older RML allows a graph map here.
+            graphs += [
+                _none_if_default_graph(term_parser.of(map_))
+                for map_ in node.nodes("graph", "graph map")
+                if map_.term == term
             ]
         else:
-            found.append(_graph(terms.constant(term, "graph map")))
-    found += [_graph(terms.of(map_)) for map_ in node.nodes("graphMap", "graph map")]
-    return found
+            graphs.append(_none_if_default_graph(term_parser.constant(term, "graph map")))
+    graphs += [_none_if_default_graph(term_parser.of(map_)) for map_ in node.nodes("graphMap", "graph map")]
+    return graphs
 
 
-def _graph(made: TermMap) -> TermMap | None:
-    is_default = isinstance(made.expression, Constant) and word(made.expression.value) == "defaultGraph"
-    return None if is_default else made
+def _none_if_default_graph(graph_map: TermMap) -> TermMap | None:
+    is_default = (
+        isinstance(graph_map.expression, Constant) and word(graph_map.expression.value) == "defaultGraph"
+    )
+    return None if is_default else graph_map
 
 
-def _or_default(graphs: list[TermMap | None]) -> list[TermMap | None]:
-    """R2RML 11.1: no graph is the default graph; each stands once."""
+def _distinct_graphs_or_default(graphs: list[TermMap | None]) -> list[TermMap | None]:
+    """Return the distinct graphs, or only the default graph if there are none (R2RML 11.1)."""
     return list(dict.fromkeys(graphs)) or [None]

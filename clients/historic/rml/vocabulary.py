@@ -1,7 +1,8 @@
-"""The words of RML and R2RML: namespaces with the same names, read as one.
+"""The vocabulary of RML and R2RML. Their namespaces use the same local names and are treated as one.
 
-`http://w3id.org/rml/` is the community group's; `http://semweb.mmlab.be/ns/rml#` with R2RML's and others came before it.  What a node may say is
-listed here, so that a misspelt word is an error and not a triple that nobody looks at; words of other namespaces are comments.
+`http://w3id.org/rml/` is the community group's namespace. `http://semweb.mmlab.be/ns/rml#`, R2RML's and the
+others are older. The properties that each kind of node may have are listed here, so that a misspelled
+property is an error and is not silently ignored. Properties from other namespaces are treated as comments.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ Term: TypeAlias = NamedNode | BlankNode | Literal
 
 CSVW = "http://www.w3.org/ns/csvw#"
 RML = "http://w3id.org/rml/"
-_SAME = (
+_EQUIVALENT_NAMESPACES = (
     RML,
     "http://semweb.mmlab.be/ns/rml#",
     "http://www.w3.org/ns/r2rml#",
@@ -23,11 +24,17 @@ _SAME = (
     "http://semweb.mmlab.be/ns/rml-target#",
 )
 
-_EXPRESSION = {"reference", "column", "template", "constant"}
-_TERM = _EXPRESSION | {"termType"}
-_OBJECT = _TERM | {"datatype", "datatypeMap", "language", "languageMap", "inverseExpression"}
+_EXPRESSION_PROPERTIES = {"reference", "column", "template", "constant"}
+_TERM_MAP_PROPERTIES = _EXPRESSION_PROPERTIES | {"termType"}
+_OBJECT_MAP_PROPERTIES = _TERM_MAP_PROPERTIES | {
+    "datatype",
+    "datatypeMap",
+    "language",
+    "languageMap",
+    "inverseExpression",
+}
 OF_TRIPLES_MAPS = {"logicalSource", "logicalTable", "subjectMap", "subject", "predicateObjectMap"}
-"""What only a triples map says."""
+"""Properties that only a triples map has."""
 
 PROPERTIES: dict[str, set[str]] = {
     "triples map": OF_TRIPLES_MAPS | {"baseIRI"},
@@ -42,15 +49,15 @@ PROPERTIES: dict[str, set[str]] = {
     },
     "source": {"path", "root", "null", "encoding", "compression", "csvw:url", "csvw:dialect", "csvw:null"},
     "dialect": {"csvw:delimiter", "csvw:quoteChar", "csvw:encoding", "csvw:header"},
-    "subject map": _TERM | {"class", "graph", "graphMap", "inverseExpression"},
+    "subject map": _TERM_MAP_PROPERTIES | {"class", "graph", "graphMap", "inverseExpression"},
     "predicate-object map": {"predicate", "predicateMap", "object", "objectMap", "graph", "graphMap"},
-    "predicate map": _TERM,
-    "graph map": _TERM,
-    "object map": _OBJECT | {"parentTriplesMap", "joinCondition"},
-    "language map": _TERM,
-    "datatype map": _TERM,
+    "predicate map": _TERM_MAP_PROPERTIES,
+    "graph map": _TERM_MAP_PROPERTIES,
+    "object map": _OBJECT_MAP_PROPERTIES | {"parentTriplesMap", "joinCondition"},
+    "language map": _TERM_MAP_PROPERTIES,
+    "datatype map": _TERM_MAP_PROPERTIES,
     "join condition": {"child", "parent", "childMap", "parentMap"},
-    "join map": _EXPRESSION,
+    "join map": _EXPRESSION_PROPERTIES,
 }
 
 UNSUPPORTED: dict[str, str] = {
@@ -59,20 +66,20 @@ UNSUPPORTED: dict[str, str] = {
     "gather": "containers and collections can't be made",
     "gatherAs": "containers and collections can't be made",
     "logicalTarget": "quads all go to one destination, not to targets",
-    "query": "queries of databases can't be asked: export the rows to a file",
-    "sqlQuery": "queries of databases can't be asked: export the rows to a file",
+    "query": "database queries can't be run: export the rows to a file",
+    "sqlQuery": "database queries can't be run: export the rows to a file",
     "subjectMapping": "RDF-star terms can't be made",
     "quotedTriplesMap": "RDF-star terms can't be made",
     "viewOn": "logical views can't be read",
 }
 
 IGNORED = frozenset({"inverseExpression", "sqlVersion"})
-"""Hints for databases (R2RML 7.7)."""
+"""Properties that are only hints for databases (R2RML 7.7)."""
 
 
 def word(iri: str) -> str | None:
-    """The local name of a word of RML or R2RML, `csvw:name` of one of CSVW, None of all else."""
-    for namespace in _SAME:
+    """Return the local name of an RML or R2RML IRI, `csvw:name` for a CSVW IRI, and None for any other IRI."""
+    for namespace in _EQUIVALENT_NAMESPACES:
         if iri.startswith(namespace):
             return iri.removeprefix(namespace)
     if iri.startswith(CSVW):

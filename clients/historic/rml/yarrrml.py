@@ -1,6 +1,6 @@
-"""YARRRML (https://w3id.org/yarrrml/spec/) as the triples of the RML that it stands for, which are then read as any other.
+"""Translates YARRRML (https://w3id.org/yarrrml/spec/) to RML triples, which are then parsed like any RML document.
 
-A mapping with several sources or subjects is a triples map for each of them.
+A mapping with several sources or subjects gives one triples map for each combination.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import partial
 from itertools import product
 from typing import Any, Final
 from urllib.parse import quote
@@ -23,291 +24,336 @@ from triplewire.clients.historic.short_mapping.table import Table, listed
 
 from .vocabulary import CSVW, RML, UNSUPPORTED, Term
 
-Triple = tuple[Term, NamedNode, Term]
+RmlTriple = tuple[Term, NamedNode, Term]
 
 SUFFIXES: Final = frozenset((".yml", ".yaml", ".yarrrml"))
-_TYPE: Final = f"{PREFIXES['rdf']}type"
-_REFERENCE: Final = re.compile(r"\$\(((?:\\.|[^\\)])*)\)")
+_RDF_TYPE: Final = f"{PREFIXES['rdf']}type"
+_REFERENCE_PATTERN: Final = re.compile(r"\$\(((?:\\.|[^\\)])*)\)")
 _FORMULATIONS: Final = {"csv": "CSV", "jsonpath": "JSONPath", "xpath": "XPath"}
 _TERM_TYPES: Final = {"iri": "IRI", "literal": "Literal", "blank": "BlankNode"}
-_MAPPINGS: Final = ("mappings", "mapping", "m")
-_SUBJECTS: Final = ("subjects", "subject", "s")
-_PAIRS: Final = ("predicateobjects", "predicateobject", "po")
-_PREDICATES: Final = ("predicates", "predicate", "p")
-_OBJECTS: Final = ("objects", "object", "o")
-_GRAPHS: Final = ("graphs", "graph", "g")
-_FUNCTION: Final = ("function", "fn", "f")
-_PARAMETERS: Final = ("parameters", "pms")
+_MAPPINGS_KEYS: Final = ("mappings", "mapping", "m")
+_SUBJECT_KEYS: Final = ("subjects", "subject", "s")
+_PREDICATE_OBJECT_KEYS: Final = ("predicateobjects", "predicateobject", "po")
+_PREDICATE_KEYS: Final = ("predicates", "predicate", "p")
+_OBJECT_KEYS: Final = ("objects", "object", "o")
+_GRAPH_KEYS: Final = ("graphs", "graph", "g")
+_FUNCTION_KEYS: Final = ("function", "fn", "f")
+_PARAMETER_KEYS: Final = ("parameters", "pms")
 
 
 @dataclass(frozen=True, slots=True)
-class _Map:
-    """A triples map: a mapping with one of its sources and one of its subjects."""
+class _YarrrmlTriplesMap:
+    """One triples map: a YARRRML mapping with one of its sources and one of its subjects."""
 
     node: NamedNode
     source: dict[str, Any]
     subject: str
 
 
-def triples_of(text: str, place: str, base_iri: str) -> list[Triple]:
-    """The RML of a document.
+def triples_of(text: str, file_name: str, base_iri: str) -> list[RmlTriple]:
+    """Translate a YARRRML document to RML triples.
 
     Raises:
-        MappingError: it is no YAML, or something in it is no YARRRML or not supported: all that is, at once.
+        MappingError: The text is not YAML, or is invalid or unsupported YARRRML. The error lists all problems.
     """
     try:
-        # Texts only: a language is `no`, and not false.
-        said = yaml.load(text, yaml.BaseLoader)  # noqa: S506  # it makes nothing but texts, lists and dicts
+        # Load all scalars as strings, so that the language `no` does not become False.
+        content = yaml.load(text, yaml.BaseLoader)  # noqa: S506 - BaseLoader creates only strings, lists and dicts
     except yaml.YAMLError as error:
-        raise MappingError(f"{place}: no YAML: {' '.join(str(error).split())[:300]}") from error
-    if not isinstance(said, dict):
-        raise MappingError(f"{place}: no YARRRML: there must be mappings")
-    problems = Problems(place)
-    document = _Document(Table(said, "", problems), problems, base_iri)
-    document.read()
+        raise MappingError(f"{file_name}: invalid YAML: {' '.join(str(error).split())[:300]}") from error
+    if not isinstance(content, dict):
+        raise MappingError(f"{file_name}: invalid YARRRML: there must be mappings")
+    problems = Problems(file_name)
+    translator = _YarrrmlTranslator(Table(content, "", problems), problems, base_iri)
+    translator.read()
     problems.raise_if_any()
-    return document.triples
+    return translator.triples
 
 
-class _Document:
-    """Writes triples while it reads."""
+class _YarrrmlTranslator:
+    """Reads a YARRRML document and collects the equivalent RML triples."""
 
     def __init__(self, table: Table, problems: Problems, base_iri: str) -> None:
-        self.triples: list[Triple] = []
+        self.triples: list[RmlTriple] = []
         self._table = table
         self._problems = problems
-        self._name_base = base_iri
+        self._triples_map_base = base_iri
         self._base = table.text("base") or base_iri
-        own = table.table("prefixes")
-        self._prefixes = {**WELL_KNOWN_PREFIXES, **PREFIXES, **{name: own.text(name) for name in own.names()}}
-        named = table.value("sources")
-        self._sources = named if isinstance(named, dict) else {}
-        self._maps: dict[str, list[_Map]] = {}
+        declared_prefixes = table.table("prefixes")
+        self._prefixes = {
+            **WELL_KNOWN_PREFIXES,
+            **PREFIXES,
+            **{name: declared_prefixes.text(name) for name in declared_prefixes.names()},
+        }
+        named_sources = table.value("sources")
+        self._named_sources = named_sources if isinstance(named_sources, dict) else {}
+        self._triples_maps: dict[str, list[_YarrrmlTriplesMap]] = {}
 
     def read(self) -> None:
-        """All mappings."""
-        mappings = self._at(_one(self._table, _MAPPINGS) or {}, "mappings")
+        """Translate all mappings of the document into `triples`."""
+        mappings = self._at(_get_aliased_value(self._table, _MAPPINGS_KEYS) or {}, "mappings")
         tables = {name: mappings.table(name) for name in mappings.names()}
         for name, table in tables.items():
-            self._maps[name] = table.read("sources", lambda: self._maps_of(name, table), [])  # noqa: B023
+            self._triples_maps[name] = table.read(
+                "sources", partial(self._expand_triples_maps, name, table), []
+            )
         for name, table in tables.items():
-            for one in self._maps[name]:
-                self._write(one, table)
+            for triples_map in self._triples_maps[name]:
+                self._write(triples_map, table)
             table.value("authors")
             table.end()
         self._table.value("authors")
         self._table.end()
 
-    def _maps_of(self, name: str, table: Table) -> list[_Map]:
-        subjects = listed(_one(table, _SUBJECTS))
+    def _expand_triples_maps(self, name: str, table: Table) -> list[_YarrrmlTriplesMap]:
+        subjects = listed(_get_aliased_value(table, _SUBJECT_KEYS))
         if not subjects or not all(isinstance(subject, str) and subject for subject in subjects):
             raise Problem(
                 "the mapping needs subjects that are texts: blank nodes need one, too, and functions can't be called"
             )
-        found = self._sources_of(_one(table, ("sources", "source")))
-        if not found:
-            raise Problem("the mapping has none")
-        pairs = enumerate(product(found, subjects), start=1)
-        start = f"{self._name_base}{quote(name, safe='')}"
+        sources = self._parse_sources(_get_aliased_value(table, ("sources", "source")))
+        if not sources:
+            raise Problem("the mapping has no source")
+        pairs = enumerate(product(sources, subjects), start=1)
+        base_name = f"{self._triples_map_base}{quote(name, safe='')}"
         return [
-            _Map(NamedNode(start if number == 1 else f"{start}-{number}"), source, subject)
+            _YarrrmlTriplesMap(
+                NamedNode(base_name if number == 1 else f"{base_name}-{number}"), source, subject
+            )
             for number, (source, subject) in pairs
         ]
 
-    def _sources_of(self, value: Any) -> list[dict[str, Any]]:
-        """Each by its keys, whether it was described here, above, or in short: `[data.json~jsonpath, $.rows]`."""
+    def _parse_sources(self, value: Any) -> list[dict[str, Any]]:
+        """Return sources as dictionaries, whether they are inline, named, or in the short form `[data.json~jsonpath, $.rows]`."""
         if isinstance(value, dict):
             return [value]
         if isinstance(value, str):
             if "~" in value:
-                return [_in_full(value)]
-            if value not in self._sources:
-                raise Problem(f"{value!r} is none of {', '.join(self._sources) or 'them, as there are none'}")
-            named = self._sources[value]
-            return [named if isinstance(named, dict) else _in_full(*listed(named)[:2])]
-        found = listed(value)
-        if len(found) == 2 and all(isinstance(one, str) for one in found) and _is_iterator(found[1]):
-            return [_in_full(*found)]
-        return [source for one in found for source in self._sources_of(one)]
+                return [_expand_source_shorthand(value)]
+            if value not in self._named_sources:
+                raise Problem(
+                    f"{value!r} is not one of {', '.join(self._named_sources) or 'the named sources: there are none'}"
+                )
+            definition = self._named_sources[value]
+            return [
+                definition
+                if isinstance(definition, dict)
+                else _expand_source_shorthand(*listed(definition)[:2])
+            ]
+        entries = listed(value)
+        if (
+            len(entries) == 2
+            and all(isinstance(entry, str) for entry in entries)
+            and _is_iterator(entries[1])
+        ):
+            return [_expand_source_shorthand(*entries)]
+        return [source for entry in entries for source in self._parse_sources(entry)]
 
-    def _write(self, map_: _Map, table: Table) -> None:
-        self._refuse(table)
-        self._say(map_.node, "logicalSource", self._source(self._at(map_.source, table.at("sources"))))
-        graphs = self._iris(_texts(table, _GRAPHS))
-        subject: dict[str, Term] = table.read("subjects", lambda: self._term(map_.subject, is_iri=True), {})
-        self._say(map_.node, "subjectMap", self._node(**subject, graphMap=graphs))
-        if self._base != self._name_base:
-            self._say(map_.node, "baseIRI", Literal(self._base))
-        for number, value in enumerate(listed(_one(table, _PAIRS)), start=1):
+    def _write(self, triples_map: _YarrrmlTriplesMap, table: Table) -> None:
+        self._reject_functions(table)
+        self._emit_triple(
+            triples_map.node,
+            "logicalSource",
+            self._emit_logical_source(self._at(triples_map.source, table.at("sources"))),
+        )
+        graphs = self._emit_iri_maps(_get_aliased_strings(table, _GRAPH_KEYS))
+        subject: dict[str, Term] = table.read(
+            "subjects", lambda: self._translate_template(triples_map.subject, is_iri=True), {}
+        )
+        self._emit_triple(triples_map.node, "subjectMap", self._emit_node(**subject, graphMap=graphs))
+        if self._base != self._triples_map_base:
+            self._emit_triple(triples_map.node, "baseIRI", Literal(self._base))
+        for number, value in enumerate(listed(_get_aliased_value(table, _PREDICATE_OBJECT_KEYS)), start=1):
             path = f"{table.at('predicateobjects')}[{number}]"
-            pair = self._at(value if isinstance(value, dict) else _spelled_out(value), path)
-            found = pair.read("", lambda: self._pair(map_, pair), None)  # noqa: B023
-            if found is not None:
-                self._say(map_.node, "predicateObjectMap", found)
-            pair.end()
+            pair_table = self._at(value if isinstance(value, dict) else _expand_pair_shorthand(value), path)
+            pair_node = pair_table.read(
+                "", partial(self._emit_predicate_object_map, triples_map, pair_table), None
+            )
+            if pair_node is not None:
+                self._emit_triple(triples_map.node, "predicateObjectMap", pair_node)
+            pair_table.end()
 
-    def _source(self, said: Table) -> BlankNode:
-        formulation = said.text("referenceFormulation")
+    def _emit_logical_source(self, table: Table) -> BlankNode:
+        formulation = table.text("referenceFormulation")
         dialect = {
-            f"csvw:{name}": Literal(text) for name in ("delimiter", "encoding") if (text := said.text(name))
+            f"csvw:{name}": Literal(text) for name in ("delimiter", "encoding") if (text := table.text(name))
         }
-        access: Term = Literal(said.text("access"))
+        access: Term = Literal(table.text("access"))
         if dialect:
-            access = self._node(**{"csvw:url": access, "csvw:dialect": self._node(**dialect)})
-        more = {name: Literal(text) for name in ("iterator", "query") if (text := said.text(name))}
-        said.value("type")
-        said.end()
-        known = _FORMULATIONS.get(formulation.lower(), formulation)
-        return self._node(source=access, referenceFormulation=NamedNode(RML + quote(known)), **more)
+            access = self._emit_node(**{"csvw:url": access, "csvw:dialect": self._emit_node(**dialect)})
+        optional_properties = {
+            name: Literal(text) for name in ("iterator", "query") if (text := table.text(name))
+        }
+        table.value("type")
+        table.end()
+        rml_formulation = _FORMULATIONS.get(formulation.lower(), formulation)
+        return self._emit_node(
+            source=access, referenceFormulation=NamedNode(RML + quote(rml_formulation)), **optional_properties
+        )
 
-    def _pair(self, map_: _Map, pair: Table) -> BlankNode:
-        self._refuse(pair)
-        predicates = _texts(pair, _PREDICATES)
-        is_type = any(text in ("a", "rdf:type", _TYPE) for text in predicates)
-        verbs = self._iris("rdf:type" if text == "a" else text for text in predicates)
+    def _emit_predicate_object_map(self, triples_map: _YarrrmlTriplesMap, table: Table) -> BlankNode:
+        self._reject_functions(table)
+        predicates = _get_aliased_strings(table, _PREDICATE_KEYS)
+        is_type = any(text in ("a", "rdf:type", _RDF_TYPE) for text in predicates)
+        predicate_maps = self._emit_iri_maps("rdf:type" if text == "a" else text for text in predicates)
         objects = []
-        for value in listed(_one(pair, _OBJECTS)):
-            objects += self._objects(map_, self._at(_described(value), pair.at("objects")), is_type=is_type)
-        return self._node(predicateMap=verbs, objectMap=objects, graphMap=self._iris(_texts(pair, _GRAPHS)))
+        for value in listed(_get_aliased_value(table, _OBJECT_KEYS)):
+            objects += self._emit_object_maps(
+                triples_map, self._at(_expand_object_shorthand(value), table.at("objects")), is_type=is_type
+            )
+        return self._emit_node(
+            predicateMap=predicate_maps,
+            objectMap=objects,
+            graphMap=self._emit_iri_maps(_get_aliased_strings(table, _GRAPH_KEYS)),
+        )
 
-    def _iris(self, texts: Iterable[str]) -> list[BlankNode]:
-        return [self._node(**self._term(text, is_iri=True)) for text in texts]
+    def _emit_iri_maps(self, texts: Iterable[str]) -> list[BlankNode]:
+        return [self._emit_node(**self._translate_template(text, is_iri=True)) for text in texts]
 
-    def _objects(self, map_: _Map, said: Table, *, is_type: bool) -> list[BlankNode]:
-        if "mapping" in said:
-            found = self._joined(map_, said)
-            said.end()
-            return found
-        self._refuse(said)
-        value = _one(said, ("value", "v"))
+    def _emit_object_maps(
+        self, triples_map: _YarrrmlTriplesMap, table: Table, *, is_type: bool
+    ) -> list[BlankNode]:
+        if "mapping" in table:
+            object_maps = self._emit_referencing_object_maps(triples_map, table)
+            table.end()
+            return object_maps
+        self._reject_functions(table)
+        value = _get_aliased_value(table, ("value", "v"))
         if not isinstance(value, str):
             raise Problem("an object needs a value that is a text")
-        datatype, language = said.text("datatype"), said.text("language")
-        type_ = said.text("type", "iri" if is_type else "literal")
-        said.end()
-        term = self._term(value, is_iri=type_ == "iri")
-        more: dict[str, Any] = {"termType": NamedNode(RML + _TERM_TYPES.get(type_, quote(type_)))}
+        datatype, language = table.text("datatype"), table.text("language")
+        type_ = table.text("type", "iri" if is_type else "literal")
+        table.end()
+        term = self._translate_template(value, is_iri=type_ == "iri")
+        extra_properties: dict[str, Any] = {"termType": NamedNode(RML + _TERM_TYPES.get(type_, quote(type_)))}
         if datatype:
-            more["datatypeMap"] = self._node(**self._term(datatype, is_iri=True))
+            extra_properties["datatypeMap"] = self._emit_node(
+                **self._translate_template(datatype, is_iri=True)
+            )
         if language:
-            more["languageMap"] = self._node(**self._term(language, is_iri=False))
-        return [self._node(**term, **more)]
+            extra_properties["languageMap"] = self._emit_node(
+                **self._translate_template(language, is_iri=False)
+            )
+        return [self._emit_node(**term, **extra_properties)]
 
-    def _joined(self, map_: _Map, said: Table) -> list[BlankNode]:
-        """The subjects of another mapping, of the rows that agree; without a condition of the same row."""
-        name = said.text("mapping")
-        if name not in self._maps:
+    def _emit_referencing_object_maps(self, triples_map: _YarrrmlTriplesMap, table: Table) -> list[BlankNode]:
+        """Emit object maps for the subjects of another mapping, from matching rows or, without a condition, from the same row."""
+        name = table.text("mapping")
+        if name not in self._triples_maps:
             raise Problem(f"there is no mapping {name!r}")
         conditions = []
-        for value in listed(_one(said, ("condition", "conditions"))):
-            condition = self._at(value if isinstance(value, dict) else {}, said.at("condition"))
-            if _one(condition, _FUNCTION) not in ("equal", "idlab-fn:equal"):
+        for value in listed(_get_aliased_value(table, ("condition", "conditions"))):
+            condition = self._at(value if isinstance(value, dict) else {}, table.at("condition"))
+            if _get_aliased_value(condition, _FUNCTION_KEYS) not in ("equal", "idlab-fn:equal"):
                 raise Problem("the condition of a mapping must be the function equal: others can't be called")
-            conditions.append(self._condition(listed(_one(condition, _PARAMETERS))))
+            conditions.append(self._condition(listed(_get_aliased_value(condition, _PARAMETER_KEYS))))
             condition.end()
-        others = self._maps[name]
+        parents = self._triples_maps[name]
         if not conditions:
-            others = [other for other in others if other.source == map_.source] or others
-        return [self._node(parentTriplesMap=other.node, joinCondition=conditions) for other in others]
+            parents = [parent for parent in parents if parent.source == triples_map.source] or parents
+        return [self._emit_node(parentTriplesMap=parent.node, joinCondition=conditions) for parent in parents]
 
     def _condition(self, parameters: list[Any]) -> BlankNode:
-        """`[str1, $(id)], [str2, $(other)]`; a third says whose the value is, the subject's or the object's."""
+        """Emit the join condition for `[str1, $(id)], [str2, $(other)]`. A third element names the side: subject or object."""
         if len(parameters) != 2 or not all(
-            isinstance(one, list) and len(one) in (2, 3) for one in parameters
+            isinstance(parameter, list) and len(parameter) in (2, 3) for parameter in parameters
         ):
             raise Problem("equal has two parameters, as [str1, $(id)]")
         first, second = parameters
-        if [*first, "s"][2] in _OBJECTS or [*second, "o"][2] in _SUBJECTS:
+        if [*first, "s"][2] in _OBJECT_KEYS or [*second, "o"][2] in _SUBJECT_KEYS:
             first, second = second, first
-        child, parent = (self._node(**self._term(one[1], is_iri=False)) for one in (first, second))
-        return self._node(childMap=child, parentMap=parent)
+        child, parent = (
+            self._emit_node(**self._translate_template(parameter[1], is_iri=False))
+            for parameter in (first, second)
+        )
+        return self._emit_node(childMap=child, parentMap=parent)
 
-    def _term(self, text: str, *, is_iri: bool) -> dict[str, Term]:
-        """What a template says: a reference, a template of RML, or a constant."""
+    def _translate_template(self, text: str, *, is_iri: bool) -> dict[str, Term]:
+        """Translate a YARRRML template to an RML reference, template or constant."""
         prefix, colon, _ = text.partition(":")
         if colon and re.fullmatch(r"[\w.-]*", prefix) and (is_iri or prefix in self._prefixes):
             text = whole_iri(text, self._prefixes)
-        pieces = [re.sub(r"\\(.)", r"\1", piece) for piece in _REFERENCE.split(text)]
+        pieces = [re.sub(r"\\(.)", r"\1", piece) for piece in _REFERENCE_PATTERN.split(text)]
         if len(pieces) == 1:
-            return {"constant": self._iri(pieces[0]) if is_iri else Literal(pieces[0])}
+            return {"constant": self._resolve_iri(pieces[0]) if is_iri else Literal(pieces[0])}
         if len(pieces) == 3 and not pieces[0] and not pieces[2]:
             return {"reference": Literal(pieces[1])}
         escaped = [re.sub(r"([{}\\])", r"\\\1", piece) for piece in pieces]
         parts = [f"{{{piece}}}" if number % 2 else piece for number, piece in enumerate(escaped)]
         return {"template": Literal("".join(parts))}
 
-    def _iri(self, text: str) -> NamedNode:
+    def _resolve_iri(self, text: str) -> NamedNode:
         try:
             return NamedNode(text if re.match(SCHEME, text) else self._base + text)
         except ValueError as error:
-            raise Problem(f"{text!r} is no IRI") from error
+            raise Problem(f"{text!r} is not an IRI") from error
 
-    def _refuse(self, table: Table) -> None:
-        """What calls functions."""
-        for name in (*_FUNCTION, "condition", "conditions"):
+    def _reject_functions(self, table: Table) -> None:
+        """Record a problem for each key that would call a function."""
+        for name in (*_FUNCTION_KEYS, "condition", "conditions"):
             if name in table:
                 table.problem(name, f"is not supported: {UNSUPPORTED['functionValue']}")
 
     def _at(self, values: dict[str, Any], path: str) -> Table:
         return Table(values, path, self._problems)
 
-    def _node(self, **said: Term | list[BlankNode]) -> BlankNode:
+    def _emit_node(self, **properties: Term | list[BlankNode]) -> BlankNode:
         node = BlankNode()
-        for word, terms in said.items():
+        for name, terms in properties.items():
             for term in terms if isinstance(terms, list) else [terms]:
-                self._say(node, word, term)
+                self._emit_triple(node, name, term)
         return node
 
-    def _say(self, subject: Term, word: str, value: Term) -> None:
-        iri = CSVW + word.removeprefix("csvw:") if word.startswith("csvw:") else RML + word
+    def _emit_triple(self, subject: Term, name: str, value: Term) -> None:
+        iri = CSVW + name.removeprefix("csvw:") if name.startswith("csvw:") else RML + name
         self.triples.append((subject, NamedNode(iri), value))
 
 
-def _one(table: Table, names: tuple[str, ...]) -> Any:
-    """What stands at one of the spellings of a key."""
-    found = [value for name in names if (value := table.value(name)) is not None]
-    if len(found) > 1:
-        table.problem(names[0], f"stands {len(found)} times, in other spellings")
-    return found[0] if found else None
+def _get_aliased_value(table: Table, names: tuple[str, ...]) -> Any:
+    """Return the value of a key that has several spellings, and record a problem if more than one is used."""
+    values = [value for name in names if (value := table.value(name)) is not None]
+    if len(values) > 1:
+        table.problem(names[0], f"occurs {len(values)} times, in different spellings")
+    return values[0] if values else None
 
 
-def _texts(table: Table, names: tuple[str, ...]) -> list[str]:
-    found = listed(_one(table, names))
-    if not all(isinstance(text, str) for text in found):
+def _get_aliased_strings(table: Table, names: tuple[str, ...]) -> list[str]:
+    values = listed(_get_aliased_value(table, names))
+    if not all(isinstance(text, str) for text in values):
         raise Problem(f"{names[0]} must be texts")
-    return found
+    return values
 
 
 def _is_iterator(text: str) -> bool:
     return text.startswith(("$", "/"))
 
 
-def _in_full(access: str = "", iterator: str = "") -> dict[str, Any]:
-    """A source in short, `data.json~jsonpath`, by its keys."""
+def _expand_source_shorthand(access: str = "", iterator: str = "") -> dict[str, Any]:
+    """Expand a source in the short form `data.json~jsonpath` to a dictionary."""
     path, _, formulation = str(access).rpartition("~")
     return {"access": path, "referenceFormulation": formulation, "iterator": str(iterator)}
 
 
-def _spelled_out(value: Any) -> dict[str, Any]:
-    """`[foaf:name, $(name), en~lang]`: several predicates or objects are lists."""
+def _expand_pair_shorthand(value: Any) -> dict[str, Any]:
+    """Expand `[foaf:name, $(name), en~lang]` to a dictionary. The predicate and the object may be lists."""
     if not isinstance(value, list) or len(value) not in (2, 3):
         return {}
-    predicates, objects, *more = value
-    return {"predicates": predicates, "objects": [[one, *more] for one in listed(objects)]}
+    predicates, objects, *qualifiers = value
+    return {"predicates": predicates, "objects": [[object_, *qualifiers] for object_ in listed(objects)]}
 
 
-def _described(value: Any) -> dict[str, Any]:
-    """`[$(age), xsd:integer]`, `[$(name), en~lang]` and `$(friend)~iri` by their keys."""
+def _expand_object_shorthand(value: Any) -> dict[str, Any]:
+    """Expand `[$(age), xsd:integer]`, `[$(name), en~lang]` or `$(friend)~iri` to a dictionary."""
     if isinstance(value, dict):
         return value
-    text, *more = listed(value) or [""]
+    text, *qualifiers = listed(value) or [""]
     if isinstance(text, dict):
         return text
-    found = {"value": text}
+    expanded = {"value": text}
     for name in _TERM_TYPES:
         if isinstance(text, str) and text.endswith(f"~{name}"):
-            found = {"value": text.removesuffix(f"~{name}"), "type": name}
-    for one in more:
-        is_language = str(one).endswith("~lang")
-        found["language" if is_language else "datatype"] = str(one).removesuffix("~lang")
-    return found
+            expanded = {"value": text.removesuffix(f"~{name}"), "type": name}
+    for qualifier in qualifiers:
+        is_language = str(qualifier).endswith("~lang")
+        expanded["language" if is_language else "datatype"] = str(qualifier).removesuffix("~lang")
+    return expanded

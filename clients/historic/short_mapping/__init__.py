@@ -1,1 +1,1 @@
-"""The short form for observations (TOML), and a first draft of it by looking at a file."""
+"""The short mapping, a TOML format for sensor observations: its parser, and drafts generated from a CSV file."""

@@ -1,4 +1,4 @@
-"""Reads the short form for observations (TOML): a few lines about a sensor's file become SOSA, QUDT and OWL-Time.
+"""Parses a short mapping: a few lines of TOML that map a sensor's file to SOSA, QUDT and OWL-Time.
 
     base = "https://example.org/weather/"
     sensor = { column = "station" }
@@ -11,14 +11,16 @@
     formats = ["dd.MM.yyyy HH:mm"]
     zone = "Europe/Berlin"
 
-    [[observation]]               # a value column; a file that has its property in a column has one of these
+    [[observation]]               # one for each value column
     property = "airTemperature"
     value = "temp"
     unit = "°C"
 
-Each row gives an observation for each of these whose value is not null, with an IRI of its own: base + `observation/` + sensor
-+ property (+ feature, where it comes from the row) + time in UTC.  So the same row loaded twice is the same observation, and so
-is the same moment written otherwise.  Terms: https://www.w3.org/TR/vocab-ssn/ (2017), http://qudt.org/schema/qudt/, https://www.w3.org/TR/owl-time/.
+A row produces one observation for each `[[observation]]` whose value is not null. The observation's IRI
+consists of the base, `observation/`, the sensor, the property, the feature (if it comes from the row) and the
+time in UTC. So loading a row twice, or the same instant in another notation, gives the same observation.
+
+Vocabularies: https://www.w3.org/TR/vocab-ssn/ (2017), http://qudt.org/schema/qudt/, https://www.w3.org/TR/owl-time/.
 """
 
 from __future__ import annotations
@@ -52,9 +54,9 @@ from .names import GEO, NOTHING, PREFIXES, RDFS, Names
 from .observations import read_observations
 from .table import Table
 
-_PREFIX = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
-FORMATS = ("csv", "json", "jsonl", "parquet", "orc", "items", "journal")
-_ENDINGS = {
+_PREFIX_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
+SOURCE_FORMATS = ("csv", "json", "jsonl", "parquet", "orc", "items", "journal")
+_FORMAT_BY_SUFFIX = {
     ".csv": "csv",
     ".tsv": "csv",
     ".txt": "csv",
@@ -66,16 +68,16 @@ _ENDINGS = {
     ".parquet": "parquet",
     ".orc": "orc",
 }
-_DESCRIBED = ("sensor", "feature", "property", "procedure", "thing")
-_TEXTS = {"label": RDFS + "label", "comment": RDFS + "comment"}
-_NUMBERS = {"latitude": GEO + "lat", "longitude": GEO + "long", "altitude": GEO + "alt"}
+_DESCRIBABLE_KINDS = ("sensor", "feature", "property", "procedure", "thing")
+_TEXT_PROPERTIES = {"label": RDFS + "label", "comment": RDFS + "comment"}
+_NUMERIC_PROPERTIES = {"latitude": GEO + "lat", "longitude": GEO + "long", "altitude": GEO + "alt"}
 
 
 def read_observation_form(path: Path) -> Mapping:
-    """The plan of the form at `path`.
+    """Parse the short mapping at `path` into a plan.
 
     Raises:
-        MappingError: it can't be read, or something in it is wrong: all that is, at once, each by its key.
+        MappingError: The file cannot be read or is invalid. The error lists all problems, each with its key.
     """
     problems = Problems(str(path))
     document = Table(_document(path), "", problems)
@@ -83,12 +85,12 @@ def read_observation_form(path: Path) -> Mapping:
     if not re.fullmatch(IRI, base) or base[-1] not in "/#:":
         document.problem("base", f"must be an IRI that ends in /, # or :, and is {base!r}")
     source = read_source(document.table("source"), path.parent)
-    names = Names(base, _prefixes(document.table("prefixes")), source)
-    rules = read_observations(document, names)
-    sources, described = _descriptions(document, names, path.parent)
+    resolver = Names(base, _parse_prefixes(document.table("prefixes")), source)
+    rules = read_observations(document, resolver)
+    description_sources, description_rules = _parse_descriptions(document, resolver, path.parent)
     document.end()
     problems.raise_if_any()
-    return Mapping((source, *sources), tuple(dict.fromkeys([*rules, *described])), base)
+    return Mapping((source, *description_sources), tuple(dict.fromkeys([*rules, *description_rules])), base)
 
 
 def _document(path: Path) -> dict[str, Any]:
@@ -97,46 +99,53 @@ def _document(path: Path) -> dict[str, Any]:
     except OSError as error:
         raise MappingError(f"{path}: can't be read: {error.strerror}") from error
     except ValueError as error:
-        raise MappingError(f"{path}: no TOML: {error}") from error
+        raise MappingError(f"{path}: invalid TOML: {error}") from error
 
 
-def _prefixes(table: Table) -> dict[str, str]:
-    found = dict(PREFIXES)
+def _parse_prefixes(table: Table) -> dict[str, str]:
+    prefixes = dict(PREFIXES)
     for name in table.names():
         iri = table.text(name)
-        if not _PREFIX.fullmatch(name):
-            table.problem(name, "is no prefix")
+        if not _PREFIX_NAME.fullmatch(name):
+            table.problem(name, "is not a valid prefix")
         if not re.fullmatch(IRI, iri):
             table.problem(name, f"must be an IRI, and is {iri!r}")
-        found[name] = iri
-    return found
+        prefixes[name] = iri
+    return prefixes
 
 
 def read_source(table: Table, directory: Path) -> Source:
-    """What `[source]` says; a path without a scheme is below the form's directory."""
-    written = table.text("path")
-    if not written:
+    """Parse a `[source]` table. A path without a scheme is relative to `directory`."""
+    declared_path = table.text("path")
+    if not declared_path:
         table.problem("path", "is missing")
-    stem = written.lower().removesuffix(".gz")
-    guessed = next((format_ for ending, format_ in _ENDINGS.items() if stem.endswith(ending)), "")
-    if not guessed and "format" not in table and written:
-        table.problem("format", f"must be given, as {written} does not tell it: {', '.join(FORMATS)}")
-    format_ = table.choice("format", FORMATS, guessed or "csv")
+    stem = declared_path.lower().removesuffix(".gz")
+    guessed_format = next(
+        (format_ for suffix, format_ in _FORMAT_BY_SUFFIX.items() if stem.endswith(suffix)), ""
+    )
+    if not guessed_format and "format" not in table and declared_path:
+        table.problem(
+            "format",
+            f"must be given, because the suffix of {declared_path} does not imply it: {', '.join(SOURCE_FORMATS)}",
+        )
+    format_ = table.choice("format", SOURCE_FORMATS, guessed_format or "csv")
     header = table.flag("header", default=True)
     columns = table.texts("columns")
     if not header and not columns:
         table.problem("columns", "must be given where there is no header")
     if header and columns:
-        table.problem("columns", "stand in the header: set header = false where there is none")
+        table.problem("columns", "come from the header: set header = false where there is none")
     iterator = table.text("iterator", "$" if format_ == "json" else "")
     table.read("iterator", partial(json_path, iterator or "$"), None)
     source = Source(
-        name=written,
-        path=written if "://" in written else str(directory / written),
+        name=declared_path,
+        path=declared_path if "://" in declared_path else str(directory / declared_path),
         format=format_,
         iterator=iterator,
-        delimiter=_character(table, "delimiter", "\t" if stem.endswith(".tsv") else ",", WHITESPACE),
-        quote=_character(table, "quote", '"') if table.text("quote", '"') else "",  # "" is no quoting at all
+        delimiter=_parse_character(table, "delimiter", "\t" if stem.endswith(".tsv") else ",", WHITESPACE),
+        quote=_parse_character(table, "quote", '"')
+        if table.text("quote", '"')
+        else "",  # "" disables quoting.
         encoding=table.text("encoding", "UTF-8"),
         header=header,
         multiline=table.flag("multiline", default=False),
@@ -148,20 +157,20 @@ def read_source(table: Table, directory: Path) -> Source:
     return source
 
 
-def _character(table: Table, name: str, default: str, *words: str) -> str:
-    found = table.text(name, default)
-    if len(found) != 1 and found not in words:
-        table.problem(name, f"must be one character, and is {found!r}")
+def _parse_character(table: Table, name: str, default: str, *keywords: str) -> str:
+    character = table.text(name, default)
+    if len(character) != 1 and character not in keywords:
+        table.problem(name, f"must be one character, and is {character!r}")
         return default
-    return found
+    return character
 
 
-def _descriptions(document: Table, names: Names, directory: Path) -> tuple[list[Source], list[Rule]]:
-    """The sources and the rules of each `[[description]]`; what is wrong is kept by the document.
+def _parse_descriptions(document: Table, resolver: Names, directory: Path) -> tuple[list[Source], list[Rule]]:
+    """Return the sources and rules of all `[[description]]` tables. Problems are recorded in the document.
 
-    It tells of sensors, stations and other things, from the same rows or a file of its own::
+    A description adds facts about sensors, stations or other things, from the same rows or from a separate file::
 
-        sensor = { column = "id" }       # named as the observations' sensors are; or feature, property, procedure, thing
+        sensor = { column = "id" }       # named as in observations; or feature, property, procedure, thing
         type = "sosa:Sensor"
         label = "name"                   # a column, or { text = "Roof" }
         latitude = "lat"                 # a column, or a number
@@ -171,45 +180,65 @@ def _descriptions(document: Table, names: Names, directory: Path) -> tuple[list[
     sources: list[Source] = []
     rules: list[Rule] = []
     for table in document.tables("description"):
-        of_row = names
+        row_resolver = resolver
         if "source" in table:
             source = read_source(table.table("source"), directory)
-            if source.name == names.source.name:
-                table.problem("source", f"{source.name} is the form's source: leave it out")
+            if source.name == resolver.source.name:
+                table.problem("source", f"{source.name} is the mapping's main source: leave it out")
             elif source not in sources:
                 sources.append(source)
-            of_row = replace(names, source=source)
-        rules += _description(table, of_row)
+            row_resolver = replace(resolver, source=source)
+        rules += _parse_description(table, row_resolver)
         table.end()
     if len({source.name for source in sources}) < len(sources):
         document.problem("description", "one path is described in two ways")
     return sources, rules
 
 
-def _description(table: Table, names: Names) -> list[Rule]:
-    described = [name for name in _DESCRIBED if name in table]
-    if len(described) != 1:
-        table.problem("", f"must describe one of {', '.join(_DESCRIBED)}, and {len(described)} stand there")
-    name = described[0] if described else _DESCRIBED[0]
-    subject = table.read(name, lambda: names.of(table, name), NOTHING).term
-    rule = Rule(names.source.name, subject, constant_iri(RDF + "type"), subject)
+def _parse_description(table: Table, resolver: Names) -> list[Rule]:
+    kinds = [name for name in _DESCRIBABLE_KINDS if name in table]
+    if len(kinds) != 1:
+        table.problem(
+            "", f"must describe one of {', '.join(_DESCRIBABLE_KINDS)}, but has {len(kinds)} of them"
+        )
+    name = kinds[0] if kinds else _DESCRIBABLE_KINDS[0]
+    subject = table.read(name, lambda: resolver.of(table, name), NOTHING).term
+    rule = Rule(resolver.source.name, subject, constant_iri(RDF + "type"), subject)
     language = table.text("language")
     if language and not re.fullmatch(LANGUAGE_TAG, language):
-        table.problem("language", f"{language!r} is no language tag (BCP 47)")
-    types = [table.read("type", partial(names.iri, text), "") for text in table.texts("type")]
-    found = [(RDF + "type", constant_iri(type_)) for type_ in types]
-    found += [(iri, _text(table, key, names, language)) for key, iri in _TEXTS.items() if key in table]
-    found += [(iri, _number(table, key, names)) for key, iri in _NUMBERS.items() if key in table]
-    more = table.table("properties")
-    for key in more.names():
-        found.append((more.read(key, partial(names.iri, key), ""), _text(more, key, names, "")))
-    if not found:
-        table.problem("", f"says nothing: there are type, {', '.join((*_TEXTS, *_NUMBERS))} and properties")
-    return [replace(rule, predicate=constant_iri(iri), object=made) for iri, made in found]
+        table.problem("language", f"{language!r} is not a language tag (BCP 47)")
+    types = [table.read("type", partial(resolver.iri, text), "") for text in table.texts("type")]
+    predicate_objects = [(RDF + "type", constant_iri(type_)) for type_ in types]
+    predicate_objects += [
+        (iri, _parse_text_property(table, key, resolver, language))
+        for key, iri in _TEXT_PROPERTIES.items()
+        if key in table
+    ]
+    predicate_objects += [
+        (iri, _parse_numeric_property(table, key, resolver))
+        for key, iri in _NUMERIC_PROPERTIES.items()
+        if key in table
+    ]
+    properties = table.table("properties")
+    for key in properties.names():
+        predicate_objects.append(
+            (
+                properties.read(key, partial(resolver.iri, key), ""),
+                _parse_text_property(properties, key, resolver, ""),
+            )
+        )
+    if not predicate_objects:
+        table.problem(
+            "",
+            f"has no facts: use type, {', '.join((*_TEXT_PROPERTIES, *_NUMERIC_PROPERTIES))} and properties",
+        )
+    return [
+        replace(rule, predicate=constant_iri(iri), object=object_map) for iri, object_map in predicate_objects
+    ]
 
 
-def _text(table: Table, name: str, names: Names, language: str) -> TermMap:
-    """A column, or `{ text = ".." }`, which is the same for each row."""
+def _parse_text_property(table: Table, name: str, resolver: Names, language: str) -> TermMap:
+    """Parse a string property, which is a column name or a constant `{ text = ".." }`."""
     expression: Expression
     if isinstance(table.value(name), dict):
         inner = table.table(name)
@@ -217,14 +246,14 @@ def _text(table: Table, name: str, names: Names, language: str) -> TermMap:
         inner.required("text")
         inner.end()
     else:
-        expression = table.read(name, partial(names.reference, table.text(name)), Reference(""))
+        expression = table.read(name, partial(resolver.reference, table.text(name)), Reference(""))
     return TermMap(expression, TermType.LITERAL, language=Constant(language) if language else None)
 
 
-def _number(table: Table, name: str, names: Names) -> TermMap:
-    """A column, or a number, which is the same for each row."""
+def _parse_numeric_property(table: Table, name: str, resolver: Names) -> TermMap:
+    """Parse a numeric property, which is a column name or a constant number."""
     value = table.value(name)
     if isinstance(value, int | float) and not isinstance(value, bool):
         return TermMap(Constant(f"{Decimal(str(value)):f}"), TermType.LITERAL, datatype=XSD + "decimal")
-    column = table.read(name, partial(names.reference, table.text(name)), Reference(""))
+    column = table.read(name, partial(resolver.reference, table.text(name)), Reference(""))
     return TermMap(column, TermType.LITERAL, datatype=XSD + "decimal", reading=Number())

@@ -1,13 +1,14 @@
-"""How the form for observations names things: IRIs that are constant, or come from a column, a template or a table.
+"""Resolves how a short mapping names resources: by a constant IRI, a column, a template or a lookup table.
 
-    sensor = "sensor/roof"                                       # below the base
-    property = "ex:airTemperature"                               # with a prefix, or whole
-    sensor = { column = "station" }                              # base + sensor/ + the value, percent-encoded
+    sensor = "sensor/roof"                                       # relative to the base
+    property = "ex:airTemperature"                               # a prefixed name, or an absolute IRI
+    sensor = { column = "station" }                              # base + sensor/ + the percent-encoded value
     sensor = { template = "station/{town}/{number}" }
     sensor = { iri = "station_iri" }                             # the column has IRIs
     property = { column = "kind", names = { t = "ex:airTemperature", rh = "ex:humidity" } }
 
-Each has a key, which stands for it in the IRIs of observations: the end of a constant's, or the values of the columns.
+Each name has a key, which represents the resource inside the IRIs of observations. The key is the last
+segment of a constant IRI, or the values of the columns.
 """
 
 from __future__ import annotations
@@ -61,45 +62,45 @@ Key: TypeAlias = tuple[str | Reference | Lookup, ...]
 
 @dataclass(frozen=True, slots=True)
 class Name:
-    """What names something in each row, and what stands for it in IRIs."""
+    """The expression for a resource's IRI, and the key that represents the resource inside observation IRIs."""
 
     expression: Expression
     key: Key
 
     @property
     def term(self) -> TermMap:
-        """As a part of quads."""
+        """The term map that produces the resource's IRI."""
         return TermMap(self.expression, TermType.IRI)
 
 
 NOTHING = Name(Constant("urn:nothing"), ("nothing",))
-"""Instead of what could not be read; the problem that says so stops it all."""
+"""Replaces a name that could not be parsed. It is never used, because the recorded problem fails the mapping."""
 
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """Reads names, by a document's base and prefixes, for rows of one source."""
+    """Resolves the names in a short mapping against its base and prefixes, for the rows of one source."""
 
     base: str
     prefixes: dict[str, str]
     source: Source
 
     def iri(self, text: str) -> str:
-        """An IRI that is whole, has a prefix, or stands below the base.
+        """Resolve an absolute IRI, a prefixed name, or a path relative to the base.
 
         Raises:
-            Problem: its prefix is not known, or it is no IRI.
+            MappingProblem: The prefix is unknown, or the result is not an IRI.
         """
-        full = self._full(text)
-        if not re.fullmatch(IRI, full):
-            raise Problem(f"{full!r} is no IRI")
-        return full
+        iri = self._expand_iri(text)
+        if not re.fullmatch(IRI, iri):
+            raise Problem(f"{iri!r} is not an IRI")
+        return iri
 
     def reference(self, name: str) -> Reference:
-        """A column, or a path into JSON.
+        """Parse a column name, or a JSONPath if the source is JSON.
 
         Raises:
-            Problem: it is no path, or one to several values, or it is empty.
+            MappingProblem: The name is empty, is an invalid path, or selects several values.
         """
         if not name:
             raise Problem("a column's name is empty")
@@ -108,61 +109,61 @@ class Names:
             raise Problem(f"{name!r} names several values: let the source's iterator give a row for each")
         return Reference(name, path)
 
-    def of(self, table: Table, name: str, known: dict[str, str] | None = None) -> Name:
-        """What a key of the form names; `known` are names that need no table, as symbols of units.
+    def of(self, table: Table, name: str, builtin_names: dict[str, str] | None = None) -> Name:
+        """Parse the resource that the key `name` of a table names. `builtin_names` has predefined names, such as unit symbols.
 
         Raises:
-            Problem: it is neither a text nor a table, or something in it is wrong.
+            MappingProblem: The value is neither a string nor a table, or is invalid.
         """
         value = table.required(name)
         if value is None:
             return NOTHING
         if isinstance(value, str):
-            return self._constant(value, known)
+            return self._parse_constant_name(value, builtin_names)
         if not isinstance(value, dict):
             raise Problem(f"must be a text or a table, and is {value!r}")
         inner = table.table(name)
-        found = self._from_row(inner, name, known)
+        resource_name = self._parse_row_name(inner, name, builtin_names)
         inner.end()
-        return found
+        return resource_name
 
-    def _constant(self, text: str, known: dict[str, str] | None) -> Name:
-        if known is not None and text not in known and ":" not in text:
-            raise Problem(f"{text!r} is not known{near(text, known)}: write its IRI, as unit:DEG_C")
-        iri = known[text] if known is not None and text in known else self.iri(text)
+    def _parse_constant_name(self, text: str, builtin_names: dict[str, str] | None) -> Name:
+        if builtin_names is not None and text not in builtin_names and ":" not in text:
+            raise Problem(f"{text!r} is not known{near(text, builtin_names)}: write its IRI, as unit:DEG_C")
+        iri = builtin_names[text] if builtin_names is not None and text in builtin_names else self.iri(text)
         return Name(Constant(iri), (quote(re.split("[/#:]", iri.rstrip("/#:"))[-1], safe="-._~%"),))
 
-    def _from_row(self, inner: Table, name: str, known: dict[str, str] | None) -> Name:
-        ways = [way for way in ("column", "template", "iri") if inner.text(way)]
+    def _parse_row_name(self, inner: Table, name: str, builtin_names: dict[str, str] | None) -> Name:
+        present_keys = [option for option in ("column", "template", "iri") if inner.text(option)]
         names = inner.table("names")
-        if len(ways) != 1:
+        if len(present_keys) != 1:
             raise Problem("must have one of column, template and iri")
-        text = inner.text(ways[0])
-        if ways[0] == "template":
+        text = inner.text(present_keys[0])
+        if present_keys[0] == "template":
             return self._template(text)
         column = self.reference(text)
-        if ways[0] == "iri":
+        if present_keys[0] == "iri":
             return Name(column, (column,))
-        if "names" in inner or known is not None:
-            table = dict(known or {})
+        if "names" in inner or builtin_names is not None:
+            table = dict(builtin_names or {})
             table |= {key: names.read(key, partial(self.iri, names.text(key)), "") for key in names.names()}
             return Name(Lookup(column, tuple(table.items())), (column,))
         return Name(Template((f"{self.base}{name}/", column)), (column,))
 
     def _template(self, text: str) -> Name:
-        found = template(text, self.reference)
-        if isinstance(found, Constant):
+        parsed = template(text, self.reference)
+        if isinstance(parsed, Constant):
             raise Problem(f"{text!r} has no column in it: write it as a text")
-        start = found.parts[0]
-        parts = found.parts if isinstance(start, str) else ("", *found.parts)
-        parts = (self._full(str(parts[0])), *parts[1:])
+        first_part = parsed.parts[0]
+        parts = parsed.parts if isinstance(first_part, str) else ("", *parsed.parts)
+        parts = (self._expand_iri(str(parts[0])), *parts[1:])
         key: list[str | Reference | Lookup] = []
         for part in parts:
             if not isinstance(part, str):
                 key += ["/", part] if key else [part]
         return Name(Template(tuple(part for part in parts if part)), tuple(key))
 
-    def _full(self, text: str) -> str:
+    def _expand_iri(self, text: str) -> str:
         prefix, colon, _ = text.partition(":")
         if not colon or "/" in prefix or "{" in prefix:
             return self.base + text
@@ -170,10 +171,10 @@ class Names:
 
 
 def whole_iri(text: str, prefixes: Mapping[str, str]) -> str:
-    """An IRI that is whole, or has a prefix.
+    """Expand a prefixed name, and return an absolute IRI unchanged.
 
     Raises:
-        Problem: its prefix is not known.
+        MappingProblem: The prefix is unknown.
     """
     prefix, _, local = text.partition(":")
     if prefix in prefixes:

@@ -1,4 +1,4 @@
-"""What the columns of a sheet are: which have readings, which name a sensor, what it observes, or the unit."""
+"""Detects the roles of a sheet's columns: measured values, sensor, observed property, and unit."""
 
 from __future__ import annotations
 
@@ -14,174 +14,204 @@ from triplewire.clients.historic.sources.missing import NO_NUMBERS, number_of, p
 
 from .sheet import NUMBER, Sheet
 
-_SENSOR: Final = re.compile(
+_SENSOR_COLUMN_NAME: Final = re.compile(
     r"(?i)(?:# ?)?(?:stations?(?:[ _]?(?:id|name))?|.*station number|stn|numer_sta|sensor(?:[ _]?id)?|device(?:[ _]?id)?|entity_id|host"
     r"|site(?:[ _]?(?:id|no|name))?|meter(?:[ _]?(?:id|number|nummer))?|contador"
     r"|locatie_code|location|name|series|id)"
 )
-_PROPERTY: Final = re.compile(
+_PROPERTY_COLUMN_NAME: Final = re.compile(
     r"(?i)_?(?:property|parameter(?: name)?|param|field|variable|measure|measurement|kind|type|metric"
     r"|register|grootheid_omschrijving)"
 )
-_UNIT: Final = re.compile(
+_UNIT_COLUMN_NAME: Final = re.compile(
     r"(?i)(?:units?(?:[ _]of[ _]measure(?:ment)?)?|unite|eenheid(?:_code)?|einheit|unidad)(?: \(\d+\))?"
 )
-_VALUE: Final = re.compile(
+_VALUE_COLUMN_NAME: Final = re.compile(
     r"(?i)_?value|sample[ _]measurement|(?:mess)?wert|valeur|valor|(?:numerieke)?waarde"
 )
-_NO_VALUE: Final = re.compile(
+_NON_VALUE_COLUMN_NAME: Final = re.compile(
     r"(?i)(?:#|record|rn|index|row|table|result|id|qn(?:_\d+)?|eor|lat.*|lon.*|elevation|source|poc"
     r"|.*(?:[ _](?:id|cd|code|num|no|sign|number)|flag|quality|qc|attributes)"
     r"|year|month|day|hour|minute|second|hh|jahr|monat|tag|stunde|ann[\u00e9e]e|mois|jour|heure)"
 )
-_MISSING: Final = re.compile(pattern_of(NO_NUMBERS))
-# A number of nines, as -999, 9999.9 or -99.99, the codes of Campbell's loggers and of ceilings, and the ends of 16 bits.
-_CODE: Final = re.compile(r"[+-]?(?:9{2,}(?:[.,]9*0*)?|(?:[67]999|77777|88888|3276[78]|65535)(?:[.,]0*)?)")
-_WORD: Final = re.compile(r"[A-Za-z]{1,12}")
-_MIXED: Final = re.compile(r"[+-]?[0-9]+(?:[.,][0-9]+)? ?[^0-9.,:/\s-][^0-9]{0,9}")
-_NAMED: Final = re.compile(r"0[0-9]+|[0-9]{13,}")  # 07005 is a station, and what is so long a meter
+_MISSING_MARKER: Final = re.compile(pattern_of(NO_NUMBERS))
+# Common codes for "no value": runs of nines (-999, 9999.9), Campbell's logger codes, ceiling codes, and 16-bit
+# limits.
+_MISSING_CODE: Final = re.compile(
+    r"[+-]?(?:9{2,}(?:[.,]9*0*)?|(?:[67]999|77777|88888|3276[78]|65535)(?:[.,]0*)?)"
+)
+_SINGLE_WORD: Final = re.compile(r"[A-Za-z]{1,12}")
+_NUMBER_WITH_SUFFIX: Final = re.compile(r"[+-]?[0-9]+(?:[.,][0-9]+)? ?[^0-9.,:/\s-][^0-9]{0,9}")
+_NUMERIC_IDENTIFIER: Final = re.compile(
+    r"0[0-9]+|[0-9]{13,}"
+)  # 07005 is a station, and a very long number is a meter.
 
 
 @dataclass(frozen=True, slots=True)
 class Roles:
-    """The places of columns; what there is only in some files may be None."""
+    """The indexes of a sheet's columns by role. `sensor` and `property_column` are None if the sheet has no such column."""
 
     values: tuple[int, ...]
     units: tuple[int, ...]
     sensor: int | None
     kind: int | None
     mixed: tuple[int, ...] = ()
-    """Numbers with something behind them, as `5.0 \u00b0C`: these can't be read."""
+    """Columns of numbers with a suffix, such as `5.0 \u00b0C`, which cannot be parsed."""
     beside: tuple[int, ...] = ()
-    """Further numbers of a row that names one property."""
+    """Further numeric columns of a row that names a single property."""
     empty: tuple[int, ...] = ()
-    """Without a value in the rows that were looked at."""
+    """Columns without a value in the sampled rows."""
     rest: tuple[int, ...] = ()
-    """Texts, flags and numbers that name something."""
+    """Columns of texts, flags and numeric identifiers."""
     codes: tuple[Decimal, ...] = ()
-    """The numbers that stand for no value in this file."""
+    """The numbers that mean "no value" in this file."""
 
-    def unit_of(self, value: int) -> int | None:
-        """The column with the unit of that value: the next one, else the first."""
-        return next((place for place in self.units if place > value), self.units[0] if self.units else None)
+    def unit_of(self, value_index: int) -> int | None:
+        """Return the unit column for a value column: the next one to its right, or else the first."""
+        return next(
+            (index for index in self.units if index > value_index), self.units[0] if self.units else None
+        )
 
 
-def roles_of(sheet: Sheet, times: Sequence[int]) -> Roles:
-    """Those of all columns but the times'."""
-    others = [place for place in range(len(sheet.names)) if place not in times and any(sheet.column(place))]
-    values = tuple(place for place in others if _is_value(sheet, place))
-    texts = [
-        place for place in others if place not in values and not sheet.names[place].startswith("column ")
+def roles_of(sheet: Sheet, time_indexes: Sequence[int]) -> Roles:
+    """Detect the roles of all columns except the time columns."""
+    candidates = [
+        index for index in range(len(sheet.names)) if index not in time_indexes and any(sheet.column(index))
     ]
-    kind = next((place for place in texts if _PROPERTY.fullmatch(sheet.names[place])), None)
-    empty = [place for place in range(len(sheet.names)) if _is_empty(sheet, place)]
-    # A sensor that was out of order at first has no numbers yet, while its detection limit has.
-    named = tuple(place for place in (*values, *empty) if _VALUE.fullmatch(sheet.names[place]))
-    taken = values if kind is None else (named or values)[:1]
-    units = tuple(place for place in texts if _UNIT.fullmatch(sheet.names[place]))
-    sensor = next((place for place in texts if _is_sensor(sheet, place, times)), None)
-    mixed = tuple(place for place in texts if all(map(_MIXED.fullmatch, filter(None, sheet.column(place)))))
-    used = {*values, *units, *mixed, *empty, sensor, kind}
+    values = tuple(index for index in candidates if _is_value_column(sheet, index))
+    texts = [
+        index for index in candidates if index not in values and not sheet.names[index].startswith("column ")
+    ]
+    property_column = next(
+        (index for index in texts if _PROPERTY_COLUMN_NAME.fullmatch(sheet.names[index])), None
+    )
+    empty = [index for index in range(len(sheet.names)) if _is_empty_value_column(sheet, index)]
+    # Prefer a column named "value" even if it is empty: a sensor may be down at first while its detection limit has
+    # numbers.
+    named_value_columns = tuple(
+        index for index in (*values, *empty) if _VALUE_COLUMN_NAME.fullmatch(sheet.names[index])
+    )
+    mapped_values = values if property_column is None else (named_value_columns or values)[:1]
+    units = tuple(index for index in texts if _UNIT_COLUMN_NAME.fullmatch(sheet.names[index]))
+    sensor = next((index for index in texts if _is_sensor_column(sheet, index, time_indexes)), None)
+    numbers_with_suffix = tuple(
+        index for index in texts if all(map(_NUMBER_WITH_SUFFIX.fullmatch, filter(None, sheet.column(index))))
+    )
+    used = {*values, *units, *numbers_with_suffix, *empty, sensor, property_column}
     return Roles(
-        taken,
+        mapped_values,
         units,
         sensor,
-        kind,
-        mixed,
-        beside=tuple(place for place in values if place not in taken),
-        empty=tuple(empty) if kind is None else (),
-        rest=tuple(place for place in others if place not in used),
-        codes=_codes([sheet.cells(place) for place in taken]),
+        property_column,
+        numbers_with_suffix,
+        beside=tuple(index for index in values if index not in mapped_values),
+        empty=tuple(empty) if property_column is None else (),
+        rest=tuple(index for index in candidates if index not in used),
+        codes=_detect_missing_codes([sheet.cells(index) for index in mapped_values]),
     )
 
 
-def _is_sensor(sheet: Sheet, place: int, times: Sequence[int]) -> bool:
-    """An `id` with another number at each time is that of the row."""
-    name, cells = sheet.names[place], sheet.column(place)
-    moments = {tuple(row[one] for one in times) for row in sheet.rows}
-    is_of_rows = all(map(str.isdigit, cells)) and 2 < len(cells) == len(set(cells)) == len(moments)
-    return bool(_SENSOR.fullmatch(name)) and not (name.casefold() == "id" and is_of_rows)
+def _is_sensor_column(sheet: Sheet, index: int, time_indexes: Sequence[int]) -> bool:
+    """Return whether a column names the sensor. An `id` that differs at every time identifies the row instead."""
+    name, cells = sheet.names[index], sheet.column(index)
+    distinct_times = {tuple(row[time_index] for time_index in time_indexes) for row in sheet.rows}
+    is_row_id = all(map(str.isdigit, cells)) and 2 < len(cells) == len(set(cells)) == len(distinct_times)
+    return bool(_SENSOR_COLUMN_NAME.fullmatch(name)) and not (name.casefold() == "id" and is_row_id)
 
 
 def is_missing(cell: str) -> bool:
-    """Whether it is a gap in any column of numbers."""
-    return bool(_MISSING.fullmatch(cell))
+    """Return whether a cell has a marker that means "no value" in any numeric column."""
+    return bool(_MISSING_MARKER.fullmatch(cell))
 
 
-def _is_empty(sheet: Sheet, place: int) -> bool:
-    name = sheet.names[place]
-    may_be = not name.startswith("column ") and not _NO_VALUE.fullmatch(name)
-    return may_be and all(map(is_missing, sheet.column(place)))
+def _is_empty_value_column(sheet: Sheet, index: int) -> bool:
+    name = sheet.names[index]
+    may_hold_values = not name.startswith("column ") and not _NON_VALUE_COLUMN_NAME.fullmatch(name)
+    return may_hold_values and all(map(is_missing, sheet.column(index)))
 
 
-def clash_in(sheet: Sheet, times: Sequence[int], roles: Roles) -> tuple[str, list[str]] | None:
-    """The time of two rows that would give one observation two values, and the columns in which they differ."""
-    keys = [place for place in (*times, roles.sensor, roles.kind) if place is not None]
-    seen: dict[tuple[str, ...], tuple[str, ...]] = {}
+def clash_in(sheet: Sheet, time_indexes: Sequence[int], roles: Roles) -> tuple[str, list[str]] | None:
+    """Find two rows that give one observation different values, and return their time and the columns that differ."""
+    key_indexes = [index for index in (*time_indexes, roles.sensor, roles.kind) if index is not None]
+    rows_by_key: dict[tuple[str, ...], tuple[str, ...]] = {}
     for row in (*sheet.rows, *sheet.later):
-        other = seen.setdefault(tuple(row[place] for place in keys), row)
-        if other is row:
+        earlier_row = rows_by_key.setdefault(tuple(row[index] for index in key_indexes), row)
+        if earlier_row is row:
             continue
-        places = [place for place, cell in enumerate(row) if cell != other[place]]
+        differing = [index for index, cell in enumerate(row) if cell != earlier_row[index]]
         if any(
-            not is_missing(row[one]) and not is_missing(other[one]) for one in places if one in roles.values
+            not is_missing(row[column]) and not is_missing(earlier_row[column])
+            for column in differing
+            if column in roles.values
         ):
-            return " ".join(row[place].strip() for place in times), [sheet.names[place] for place in places]
+            return " ".join(row[index].strip() for index in time_indexes), [
+                sheet.names[index] for index in differing
+            ]
     return None
 
 
 def doubtful_in(cells: Sequence[str]) -> str:
-    """A number that may stand for no value, as -200: whole hundreds, and the only one below zero; or nothing."""
-    below = {number for number in _numbers(cells) if number < 0}
-    found = re.fullmatch(r"(-[0-9]+00)(?:\.0*)?", str(min(below))) if len(below) == 1 else None
-    return found[1] if found else ""
+    """Return a number such as -200 that may mean "no value": the only negative value, and a multiple of 100. Else return ""."""
+    negatives = {number for number in _parse_numbers(cells) if number < 0}
+    match = re.fullmatch(r"(-[0-9]+00)(?:\.0*)?", str(min(negatives))) if len(negatives) == 1 else None
+    return match[1] if match else ""
 
 
-def _codes(columns: Sequence[Sequence[str]]) -> tuple[Decimal, ...]:
-    """Those that are sure in one column, or doubtful in several; -99 and -100 are too often measured."""
-    doubtful = Counter(filter(None, map(doubtful_in, columns)))
-    sure = [code for cells in columns for code in gaps_in(cells)]
-    found = _numbers((*sure, *(code for code, count in doubtful.items() if count > 1)))
-    return tuple(code for code in found if code <= -200)
+def _detect_missing_codes(columns: Sequence[Sequence[str]]) -> tuple[Decimal, ...]:
+    """Return the codes that are certain in one column or suspected in several. -99 and -100 are too often real values."""
+    suspected = Counter(filter(None, map(doubtful_in, columns)))
+    certain = [code for cells in columns for code in gaps_in(cells)]
+    codes = _parse_numbers((*certain, *(code for code, count in suspected.items() if count > 1)))
+    return tuple(code for code in codes if code <= -200)
 
 
-def _numbers(cells: Iterable[str]) -> list[Decimal]:
+def _parse_numbers(cells: Iterable[str]) -> list[Decimal]:
     return [number for cell in cells if (number := number_of(cell.replace(",", "."))) is not None]
 
 
-def _is_value(sheet: Sheet, place: int) -> bool:
-    name = sheet.names[place]
-    cells = [cell for cell in sheet.column(place) if not is_missing(cell)]
-    if _NO_VALUE.fullmatch(name) or _SENSOR.fullmatch(name) or not cells or _is_counter(cells):
+def _is_value_column(sheet: Sheet, index: int) -> bool:
+    name = sheet.names[index]
+    cells = [cell for cell in sheet.column(index) if not is_missing(cell)]
+    if (
+        _NON_VALUE_COLUMN_NAME.fullmatch(name)
+        or _SENSOR_COLUMN_NAME.fullmatch(name)
+        or not cells
+        or _is_row_counter(cells)
+    ):
         return False
-    if any(map(_NAMED.fullmatch, cells)):
+    if any(map(_NUMERIC_IDENTIFIER.fullmatch, cells)):
         return False
-    others = [cell for cell in cells if not NUMBER.fullmatch(cell)]
-    numbers = len(cells) - len(others)
-    is_gap = len(set(others)) == 1 and bool(_WORD.fullmatch(others[0])) and numbers >= len(others)
-    return numbers >= 0.8 * len(cells) or is_gap
+    non_numeric = [cell for cell in cells if not NUMBER.fullmatch(cell)]
+    number_count = len(cells) - len(non_numeric)
+    has_one_marker_word = (
+        len(set(non_numeric)) == 1
+        and bool(_SINGLE_WORD.fullmatch(non_numeric[0]))
+        and number_count >= len(non_numeric)
+    )
+    return number_count >= 0.8 * len(cells) or has_one_marker_word
 
 
-def _is_counter(cells: Sequence[str]) -> bool:
-    """Whether it has the numbers of the rows."""
+def _is_row_counter(cells: Sequence[str]) -> bool:
+    """Return whether the cells number the rows consecutively from 0 or 1."""
     return (
         len(cells) > 2
         and all(map(str.isdigit, cells))
-        and all(int(later) == int(one) + 1 for one, later in pairwise(cells))
+        and all(int(current) == int(previous) + 1 for previous, current in pairwise(cells))
         and int(cells[0]) < 2
     )
 
 
-def gaps_in(cells: Sequence[str], known: Sequence[Decimal] = ()) -> list[str]:
-    """What stands for no value there, as in `nulls`: words, and numbers of nines far from all others.
+def gaps_in(cells: Sequence[str], file_codes: Sequence[Decimal] = ()) -> list[str]:
+    """Return the TOML values for a column's `nulls`: words, and codes such as -999 that are far from all measurements.
 
-    The codes that are `known` of the file count where no reading is near them: this column may have them further down.
+    `file_codes` from other columns are included if no measurement is near them, because they may occur later
+    in this column.
     """
-    words = {cell for cell in cells if _WORD.fullmatch(cell) and not is_missing(cell)}
-    numbers = _numbers(cells)
-    codes = set(_numbers(filter(_CODE.fullmatch, cells)))
-    readings = [number for number in numbers if number not in codes and number not in known]
+    words = {cell for cell in cells if _SINGLE_WORD.fullmatch(cell) and not is_missing(cell)}
+    numbers = _parse_numbers(cells)
+    codes = set(_parse_numbers(filter(_MISSING_CODE.fullmatch, cells)))
+    readings = [number for number in numbers if number not in codes and number not in file_codes]
     limit = 3 * max(map(abs, readings), default=0)
-    found = {code for code in codes if abs(code) > limit or min(numbers) == code <= -99}
-    found |= {code for code in known if all(code < 3 * number for number in readings)}
-    return [*(f'"{word}"' for word in sorted(words)), *map(str, sorted(found))]
+    markers = {code for code in codes if abs(code) > limit or min(numbers) == code <= -99}
+    markers |= {code for code in file_codes if all(code < 3 * number for number in readings)}
+    return [*(f'"{word}"' for word in sorted(words)), *map(str, sorted(markers))]

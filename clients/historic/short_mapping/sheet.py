@@ -1,4 +1,4 @@
-"""Finds the table in a CSV file that nothing is known of: its delimiter, encoding, header and rows, by looking at the first of them."""
+"""Detects the delimiter, encoding, header and rows of an unknown CSV file from its first rows."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ NUMBER: Final = re.compile(
     r"(?![+-][0-9]{4},[0-9]$)[+-]?(?:[0-9]+(?:[.,][0-9]*)?|[.,][0-9]+)(?:[eE][+-]?[0-9]+)?"
     r"|[+-]?[0-9]{1,3}(?:(?:,[0-9]{3})+(?:\.[0-9]+)?|(?:\.[0-9]{3})+,[0-9]+)"
 )
-"""A number with either decimal mark, and the other between thousands; `+0093,1` of NOAA's hourly files is one with a code behind it."""
-_READ: Final = 4 << 20  # a year of quarters of an hour, with its autumn
-_MOST_ROWS: Final = 1000
-_GZIP: Final = b"\x1f\x8b"
+"""Matches a number with a decimal point or comma and optional grouping, but not NOAA's value with a code (`+0093,1`)."""
+_READ: Final = 4 << 20  # Enough for a year of 15-minute values, including the repeated autumn hour.
+_MAX_LAYOUT_ROWS: Final = 1000
+_GZIP_MAGIC: Final = b"\x1f\x8b"
 _TIME: Final = re.compile(
     r"\s*(?:[0-9]{1,4}[-./][0-9]{1,2}[-./][0-9]{1,4}|[0-9]{8}:[0-9]{4}|[0-9]{8,19}\s*$)"
 )
-_DAY_IN_CELLS: Final = re.compile(r"(?:18|19|20)[0-9]{2} [01]?[0-9] [0-3]?[0-9]")
+_DATE_IN_THREE_CELLS: Final = re.compile(r"(?:18|19|20)[0-9]{2} [01]?[0-9] [0-3]?[0-9]")
 
 
 @dataclass(frozen=True, slots=True)
 class Sheet:
-    """The table of a file: names, the lines of units below them, and rows."""
+    """The table detected in a CSV file: its column names, the unit rows below the header, and its first data rows."""
 
     delimiter: str
     encoding: str
@@ -42,119 +42,143 @@ class Sheet:
     rows: tuple[tuple[str, ...], ...] = ()
     has_header: bool = True
     facts: tuple[tuple[str, str], ...] = ()
-    """What the lines above the header say, as names and values."""
+    """Names and values from the lines above the header."""
     later: tuple[tuple[str, ...], ...] = ()
-    """The rows behind the first, which only tell what is rare: codes for no value, and times that come twice."""
+    """The rows after `rows`, used only to find rare things: codes for missing values, and repeated times."""
     is_whole: bool = True
-    """Whether the file has no further ones."""
+    """Whether the sample includes every row of the file."""
 
-    def column(self, place: int) -> list[str]:
-        """The cells of one column, without white space around them."""
-        return [row[place].strip() for row in self.rows if place < len(row)]
+    def column(self, index: int) -> list[str]:
+        """Return the stripped cells of one column in the first rows."""
+        return [row[index].strip() for row in self.rows if index < len(row)]
 
-    def cells(self, place: int) -> list[str]:
-        """The different cells of one column, in the later rows too."""
-        return list(dict.fromkeys(row[place].strip() for row in (*self.rows, *self.later)))
+    def cells(self, index: int) -> list[str]:
+        """Return the distinct stripped cells of one column, including the later rows."""
+        return list(dict.fromkeys(row[index].strip() for row in (*self.rows, *self.later)))
 
 
 def sheet_of(path: Path) -> Sheet:
-    """The table at the start of a file.
+    """Detect the table at the start of a file.
 
     Raises:
-        SourceError: it can't be read, or has no table.
+        SourceError: The file cannot be read, or contains no table.
     """
     try:
         with path.open("rb") as raw:
             data = raw.read(_READ)
-        if data.startswith(_GZIP):
+        if data.startswith(_GZIP_MAGIC):
             with gzip.open(path) as unpacked:
                 data = unpacked.read(_READ)
     except (OSError, EOFError) as error:
         raise SourceError(f"{path}: {error}") from error
-    is_whole = len(data) < _READ
-    encoding, mark = encoding_of(data)
-    data = data[mark:]
-    end = len(data) if is_whole else data.rfind("\n".encode(encoding))
+    is_complete = len(data) < _READ
+    encoding, bom_length = encoding_of(data)
+    data = data[bom_length:]
+    end = len(data) if is_complete else data.rfind("\n".encode(encoding))
     try:
         text = data[: end if end > 0 else len(data)].decode(encoding)
     except UnicodeDecodeError:
         if b"\0" in data:
-            raise SourceError(f"{path}: this is no text, as CSV is") from None
+            raise SourceError(f"{path}: the file is not text, so it cannot be CSV") from None
         encoding = "windows-1252"
         text = data.decode(encoding, "replace")
-    found = [_cut(text, delimiter, encoding) for delimiter in DELIMITERS]
-    sheet = max(found, key=lambda one: (len(one.rows) * (len(one.names) - 1), one.has_header))
+    candidates = [_parse_with_delimiter(text, delimiter, encoding) for delimiter in DELIMITERS]
+    sheet = max(
+        candidates,
+        key=lambda candidate: (len(candidate.rows) * (len(candidate.names) - 1), candidate.has_header),
+    )
     if len(sheet.names) < 2 or not sheet.rows:
-        sheet = _cut(text, WHITESPACE, encoding)
+        sheet = _parse_with_delimiter(text, WHITESPACE, encoding)
     if len(sheet.names) < 2 or not sheet.rows:
         raise SourceError(f"{path}: there is no table in it: no rows with the same number of cells")
-    return replace(sheet, later=tuple(_later(text, sheet)), is_whole=is_whole)
+    return replace(sheet, later=tuple(_read_later_rows(text, sheet)), is_whole=is_complete)
 
 
-def _later(text: str, sheet: Sheet) -> Iterator[tuple[str, ...]]:
+def _read_later_rows(text: str, sheet: Sheet) -> Iterator[tuple[str, ...]]:
     reader = reader_of(text.splitlines(keepends=True), sheet.delimiter)
     with suppress(csv.Error):
-        for record in islice(reader, _MOST_ROWS, None):
+        for record in islice(reader, _MAX_LAYOUT_ROWS, None):
             if len(record) == len(sheet.names) and _numbers(record):
                 yield tuple(record)
 
 
-def _cut(text: str, delimiter: str, encoding: str) -> Sheet:
-    """The longest rows of one width, and as names the fullest line above them."""
+def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> Sheet:
+    """Parse the text with one delimiter. The most common width selects the rows, and the fullest line above them is the header."""
     try:
         reader = reader_of(text.splitlines(keepends=True), delimiter)
-        records = [tuple(record) for record in islice(reader, _MOST_ROWS) if any(map(str.strip, record))]
+        records = [
+            tuple(record) for record in islice(reader, _MAX_LAYOUT_ROWS) if any(map(str.strip, record))
+        ]
     except csv.Error:
         records = []
-    likely = Counter(len(record) for record in records if _times(record) and _numbers(record))
-    widths = likely or Counter(len(record) for record in records if _numbers(record) > 1)
+    data_row_widths = Counter(len(record) for record in records if _times(record) and _numbers(record))
+    widths = data_row_widths or Counter(len(record) for record in records if _numbers(record) > 1)
     if not widths:
         return Sheet(delimiter, encoding)
     width = max(widths, key=lambda width: (widths[width], width))
-    wide = [record for record in records if len(record) == width]
-    first = _first_row(wide)
-    comments = [record for record in wide[:first] if len(record[0]) > 1 and record[0].startswith("#")]
+    same_width = [record for record in records if len(record) == width]
+    first_row = _find_first_data_row(same_width)
+    comments = [
+        record for record in same_width[:first_row] if len(record[0]) > 1 and record[0].startswith("#")
+    ]
     # The Dutch weather service has its header in the last comment.
-    above = [record for record in wide[:first] if record not in comments] or comments[-1:]
-    # What a station is like may stand in a table of its own above.
-    others = [place for place, record in enumerate(above, start=1) if _numbers(record)]
-    above = above[others[-1] :] or above if others else above
-    last = max(place for place, record in enumerate(wide) if _numbers(record) or _times(record))
-    rows = tuple(wide[first : last + 1])  # without a greeting below them
-    if not above:
-        names = tuple(f"column {place + 1}" for place in range(width))
+    header_candidates = [record for record in same_width[:first_row] if record not in comments] or comments[
+        -1:
+    ]
+    # Station metadata may form a separate table above the header.
+    numeric_positions = [index for index, record in enumerate(header_candidates, start=1) if _numbers(record)]
+    header_candidates = (
+        header_candidates[numeric_positions[-1] :] or header_candidates
+        if numeric_positions
+        else header_candidates
+    )
+    last_row = max(index for index, record in enumerate(same_width) if _numbers(record) or _times(record))
+    rows = tuple(same_width[first_row : last_row + 1])  # Omits any footer.
+    if not header_candidates:
+        names = tuple(f"column {index + 1}" for index in range(width))
         return Sheet(delimiter, encoding, names, rows=rows, has_header=False)
-    header = max(above, key=_fullness)
-    below = tuple(above[above.index(header) + 1 :])
+    header = max(header_candidates, key=_score_header)
+    unit_rows = tuple(header_candidates[header_candidates.index(header) + 1 :])
     return Sheet(
-        delimiter, encoding, names_of(header), below, rows, facts=_facts(records[: records.index(header)])
+        delimiter,
+        encoding,
+        names_of(header),
+        unit_rows,
+        rows,
+        facts=_parse_metadata(records[: records.index(header)]),
     )
 
 
-def _first_row(records: Sequence[Sequence[str]]) -> int:
-    """The first with a number, and a time where the table has its times: a meter's number above it looks like one, too."""
-    rows = {place: _times(record) for place, record in enumerate(records) if _numbers(record)}
-    different = {(column, records[place][column]) for place, columns in rows.items() for column in columns}
-    counts = Counter(column for column, _ in different)
+def _find_first_data_row(records: Sequence[Sequence[str]]) -> int:
+    """Find the first row with a number and with a time in the table's time column. A meter number above can resemble a time."""
+    time_columns_by_row = {index: _times(record) for index, record in enumerate(records) if _numbers(record)}
+    distinct_times = {
+        (column, records[index][column])
+        for index, columns in time_columns_by_row.items()
+        for column in columns
+    }
+    counts = Counter(column for column, _ in distinct_times)
     column = max(sorted(counts), key=counts.__getitem__) if counts else None
-    return next(place for place, columns in rows.items() if column is None or column in columns)
+    return next(
+        index for index, columns in time_columns_by_row.items() if column is None or column in columns
+    )
 
 
-def _fullness(record: Sequence[str]) -> tuple[bool, int]:
-    """A rule of dashes, or a device's name above each column, is a header only where there is no other."""
+def _score_header(record: Sequence[str]) -> tuple[bool, int]:
+    """Rank a line as a header. A rule of dashes, or one device name above every column, ranks below any other line."""
     filled = [cell.strip() for cell in record if cell.strip(" \t-=_*")]
     return len(set(filled)) > 1 or len(filled) == 1, len(filled)
 
 
-def _facts(records: Sequence[Sequence[str]]) -> tuple[tuple[str, str], ...]:
-    """A value stands beside its name, or in a line of values below one of names."""
-    found: list[tuple[str, str]] = []
+def _parse_metadata(records: Sequence[Sequence[str]]) -> tuple[tuple[str, str], ...]:
+    """Parse name-value pairs, where a value is beside its name or in a line of values below a line of names."""
+    pairs: list[tuple[str, str]] = []
     for record, following in pairwise([*records, ()]):
         if len(record) > 1 and not any(record[2:]):
-            found.append((record[0], record[1]))
+            pairs.append((record[0], record[1]))
         elif len(record) == len(following) > 1:
-            found += zip(record, following, strict=True)
-    return tuple((name.strip(), value.strip()) for name, value in found)
+            pairs += zip(record, following, strict=True)
+    return tuple((name.strip(), value.strip()) for name, value in pairs)
 
 
 def _numbers(record: Sequence[str]) -> int:
@@ -162,9 +186,10 @@ def _numbers(record: Sequence[str]) -> int:
 
 
 def _times(record: Sequence[str]) -> list[int]:
-    """The places at which a time may begin."""
+    """Return the indexes of the cells at which a time may start."""
     return [
-        place
-        for place, cell in enumerate(record)
-        if _TIME.match(cell) or _DAY_IN_CELLS.fullmatch(" ".join(map(str.strip, record[place : place + 3])))
+        index
+        for index, cell in enumerate(record)
+        if _TIME.match(cell)
+        or _DATE_IN_THREE_CELLS.fullmatch(" ".join(map(str.strip, record[index : index + 3])))
     ]

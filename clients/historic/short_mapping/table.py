@@ -1,4 +1,4 @@
-"""A table of the TOML form while it is read: every key is asked for once, and what nobody has asked for is unknown."""
+"""Validating reader for the tables of a TOML or YAML mapping. Keys that the parser never requests are reported as unknown."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 
 class Table:
-    """What stands at `path` of the document; what is wrong with it is put with the document's other problems."""
+    """One table of a mapping document, at the key path `path`. Invalid values are recorded in `problems` and not raised."""
 
     def __init__(self, values: dict[str, Any], path: str, problems: Problems) -> None:
         self.path = path
@@ -20,108 +20,116 @@ class Table:
         self._known: list[str] = []
 
     def __contains__(self, name: str) -> bool:
-        """Whether something stands there; asking makes it a key."""
+        """Return whether the key has a value, and mark the key as valid."""
         return self.value(name) is not None
 
     def at(self, name: str) -> str:
-        """The path of a key; of the table itself where the key is empty."""
+        """Return the full path of a key, or the table's own path if `name` is empty."""
         return ".".join(part for part in (self.path, name) if part)
 
     def problem(self, name: str, problem: object) -> None:
-        """Something is wrong with the value of a key."""
+        """Record a problem with the value of a key."""
         self._problems.add(self.at(name), problem)
 
     def end(self) -> None:
-        """All keys have been asked for: the others mean nothing."""
+        """Record a problem for each key that was never requested."""
         for name in self._values:
             if name not in self._known:
                 self.problem(
-                    name, f"is no key{near(name, self._known)}; there are {', '.join(sorted(self._known))}"
+                    name,
+                    f"is not a valid key{near(name, self._known)}; there are {', '.join(sorted(self._known))}",
                 )
 
     def value(self, name: str) -> Any:
-        """Whatever stands there, or None."""
+        """Return the raw value of a key, or None, and mark the key as valid."""
         if name not in self._known:
             self._known.append(name)
         return self._values.get(name)
 
     def required(self, name: str) -> Any:
-        """Whatever stands there; None, and a problem, if nothing does."""
-        found = self.value(name)
-        if found is None:
+        """Return the raw value of a key. If it is missing, record a problem and return None."""
+        raw_value = self.value(name)
+        if raw_value is None:
             self.problem(name, "is missing")
-        return found
+        return raw_value
 
     def text(self, name: str, default: str = "") -> str:
-        """A text."""
-        found = self.value(name)
-        if isinstance(found, str | None):
-            return default if found is None else found
-        self.problem(name, f"must be a text, and is {found!r}")
+        """Return the value of a key that must be a string."""
+        raw_value = self.value(name)
+        if isinstance(raw_value, str | None):
+            return default if raw_value is None else raw_value
+        self.problem(name, f"must be a text, and is {raw_value!r}")
         return default
 
     def choice(self, name: str, choices: tuple[str, ...], default: str) -> str:
-        """One of these words."""
-        found = self.text(name, default)
-        if found in choices:
-            return found
-        self.problem(name, f"must be one of {', '.join(choices)}, and is {found!r}{near(found, choices)}")
+        """Return the value of a key that must be one of `choices`."""
+        raw_value = self.text(name, default)
+        if raw_value in choices:
+            return raw_value
+        self.problem(
+            name, f"must be one of {', '.join(choices)}, and is {raw_value!r}{near(raw_value, choices)}"
+        )
         return default
 
     def flag(self, name: str, *, default: bool) -> bool:
-        """True or false."""
-        found = self.value(name)
-        if isinstance(found, bool | None):
-            return default if found is None else found
-        self.problem(name, f"must be true or false, and is {found!r}")
+        """Return the value of a key that must be true or false."""
+        raw_value = self.value(name)
+        if isinstance(raw_value, bool | None):
+            return default if raw_value is None else raw_value
+        self.problem(name, f"must be true or false, and is {raw_value!r}")
         return default
 
     def texts(self, name: str, default: tuple[str, ...] = ()) -> tuple[str, ...]:
-        """A list of texts, or one."""
-        found = self.value(name)
-        if all(isinstance(text, str) for text in listed(found)):
-            return default if found is None else tuple(listed(found))
-        self.problem(name, f"must be a text or a list of texts, and is {found!r}")
+        """Return the value of a key that must be a string or a list of strings."""
+        raw_value = self.value(name)
+        if all(isinstance(text, str) for text in listed(raw_value)):
+            return default if raw_value is None else tuple(listed(raw_value))
+        self.problem(name, f"must be a text or a list of texts, and is {raw_value!r}")
         return default
 
     def marks(self, name: str, default: tuple[str, ...] = ()) -> tuple[str, ...]:
-        """A list of texts and numbers, or one, as texts."""
-        found = self.value(name)
-        if all(isinstance(mark, str | int | float) and not isinstance(mark, bool) for mark in listed(found)):
-            return default if found is None else tuple(map(str, listed(found)))
-        self.problem(name, f"must be texts or numbers, and is {found!r}")
+        """Return the value of a key that must be a string, a number or a list of them, converted to strings."""
+        raw_value = self.value(name)
+        if all(
+            isinstance(scalar, str | int | float) and not isinstance(scalar, bool)
+            for scalar in listed(raw_value)
+        ):
+            return default if raw_value is None else tuple(map(str, listed(raw_value)))
+        self.problem(name, f"must be texts or numbers, and is {raw_value!r}")
         return default
 
     def table(self, name: str) -> Table:
-        """A table of its own; an empty one where there is none."""
-        found = self.value(name)
-        if not isinstance(found, dict | None):
-            self.problem(name, f"must be a table, and is {found!r}")
-        return Table(found if isinstance(found, dict) else {}, self.at(name), self._problems)
+        """Return a nested table, which is empty if the key is missing."""
+        raw_value = self.value(name)
+        if not isinstance(raw_value, dict | None):
+            self.problem(name, f"must be a table, and is {raw_value!r}")
+        return Table(raw_value if isinstance(raw_value, dict) else {}, self.at(name), self._problems)
 
     def tables(self, name: str) -> list[Table]:
-        """Tables in a list: `[[name]]`."""
-        found = self.value(name)
-        if not isinstance(found, list | None) or not all(isinstance(one, dict) for one in listed(found)):
+        """Return the tables of an array of tables, `[[name]]`."""
+        raw_value = self.value(name)
+        if not isinstance(raw_value, list | None) or not all(
+            isinstance(entry, dict) for entry in listed(raw_value)
+        ):
             self.problem(name, f"must be tables, [[{name}]]")
             return []
         return [
-            Table(one, f"{self.at(name)}[{place}]", self._problems)
-            for place, one in enumerate(listed(found), start=1)
+            Table(entry, f"{self.at(name)}[{number}]", self._problems)
+            for number, entry in enumerate(listed(raw_value), start=1)
         ]
 
     def names(self) -> list[str]:
-        """All its keys, where they are the writer's own."""
+        """Return all keys and mark them as valid, for a table whose keys the user chooses."""
         self._known += [name for name in self._values if name not in self._known]
         return list(self._values)
 
-    def read(self, name: str, reading: Callable[[], T], instead: T) -> T:
-        """What `reading` gives; where it raises a Problem that is kept, and this is given instead."""
+    def read(self, name: str, parse: Callable[[], T], fallback: T) -> T:
+        """Call `parse`. If it raises a `MappingProblem`, record the problem at the key and return `fallback`."""
         with self._problems.within(self.at(name)):
-            return reading()
-        return instead
+            return parse()
+        return fallback
 
 
 def listed(value: Any) -> list[Any]:
-    """What may be a list, one value or nothing, as a list."""
+    """Return a list unchanged, wrap a single value in a list, and convert None to an empty list."""
     return value if isinstance(value, list) else [] if value is None else [value]

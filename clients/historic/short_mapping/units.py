@@ -1,4 +1,4 @@
-"""Units as sensors' files write them, and QUDT's IRIs for them (http://qudt.org/vocab/unit/)."""
+"""Unit symbols that occur in sensor files, and their QUDT IRIs (http://qudt.org/vocab/unit/)."""
 
 from __future__ import annotations
 
@@ -93,4 +93,4 @@ _NAMES: dict[str, tuple[str, ...]] = {
 }
 
 SYMBOLS: dict[str, str] = {symbol: UNIT + name for name, symbols in _NAMES.items() for symbol in symbols}
-"""By symbol: both micro signs are known (U+00B5, U+03BC), and both ohms, and only what means one unit (C is a coulomb, too)."""
+"""Includes both micro signs (U+00B5, U+03BC) and both ohm signs. Omits ambiguous symbols, such as C (also coulomb)."""

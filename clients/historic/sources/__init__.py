@@ -1,1 +1,1 @@
-"""Files as tables, whatever their format."""
+"""Readers that open source files of each format as Spark tables."""

@@ -1,4 +1,4 @@
-"""Encodings of text files: those that both Python, which reads headers, and Spark, which reads all else, can decode."""
+"""Validates the encodings of text sources. Both Python, which reads the headers, and Spark must be able to decode them."""
 
 from __future__ import annotations
 
@@ -14,49 +14,51 @@ from triplewire.clients.historic.spark.internals import get_jvm
 
 UTF_8: Final = "UTF-8"
 LOST: Final = "\ufffd"
-"""What decoders put for bytes that are none of their charset."""
+"""The character that decoders substitute for invalid bytes."""
 
 _UTF_8_NAMES: Final = frozenset(("utf-8", "utf8", "us-ascii", "ascii"))
-_ASCII: Final = bytes(range(128))
-# Spark decodes seven charsets unless it is told that Java's others are wanted; and bytes that are none would end the run,
-# where here they break a row.
-_SETTINGS: Final = ("spark.sql.legacy.javaCharsets", "spark.sql.legacy.codingErrorAction")
+_ASCII_BYTES: Final = bytes(range(128))
+# By default Spark decodes only seven charsets, and invalid bytes fail the job. These settings enable all of Java's
+# charsets, and let invalid bytes reject only their row.
+_LEGACY_DECODING_SETTINGS: Final = ("spark.sql.legacy.javaCharsets", "spark.sql.legacy.codingErrorAction")
 
 
 def charset_of(spark: SparkSession, source: Source) -> str:
-    """A source's encoding, `UTF_8` whatever name it was given; Spark is told to decode what is another.
+    """Return a source's encoding, with all names of UTF-8 normalized to `UTF_8`, and configure Spark to decode it.
 
     Raises:
-        SourceError: it is not known, or lines can't be told in it before it is decoded.
+        SourceError: The encoding is unknown, or its line ends cannot be found before decoding.
     """
     name = source.encoding
     if name.lower() in _UTF_8_NAMES:
         return UTF_8
-    if not _is_known(spark, name):
+    if not _is_supported_charset(spark, name):
         raise SourceError(f"{source.name}: the encoding {name!r} is not known")
     if not source.multiline and not is_single_byte(name):
         raise SourceError(
-            f"{source.name}: the encoding {name} is not read by lines; UTF-8 is, and those with a byte for each "
-            "character, as windows-1252; others are with `multiline`"
+            f"{source.name}: the encoding {name} is not read by lines; only UTF-8 and single-byte encodings such as "
+            "windows-1252 are; set `multiline` for others"
         )
-    for setting in _SETTINGS:
+    for setting in _LEGACY_DECODING_SETTINGS:
         spark.conf.set(setting, "true")
     return name
 
 
 def is_single_byte(name: str) -> bool:
-    """Whether each byte is a character, and those of ASCII are its own: then the byte of a line's end is nothing else."""
+    """Return whether an encoding extends ASCII with one byte per character, so that line-end bytes are unambiguous."""
     try:
-        others = bytes(range(128, 256)).decode(name, "replace")
-        # Where all are lost it is one that shifts, as ISO 2022.
+        upper_half = bytes(range(128, 256)).decode(name, "replace")
+        # If the upper bytes are mostly invalid, the encoding uses shift sequences, as ISO 2022 does.
         return (
-            _ASCII.decode(name) == _ASCII.decode("ascii") and len(others) == 128 and others.count(LOST) < 64
+            _ASCII_BYTES.decode(name) == _ASCII_BYTES.decode("ascii")
+            and len(upper_half) == 128
+            and upper_half.count(LOST) < 64
         )
     except UnicodeDecodeError:
         return False
 
 
-def _is_known(spark: SparkSession, name: str) -> bool:
+def _is_supported_charset(spark: SparkSession, name: str) -> bool:
     try:
         codecs.lookup(name)
         get_jvm(spark).java.nio.charset.Charset.forName(name)

@@ -1,8 +1,10 @@
-"""CSV files as tables (RFC 4180, with other delimiters, quotes and encodings).
+"""Reads CSV files as tables (RFC 4180, also with other delimiters, quotes and encodings).
 
-A file is read as lines of text, which Spark splits and which keep what stood there; `from_csv` makes cells of each.  Where
-cells may hold line ends (`multiline`), Spark's own reader takes whole files.  Files with other headers, or the same names in
-another order, are frames of their own: a header is never taken on trust from another file.
+A file is read as lines of text, which Spark can split among tasks and which preserve the raw text. `from_csv`
+then parses each line. If cells may contain line ends (`multiline`), Spark's CSV reader parses whole files
+instead.
+
+The header of every file is read. Files whose columns differ, even only in order, become separate frames.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from functools import reduce
 from typing import Final
 
 from pyspark.sql import Column, DataFrame, SparkSession
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.broker.wire.marked_text import encoding_of
 from triplewire.clients.historic.errors import SourceError
@@ -27,17 +29,17 @@ from .csv_layout import WHITESPACE, Layout, Wanted, layout_of
 from .files import files_at, paths_of, sampled_lines, shown, size_of, start_of, text_lines
 from .table import BLOCK, FAULT, FILE, HEIGHT, PLACE, RAW, ROW, Table
 
-# No header can have it: a control that no file of text has.
-_BAD: Final = "bad\u0001"
+# The control character guarantees that no real header has this name.
+_CORRUPT_RECORD_COLUMN: Final = "bad\u0001"
 _BOM: Final = "\ufeff"
-_IN_HEAD: Final = "_in_head"
-_MARK: Final = "\u0001"
-_SPACE: Final = "[ \t\r\n\ufeff]"
+_IS_PREAMBLE_COLUMN: Final = "_in_head"
+_SENTINEL: Final = "\u0001"
+_WHITESPACE_CLASS: Final = "[ \t\r\n\ufeff]"
 
 
 @dataclass(frozen=True, slots=True)
-class _Kind:
-    """What files have in common that are read as one frame."""
+class _FileDialect:
+    """The columns, delimiter and encoding that files must share to be read as one frame."""
 
     columns: tuple[str, ...]
     delimiter: str
@@ -45,206 +47,234 @@ class _Kind:
 
 
 @dataclass(slots=True)
-class _Files:
+class _FileGroup:
+    """The files that have the same dialect."""
+
     uris: list[str] = field(default_factory=list)
     head: dict[str, None] = field(default_factory=dict)
-    """Lines that are no rows; of files that are not read by lines their cells in one text."""
+    """The lines that are not data rows. For multiline files, each entry is a line's cells joined into one string."""
 
 
-def csv_table(spark: SparkSession, source: Source, wanted: Wanted) -> Table:
-    """The files of a source, as one table with the columns of all.
+def csv_table(spark: SparkSession, source: Source, expected: Wanted) -> Table:
+    """Read the files of a CSV source as one table with the union of their columns.
 
     Raises:
-        SourceError: there are none, all are empty, one has none of the wanted columns, or the encoding is not known.
+        SourceError: There are no files with content, a file has none of the expected columns, or the encoding
+            is unknown.
     """
     charset = charset_of(spark, source)
     if not source.header and not source.columns:
         raise SourceError(f"{source.name}: there is no header, so the mapping must name the columns")
-    # An empty file has no header either: a day on which nothing was measured.
+    # Skip empty files, which have no header. They occur on days without measurements.
     files = [uri for uri in files_at(spark, source.path) if size_of(spark, [uri])]
     if not files:
         raise SourceError(f"{shown(source.path)}: there is nothing in its files")
-    starts = {uri: start_of(spark, uri) for uri in files}
-    marked = {encoding_of(start)[0] for start in starts.values()} - {"utf-8"}
-    if marked and charset == UTF_8:
+    file_heads = {uri: start_of(spark, uri) for uri in files}
+    detected_encodings = {encoding_of(file_head)[0] for file_head in file_heads.values()} - {"utf-8"}
+    if detected_encodings and charset == UTF_8:
         source = replace(source, multiline=True)
     if source.multiline and source.delimiter == WHITESPACE:
         raise SourceError(f"{source.name}: aligned columns can't be read with multiline, or from UTF-16")
-    kinds: dict[_Kind, _Files] = defaultdict(_Files)
-    for uri, start in starts.items():
-        told, mark = encoding_of(start)
-        # Java has its own names, and wants the mark for the one without an order.
-        encoding = charset if told == "utf-8" else "UTF-16" if mark else told.replace("-16-", "-16").upper()
-        layout = _layout(source, uri, start, encoding, wanted)
-        found = kinds[_Kind(layout.columns, layout.delimiter, encoding)]
-        found.uris.append(uri)
-        head = [_joined(cells, len(layout.columns)) for cells in layout.records]
-        found.head |= dict.fromkeys(head if source.multiline else layout.head)
-    for kind in kinds:
-        charset_of(spark, replace(source, encoding=kind.encoding))
-    names = list(dict.fromkeys(name for kind in kinds for name in kind.columns))
-    frame = _frame(spark, source, kinds, names, None)
+    groups: dict[_FileDialect, _FileGroup] = defaultdict(_FileGroup)
+    for uri, file_head in file_heads.items():
+        detected_encoding, bom_length = encoding_of(file_head)
+        # Use Java's names for UTF-16. The name without a byte order requires a byte order mark.
+        encoding = (
+            charset
+            if detected_encoding == "utf-8"
+            else "UTF-16"
+            if bom_length
+            else detected_encoding.replace("-16-", "-16").upper()
+        )
+        layout = _detect_file_layout(source, uri, file_head, encoding, expected)
+        group = groups[_FileDialect(layout.columns, layout.delimiter, encoding)]
+        group.uris.append(uri)
+        preamble = [_join_preamble_cells(cells, len(layout.columns)) for cells in layout.records]
+        group.head |= dict.fromkeys(preamble if source.multiline else layout.head)
+    for dialect in groups:
+        charset_of(spark, replace(source, encoding=dialect.encoding))
+    names = list(dict.fromkeys(name for dialect in groups for name in dialect.columns))
+    frame = _read_frame(spark, source, groups, names, None)
     assert frame is not None
-    size, notes = size_of(spark, files), _lacking(kinds, names, wanted)
+    size, notes = size_of(spark, files), _describe_missing_columns(groups, names, expected)
     if source.multiline:
-        lines = frame.select(FILE, BLOCK, PLACE, _height(names).alias(HEIGHT))
-        return Table(source, _filled(frame), lines, bytes=size, notes=notes)
+        lines = frame.select(FILE, BLOCK, PLACE, _count_row_lines(names).alias(HEIGHT))
+        return Table(source, _drop_non_data_lines(frame), lines, bytes=size, notes=notes)
 
-    def some(fraction: float) -> DataFrame | None:
-        found = _frame(spark, source, kinds, names, fraction)
-        return None if found is None else _filled(found)
+    def sample_rows(fraction: float) -> DataFrame | None:
+        group = _read_frame(spark, source, groups, names, fraction)
+        return None if group is None else _drop_non_data_lines(group)
 
-    return Table(source, _filled(frame), frame.select(FILE, BLOCK, PLACE), bytes=size, some=some, notes=notes)
-
-
-def _filled(frame: DataFrame) -> DataFrame:
-    return frame.where((F.btrim(F.col(RAW)) != "") & ~F.col(_IN_HEAD)).drop(_IN_HEAD)
-
-
-def _frame(
-    spark: SparkSession,
-    source: Source,
-    kinds: Mapping[_Kind, _Files],
-    names: list[str],
-    fraction: float | None,
-) -> DataFrame | None:
-    """All lines with their cells; or so many of them, None where that takes as long as all."""
-    frames = []
-    for kind, files in kinds.items():
-        like = replace(source, delimiter=kind.delimiter, encoding=kind.encoding)
-        if source.multiline:
-            frames.append(_multiline(spark, like, files, kind.columns, names))
-            continue
-        lines = _lines(spark, like, files.uris, fraction)
-        if lines is None:
-            return None
-        frames.append(_by_line(lines, like, kind.columns, list(files.head), names))
-    return reduce(lambda one, other: one.unionByName(other), frames)
-
-
-def _layout(source: Source, uri: str, start: bytes, encoding: str, wanted: Wanted) -> Layout:
-    """Where a file's table is."""
-    if not source.header:
-        return Layout(source.columns, source.delimiter)
-    text = codecs.getincrementaldecoder(encoding)("replace").decode(start).removeprefix(_BOM)
-    found = layout_of(text, source, wanted)
-    if any(LOST in name for name in found.columns):
-        raise SourceError(
-            f"{shown(uri)}: the header is not in {encoding}: {', '.join(found.columns)[:100]!r}; name the source's "
-            'encoding, as encoding = "windows-1252" for files of Excel'
-        )
-    if wanted.names and not wanted.names & set(found.columns):
-        raise SourceError(
-            f"{shown(uri)}: no line has the columns {_listed(wanted.names)}; the first has {_listed(found.columns)}"
-        )
-    return found
-
-
-def _lacking(kinds: Mapping[_Kind, _Files], names: list[str], wanted: Wanted) -> tuple[str, ...]:
-    """What is said of files that lack a column which others have: there are no values of it in them."""
-    return tuple(
-        f"{shown(files.uris[0])}{f' and {len(files.uris) - 1} more' if len(files.uris) > 1 else ''}: "
-        f"no column {', '.join(missing)}"
-        for kind, files in kinds.items()
-        if (missing := [name for name in names if name in wanted.names and name not in kind.columns])
+    return Table(
+        source,
+        _drop_non_data_lines(frame),
+        frame.select(FILE, BLOCK, PLACE),
+        bytes=size,
+        some=sample_rows,
+        notes=notes,
     )
 
 
-def _listed(names: Iterable[str]) -> str:
+def _drop_non_data_lines(frame: DataFrame) -> DataFrame:
+    return frame.where((F.btrim(F.col(RAW)) != "") & ~F.col(_IS_PREAMBLE_COLUMN)).drop(_IS_PREAMBLE_COLUMN)
+
+
+def _read_frame(
+    spark: SparkSession,
+    source: Source,
+    groups: Mapping[_FileDialect, _FileGroup],
+    names: list[str],
+    fraction: float | None,
+) -> DataFrame | None:
+    """Parse all lines, or only `fraction` of them. Return None if sampling would be as slow as reading everything."""
+    frames = []
+    for dialect, files in groups.items():
+        dialect_source = replace(source, delimiter=dialect.delimiter, encoding=dialect.encoding)
+        if source.multiline:
+            frames.append(_read_multiline_files(spark, dialect_source, files, dialect.columns, names))
+            continue
+        lines = _read_lines(spark, dialect_source, files.uris, fraction)
+        if lines is None:
+            return None
+        frames.append(_parse_lines(lines, dialect_source, dialect.columns, list(files.head), names))
+    return reduce(lambda left, right: left.unionByName(right), frames)
+
+
+def _detect_file_layout(
+    source: Source, uri: str, file_head: bytes, encoding: str, expected: Wanted
+) -> Layout:
+    """Find the header and the preamble of one file."""
+    if not source.header:
+        return Layout(source.columns, source.delimiter)
+    text = codecs.getincrementaldecoder(encoding)("replace").decode(file_head).removeprefix(_BOM)
+    layout = layout_of(text, source, expected)
+    if any(LOST in name for name in layout.columns):
+        raise SourceError(
+            f"{shown(uri)}: the header is not in {encoding}: {', '.join(layout.columns)[:100]!r}; name the source's "
+            'encoding, as encoding = "windows-1252" for files of Excel'
+        )
+    if expected.names and not expected.names & set(layout.columns):
+        raise SourceError(
+            f"{shown(uri)}: no line has the columns {_format_names(expected.names)}; the first has {_format_names(layout.columns)}"
+        )
+    return layout
+
+
+def _describe_missing_columns(
+    groups: Mapping[_FileDialect, _FileGroup], names: list[str], expected: Wanted
+) -> tuple[str, ...]:
+    """Return notes about the files that lack a mapped column that other files have."""
+    return tuple(
+        f"{shown(files.uris[0])}{f' and {len(files.uris) - 1} more' if len(files.uris) > 1 else ''}: "
+        f"no column {', '.join(missing)}"
+        for dialect, files in groups.items()
+        if (missing := [name for name in names if name in expected.names and name not in dialect.columns])
+    )
+
+
+def _format_names(names: Iterable[str]) -> str:
     return ", ".join(sorted(names) if isinstance(names, frozenset) else names)[:300]
 
 
-def _lines(spark: SparkSession, source: Source, uris: list[str], fraction: float | None) -> DataFrame | None:
-    """All lines or some, each with its text and whether its bytes are none in the source's encoding."""
+def _read_lines(
+    spark: SparkSession, source: Source, uris: list[str], fraction: float | None
+) -> DataFrame | None:
+    """Return all lines or a sample, each with its text and a flag for bytes that are invalid in the source's encoding."""
     value = F.col("value")
     if fraction is not None:
-        some = sampled_lines(spark, uris, fraction, source.encoding)
-        return None if some is None else some.withColumns({RAW: value, "_encoding": F.lit(False)})
+        sample = sampled_lines(spark, uris, fraction, source.encoding)
+        return None if sample is None else sample.withColumns({RAW: value, "_encoding": F.lit(False)})
     if source.encoding == UTF_8:
-        text, is_bad = F.make_valid_utf8(value), ~F.is_valid_utf8(value)
+        text, has_invalid_bytes = F.make_valid_utf8(value), ~F.is_valid_utf8(value)
     else:
         text = F.decode(value.cast("binary"), source.encoding)
-        is_bad = text.contains(LOST)
-    return text_lines(spark, uris, text.alias(RAW), is_bad.alias("_encoding"))
+        has_invalid_bytes = text.contains(LOST)
+    return text_lines(spark, uris, text.alias(RAW), has_invalid_bytes.alias("_encoding"))
 
 
-def _by_line(
-    frame: DataFrame, source: Source, columns: tuple[str, ...], head: list[str], names: list[str]
+def _parse_lines(
+    frame: DataFrame, source: Source, columns: tuple[str, ...], preamble: list[str], names: list[str]
 ) -> DataFrame:
     line = F.col(RAW)
     if source.delimiter == WHITESPACE:
         line, source = F.btrim(F.regexp_replace(line, "[ \t]+", " ")), replace(source, delimiter=" ")
-    frame = frame.withColumn("_cells", F.from_csv(line, _schema(columns), _options(source)))
-    fault = _fault(source, line, F.col("_cells").getField(_BAD), len(columns))
+    frame = frame.withColumn(
+        "_cells", F.from_csv(line, _build_csv_schema(columns), _build_csv_options(source))
+    )
+    fault = _diagnose_line(source, line, F.col("_cells").getField(_CORRUPT_RECORD_COLUMN), len(columns))
     fault = F.when(F.col("_encoding"), Reason.BAD_ENCODING.value).otherwise(fault)
-    row = _in_order(source, F.col("_cells"), columns, names)
-    in_head = F.col(RAW).isin(head) if head else F.lit(False)
-    return frame.select(row.alias(ROW), FILE, BLOCK, PLACE, RAW, fault.alias(FAULT), in_head.alias(_IN_HEAD))
+    row = _arrange_cells(source, F.col("_cells"), columns, names)
+    is_preamble = F.col(RAW).isin(preamble) if preamble else F.lit(False)
+    return frame.select(
+        row.alias(ROW), FILE, BLOCK, PLACE, RAW, fault.alias(FAULT), is_preamble.alias(_IS_PREAMBLE_COLUMN)
+    )
 
 
-def _fault(source: Source, raw: Column, bad: Column, columns: int) -> Column:
-    """Why a line has no row in it: quotes that do not close, or cells that are too many or too few."""
-    bare, is_torn = raw, F.lit(False)
+def _diagnose_line(source: Source, raw: Column, corrupt_record: Column, column_count: int) -> Column:
+    """Return the reason why a line is not a valid row (bad quotes, too many or too few cells), or null."""
+    unquoted, has_bad_quotes = raw, F.lit(False)
     if source.quote:
         quote, delimiter = re.escape(source.quote), re.escape(source.delimiter)
-        # What is well quoted is taken out; then a field that begins with a quote was not closed, and
-        # one that goes on behind its quotes is none.
-        bare = F.regexp_replace(raw, f"{quote}[^{quote}]*+{quote}", _MARK)
-        torn = f"(?:^|{delimiter})(?:{quote}|{_MARK}+[^{delimiter}{_MARK}])"
-        is_torn = raw.contains(source.quote) & bare.rlike(torn)
-    found = F.length(bare) - F.length(F.replace(bare, F.lit(source.delimiter), F.lit("")))
-    count = found / F.lit(len(source.delimiter)) + 1
+        # Replace each properly quoted text. A field that still starts with a quote is unclosed, and a field that
+        # continues after its closing quote is invalid.
+        unquoted = F.regexp_replace(raw, f"{quote}[^{quote}]*+{quote}", _SENTINEL)
+        bad_quotes_pattern = f"(?:^|{delimiter})(?:{quote}|{_SENTINEL}+[^{delimiter}{_SENTINEL}])"
+        has_bad_quotes = raw.contains(source.quote) & unquoted.rlike(bad_quotes_pattern)
+    delimiter_chars = F.length(unquoted) - F.length(F.replace(unquoted, F.lit(source.delimiter), F.lit("")))
+    cell_count = delimiter_chars / F.lit(len(source.delimiter)) + 1
     return (
-        F.when(is_torn, Reason.BAD_LINE.value)
-        .when(bad.isNull(), F.lit(None).cast("string"))
-        .when(count > columns, Reason.TOO_MANY_COLUMNS.value)
-        .when(count < columns, Reason.TOO_FEW_COLUMNS.value)
+        F.when(has_bad_quotes, Reason.BAD_LINE.value)
+        .when(corrupt_record.isNull(), F.lit(None).cast("string"))
+        .when(cell_count > column_count, Reason.TOO_MANY_COLUMNS.value)
+        .when(cell_count < column_count, Reason.TOO_FEW_COLUMNS.value)
         .otherwise(Reason.BAD_LINE.value)
     )
 
 
-def _multiline(
-    spark: SparkSession, source: Source, files: _Files, columns: tuple[str, ...], names: list[str]
+def _read_multiline_files(
+    spark: SparkSession, source: Source, files: _FileGroup, columns: tuple[str, ...], names: list[str]
 ) -> DataFrame:
-    options = {**_options(source), "multiLine": "true", "encoding": source.encoding}
-    read = spark.read.schema(_schema(columns)).options(**options).csv(paths_of(files.uris))
-    cells = F.struct(*[F.col(f"`{_ticked(name)}`") for name in (*columns, _BAD)])
-    frame = read.select(
+    options = {**_build_csv_options(source), "multiLine": "true", "encoding": source.encoding}
+    parsed = spark.read.schema(_build_csv_schema(columns)).options(**options).csv(paths_of(files.uris))
+    cells = F.struct(*[F.col(f"`{_escape_backticks(name)}`") for name in (*columns, _CORRUPT_RECORD_COLUMN)])
+    frame = parsed.select(
         cells.alias("_cells"),
         F.col("_metadata.file_path").alias(FILE),
         F.lit(0).cast("bigint").alias(BLOCK),
         F.monotonically_increasing_id().alias(PLACE),
     )
-    bad = F.col("_cells").getField(_BAD)
-    frame = frame.withColumn(RAW, F.coalesce(bad, F.to_csv("_cells", {"sep": source.delimiter})))
-    fault = _fault(source, F.col(RAW), bad, len(columns))
+    corrupt_record = F.col("_cells").getField(_CORRUPT_RECORD_COLUMN)
+    frame = frame.withColumn(RAW, F.coalesce(corrupt_record, F.to_csv("_cells", {"sep": source.delimiter})))
+    fault = _diagnose_line(source, F.col(RAW), corrupt_record, len(columns))
     fault = F.when(F.col(RAW).contains(LOST), Reason.BAD_ENCODING.value).otherwise(fault)
-    row = _in_order(source, F.col("_cells"), columns, names)
+    row = _arrange_cells(source, F.col("_cells"), columns, names)
     texts = [F.coalesce(F.col("_cells").getField(name), F.lit("")) for name in columns]
-    joined = F.regexp_replace(F.concat_ws(_MARK, *texts), _SPACE, "")
-    in_head = joined.isin(list(files.head)) if files.head else F.lit(False)
-    return frame.select(row.alias(ROW), FILE, BLOCK, PLACE, RAW, fault.alias(FAULT), in_head.alias(_IN_HEAD))
+    joined = F.regexp_replace(F.concat_ws(_SENTINEL, *texts), _WHITESPACE_CLASS, "")
+    is_preamble = joined.isin(list(files.head)) if files.head else F.lit(False)
+    return frame.select(
+        row.alias(ROW), FILE, BLOCK, PLACE, RAW, fault.alias(FAULT), is_preamble.alias(_IS_PREAMBLE_COLUMN)
+    )
 
 
-def _joined(cells: Sequence[str], count: int) -> str:
-    """A line of the head as Spark reads it by the columns of the table."""
-    return re.sub(_SPACE, "", _MARK.join([*cells, *[""] * count][:count]))
+def _join_preamble_cells(cells: Sequence[str], count: int) -> str:
+    """Join the cells of a preamble line in the same way as Spark does when it reads the line with the table's columns."""
+    return re.sub(_WHITESPACE_CLASS, "", _SENTINEL.join([*cells, *[""] * count][:count]))
 
 
-def _schema(columns: tuple[str, ...]) -> str:
-    return ", ".join(f"`{_ticked(name)}` string" for name in (*columns, _BAD))
+def _build_csv_schema(columns: tuple[str, ...]) -> str:
+    return ", ".join(f"`{_escape_backticks(name)}` string" for name in (*columns, _CORRUPT_RECORD_COLUMN))
 
 
-def _options(source: Source) -> dict[str, str]:
+def _build_csv_options(source: Source) -> dict[str, str]:
     return {
         "sep": source.delimiter,
         "quote": source.quote,
         "escape": source.quote or "\u0000",
         "mode": "PERMISSIVE",
-        "columnNameOfCorruptRecord": _BAD,
+        "columnNameOfCorruptRecord": _CORRUPT_RECORD_COLUMN,
         "maxCharsPerColumn": "-1",
         "maxColumns": "20480",
-        # Which texts are null the mapping says.
+        # The mapping decides which texts are null.
         "nullValue": "\u0000",
         "emptyValue": "",
         "ignoreLeadingWhiteSpace": str(source.trimmed).lower(),
@@ -252,22 +282,22 @@ def _options(source: Source) -> dict[str, str]:
     }
 
 
-def _in_order(source: Source, cells: Column, columns: Collection[str], names: list[str]) -> Column:
-    """The cells in the order of the first file; Spark reads what stands between two delimiters as null."""
-    found = [cells.getField(name) if name in columns else F.lit(None).cast("string") for name in names]
+def _arrange_cells(source: Source, cells: Column, columns: Collection[str], names: list[str]) -> Column:
+    """Return a struct of the cells in the order of `names`. Spark reads an empty cell as null, which is undone if needed."""
+    ordered = [cells.getField(name) if name in columns else F.lit(None).cast("string") for name in names]
     if "" not in source.nulls:
-        found = [F.coalesce(cell, F.lit("")) for cell in found]
-    return F.struct(*[cell.alias(name) for cell, name in zip(found, names, strict=True)])
+        ordered = [F.coalesce(cell, F.lit("")) for cell in ordered]
+    return F.struct(*[cell.alias(name) for cell, name in zip(ordered, names, strict=True)])
 
 
-def _height(names: list[str]) -> Column:
-    """Lines that a row takes."""
-    ends = [
+def _count_row_lines(names: list[str]) -> Column:
+    """Return the number of lines that a row spans."""
+    line_feed_counts = [
         F.coalesce(F.length(cell) - F.length(F.replace(cell, F.lit("\n"), F.lit(""))), F.lit(0))
         for cell in (F.col(ROW).getField(name) for name in names)
     ]
-    return reduce(lambda one, other: one + other, ends, F.lit(1))
+    return reduce(lambda left, right: left + right, line_feed_counts, F.lit(1))
 
 
-def _ticked(name: str) -> str:
+def _escape_backticks(name: str) -> str:
     return name.replace("`", "``")

@@ -1,7 +1,8 @@
-"""Where the table stands in a CSV file as loggers and spreadsheets save it: below titles and comments, above units.
+"""Finds the table in a CSV file from a logger or spreadsheet, which may have titles, comments and rows of units.
 
-The mapping knows the names of the columns, so the header is the line that has most of them, cut at the delimiter by which it
-has most.  Lines above it, and lines of units right below it, are no rows.
+The mapping names the columns, so the header is the line that contains the most of those names, with the
+delimiter that gives the most matches. The lines above the header, the header, and the unit rows directly
+below it form the *preamble*.
 """
 
 from __future__ import annotations
@@ -31,18 +32,18 @@ if TYPE_CHECKING:
 
 DELIMITERS: Final = (",", ";", "\t", "|")
 WHITESPACE: Final = "whitespace"
-"""The delimiter of columns that are aligned: any run of spaces and tabs."""
-_MOST_LINES: Final = 200
-_MOST_BELOW: Final = 5
+"""The delimiter value for aligned columns, which are separated by any run of spaces and tabs."""
+_MAX_PREAMBLE_LINES: Final = 200
+_MAX_UNIT_ROWS: Final = 5
 _DIGIT: Final = re.compile(r"[0-9]")
-# How wide a column is, and of what: the US Geological Survey's files have `20d` below a time's name.
-_FORM: Final = re.compile(r"[0-9]+[a-z]")
-_NUMBER: Final = re.compile(r"\s*[+-]?[0-9][0-9., ]*(?:[eE][+-]?[0-9]+)?\s*")
+# A column's width and type, such as `20d` below a time column in files of the US Geological Survey.
+_COLUMN_FORMAT_CODE: Final = re.compile(r"[0-9]+[a-z]")
+_NUMERIC_CELL: Final = re.compile(r"\s*[+-]?[0-9][0-9., ]*(?:[eE][+-]?[0-9]+)?\s*")
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """The columns that a mapping names, and those of them in which it expects times."""
+    """The columns that a mapping uses, and those among them that must hold times."""
 
     names: frozenset[str] = frozenset()
     times: frozenset[str] = frozenset()
@@ -50,132 +51,150 @@ class Wanted:
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The columns by the mapping's names, and the lines that are no rows, as they stand in the file."""
+    """The column names of a CSV file in the mapping's spelling, its delimiter, and its raw preamble lines."""
 
     columns: tuple[str, ...]
     delimiter: str
     head: tuple[str, ...] = ()
     records: tuple[tuple[str, ...], ...] = ()
-    """The same lines as cells."""
+    """The preamble lines, split into cells."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Record:
+class _CsvRecord:
     cells: tuple[str, ...]
     end: int
 
 
-def layout_of(text: str, source: Source, wanted: Wanted = Wanted()) -> Layout:
-    """Of the start of a file, which ends with a whole line; without a header the columns are the source's."""
-    lines = re.split(r"\r\n?|\n", text, maxsplit=_MOST_LINES)[:_MOST_LINES]
-    found = []
+def layout_of(text: str, source: Source, expected: Wanted = Wanted()) -> Layout:
+    """Detect the layout from the start of a file. `text` must end with a complete line."""
+    lines = re.split(r"\r\n?|\n", text, maxsplit=_MAX_PREAMBLE_LINES)[:_MAX_PREAMBLE_LINES]
+    candidates = []
     for delimiter in dict.fromkeys((source.delimiter, *DELIMITERS)):
-        records = list(_records(lines, delimiter, source.quote))
-        best = max(records, key=lambda record: _matches(record.cells, wanted.names), default=None)
+        records = list(_parse_records(lines, delimiter, source.quote))
+        best = max(
+            records, key=lambda record: _count_header_matches(record.cells, expected.names), default=None
+        )
         if best is not None:
-            found.append((delimiter, records, best))
-    if not found:
+            candidates.append((delimiter, records, best))
+    if not candidates:
         return Layout((), source.delimiter)
-    delimiter, records, header = max(found, key=lambda one: _matches(one[2].cells, wanted.names))
-    if not _matches(header.cells, wanted.names):
-        delimiter, records, _ = found[0]
+    delimiter, records, header = max(
+        candidates, key=lambda entry: _count_header_matches(entry[2].cells, expected.names)
+    )
+    if not _count_header_matches(header.cells, expected.names):
+        delimiter, records, _ = candidates[0]
         header = next((record for record in records if any(map(str.strip, record.cells))), records[0])
-    columns = names_of(header.cells, wanted.names)
+    columns = names_of(header.cells, expected.names)
     below = [record for record in records if record.end > header.end]
-    last = header
-    for record in below[:_MOST_BELOW]:
-        if not _is_of_units(record.cells, columns, wanted):
+    last_preamble_record = header
+    for record in below[:_MAX_UNIT_ROWS]:
+        if not _is_unit_row(record.cells, columns, expected):
             break
-        last = record
-    head = tuple(dict.fromkeys(line for line in lines[: last.end] if line.strip()))
-    return Layout(columns, delimiter, head, tuple(one.cells for one in records if one.end <= last.end))
+        last_preamble_record = record
+    preamble = tuple(dict.fromkeys(line for line in lines[: last_preamble_record.end] if line.strip()))
+    return Layout(
+        columns,
+        delimiter,
+        preamble,
+        tuple(entry.cells for entry in records if entry.end <= last_preamble_record.end),
+    )
 
 
-def _records(lines: Sequence[str], delimiter: str, quote: str) -> Iterator[_Record]:
-    quotes: dict[str, Any] = {"quotechar": quote} if quote else {"quoting": csv.QUOTE_NONE}
-    reader = reader_of((f"{line}\n" for line in lines), delimiter, **quotes)
+def _parse_records(lines: Sequence[str], delimiter: str, quote: str) -> Iterator[_CsvRecord]:
+    quote_options: dict[str, Any] = {"quotechar": quote} if quote else {"quoting": csv.QUOTE_NONE}
+    reader = reader_of((f"{line}\n" for line in lines), delimiter, **quote_options)
     try:
-        for cells in islice(reader, _MOST_LINES):
+        for cells in islice(reader, _MAX_PREAMBLE_LINES):
             if cells:
-                yield _Record(tuple(cells), reader.line_num)
+                yield _CsvRecord(tuple(cells), reader.line_num)
     except csv.Error:
         return
 
 
 def reader_of(lines: Iterable[str], delimiter: str, **options: Any) -> Reader:
-    """Python's reader of CSV, for aligned columns too."""
+    """Return a `csv.reader` that also supports the delimiter `WHITESPACE_DELIMITER`."""
     if delimiter == WHITESPACE:
         lines, delimiter = (re.sub(r"[ \t]+", " ", line.strip()) for line in lines), " "
     return csv.reader(lines, delimiter=delimiter, **options)
 
 
-def _tidy(name: str) -> str:
-    """A name as it is meant: without white space around it, and each within as one space."""
+def _normalize_whitespace(name: str) -> str:
+    """Strip a column name, remove byte order marks, and collapse inner whitespace to single spaces."""
     return " ".join(name.replace("\ufeff", "").split())
 
 
-def _plain(name: str) -> str:
-    """`Temp Max` is `temp_max`, too."""
-    return re.sub(r"[ _-]+", " ", _tidy(name)).casefold()
+def _normalize_loosely(name: str) -> str:
+    """Normalize case and separators, so that `Temp Max` matches `temp_max`."""
+    return re.sub(r"[ _-]+", " ", _normalize_whitespace(name)).casefold()
 
 
-def _named(cells: Iterable[str], names: Collection[str]) -> dict[str, int]:
-    """The wanted names that stand in a header once, by their place: as they are, else as `_plain` ones."""
-    found: dict[str, int] = {}
-    for change in (_tidy, _plain):
-        places: dict[str, list[int]] = {}
-        for place, cell in enumerate(cells):
-            places.setdefault(change(cell), []).append(place)
+def _match_column_names(cells: Iterable[str], names: Collection[str]) -> dict[str, int]:
+    """Return the index of each name that occurs once in the header, by exact match or else by loose match."""
+    index_by_name: dict[str, int] = {}
+    for normalize in (_normalize_whitespace, _normalize_loosely):
+        indexes_by_name: dict[str, list[int]] = {}
+        for index, cell in enumerate(cells):
+            indexes_by_name.setdefault(normalize(cell), []).append(index)
         for name in names:
-            there = places.get(change(name), [])
-            if name not in found and len(there) == 1 and there[0] not in found.values():
-                found[name] = there[0]
-    return found
+            indexes = indexes_by_name.get(normalize(name), [])
+            if name not in index_by_name and len(indexes) == 1 and indexes[0] not in index_by_name.values():
+                index_by_name[name] = indexes[0]
+    return index_by_name
 
 
 def names_of(cells: tuple[str, ...], names: Collection[str] = ()) -> tuple[str, ...]:
-    """The columns of a header, each with a name of its own: `column 5` where there is none, `t (1)` and `t (2)` where one stands twice."""
-    wanted = {place: name for name, place in _named(cells, names).items()}
-    own = [wanted.get(place) or _tidy(cell) or f"column {place + 1}" for place, cell in enumerate(cells)]
-    counts, seen = Counter(own), Counter[str]()
+    """Return a unique name for each header cell: `column 5` for an empty cell, and `t (1)` and `t (2)` for duplicates."""
+    name_by_index = {index: name for name, index in _match_column_names(cells, names).items()}
+    base_names = [
+        name_by_index.get(index) or _normalize_whitespace(cell) or f"column {index + 1}"
+        for index, cell in enumerate(cells)
+    ]
+    counts, seen = Counter(base_names), Counter[str]()
     columns = []
-    for name in own:
+    for name in base_names:
         seen[name] += 1
         columns.append(name if counts[name] == 1 else f"{name} ({seen[name]})")
     return tuple(columns)
 
 
-def _matches(cells: tuple[str, ...], names: Collection[str]) -> int:
-    """How many of the names a line has as a header, `t (2)` included; an empty cell tells nothing."""
-    return sum(name in names for cell, name in zip(cells, names_of(cells, names), strict=True) if _tidy(cell))
-
-
-def _is_of_units(cells: tuple[str, ...], columns: tuple[str, ...], wanted: Wanted) -> bool:
-    """Whether a line below the header has no time where one must be, and no number where one may be."""
-    row = dict(zip(columns, cells, strict=False))
-    times = [row[name] for name in wanted.times if name in row]
-    others = [row[name] for name in wanted.names - wanted.times if name in row]
-    is_row = any(_DIGIT.search(time) and not _FORM.fullmatch(time) for time in times) or any(
-        map(_NUMBER.fullmatch, others)
+def _count_header_matches(cells: tuple[str, ...], names: Collection[str]) -> int:
+    """Count the `names` that a line would provide as a header, including `t (2)`. Empty cells do not count."""
+    return sum(
+        name in names
+        for cell, name in zip(cells, names_of(cells, names), strict=True)
+        if _normalize_whitespace(cell)
     )
-    return bool(wanted.times & set(columns)) and not is_row
+
+
+def _is_unit_row(cells: tuple[str, ...], columns: tuple[str, ...], expected: Wanted) -> bool:
+    """Return whether a line below the header has neither a time in a time column nor a number in another mapped column."""
+    row = dict(zip(columns, cells, strict=False))
+    times = [row[name] for name in expected.times if name in row]
+    others = [row[name] for name in expected.names - expected.times if name in row]
+    is_data_row = any(
+        _DIGIT.search(time) and not _COLUMN_FORMAT_CODE.fullmatch(time) for time in times
+    ) or any(map(_NUMERIC_CELL.fullmatch, others))
+    return bool(expected.times & set(columns)) and not is_data_row
 
 
 def wanted_of(mapping: Mapping, source: str) -> Wanted:
-    """Which columns of a source a mapping names, and in which of them it expects times."""
+    """Return the columns of a source that a mapping uses, and those that must hold times."""
     names: set[str] = set()
     times: set[str] = set()
-    for expression, reading in _expressions(mapping, source):
+    for expression, value_format in _iter_source_expressions(mapping, source):
         for reference in references_in(expression):
-            names.update(_columns(reference))
-            of_term = reading if reference is expression else None
-            if isinstance(of_term or reference.reading, Moment):
-                times.update(_columns(reference))
+            names.update(_list_referenced_columns(reference))
+            term_format = value_format if reference is expression else None
+            if isinstance(term_format or reference.reading, Moment):
+                times.update(_list_referenced_columns(reference))
     return Wanted(frozenset(names), frozenset(times))
 
 
-def _expressions(mapping: Mapping, source: str) -> Iterator[tuple[Expression | str | None, Reading | None]]:
-    """All that the rules evaluate on the rows of a source, each with the reading of its term map."""
+def _iter_source_expressions(
+    mapping: Mapping, source: str
+) -> Iterator[tuple[Expression | str | None, Reading | None]]:
+    """Yield every expression that the rules evaluate on a source, with the value format of its term map."""
     terms: list[TermMap | None] = []
     for rule in mapping.rules:
         if rule.source == source:
@@ -188,7 +207,12 @@ def _expressions(mapping: Mapping, source: str) -> Iterator[tuple[Expression | s
         yield from ((term.expression, term.reading), (term.language, None), (term.datatype, None))
 
 
-def _columns(reference: Reference) -> list[str]:
+def _list_referenced_columns(reference: Reference) -> list[str]:
     if not reference.joined:
         return [reference.name]
-    return [name for part in reference.joined if isinstance(part, Reference) for name in _columns(part)]
+    return [
+        name
+        for part in reference.joined
+        if isinstance(part, Reference)
+        for name in _list_referenced_columns(part)
+    ]

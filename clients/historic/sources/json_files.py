@@ -1,7 +1,7 @@
-"""JSON as tables: files of a value a line, and documents with their rows at a JSONPath.
+"""Reads JSON as tables: JSON Lines files, and documents whose rows are selected by a JSONPath.
 
-Rows are JSON values (Spark's variants), so that each value keeps its own type, whatever the other rows have there.  A document
-is read whole by one task; only what is at the iterator must fit into Spark's limit for one value, each row by itself.
+Rows are Spark variants, so each value keeps its own type regardless of the other rows. One task reads a whole
+document. Only each single row, and not the document, must fit Spark's size limit for a variant.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from dataclasses import replace
 from typing import Final
 
 from pyspark.sql import Column, DataFrame, SparkSession
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
-from pyspark.sql import types as T  # noqa: N812 - likewise
+from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import types as T  # noqa: N812
 
 from triplewire.clients.historic.plan import Reason, Source
 from triplewire.clients.historic.references import json_path
@@ -36,32 +36,34 @@ from .table import (
 )
 
 _BOM: Final = "\ufeff"
-_ALL: Final = 2**31 - 1
+_MAX_SUBSTRING_LENGTH: Final = 2**31 - 1
 
 
 def json_lines_table(spark: SparkSession, source: Source) -> Table:
-    """A row for each line that is not empty.
+    """Read JSON Lines files, with one row for each non-empty line.
 
     Raises:
-        SourceError: there are no files.
+        SourceError: There are no files.
     """
     charset = charset_of(spark, source)
     files = files_at(spark, source.path)
     value = F.col("value")
-    if charset != UTF_8:  # Spark's lines are bytes, whatever they mean
+    if charset != UTF_8:  # Spark's text reader returns the raw bytes of each line.
         value = F.decode(value.cast("binary"), charset)
     frame = text_lines(spark, files, value.alias("value"))
 
-    def some(fraction: float) -> DataFrame | None:
+    def sample_rows(fraction: float) -> DataFrame | None:
         lines = sampled_lines(spark, files, fraction, charset)
-        return None if lines is None else _values(lines)
+        return None if lines is None else _parse_json_lines(lines)
 
     size = size_of(spark, files)
-    return Table(source, _values(frame), frame.select(FILE, BLOCK, PLACE), bytes=size, some=some)
+    return Table(
+        source, _parse_json_lines(frame), frame.select(FILE, BLOCK, PLACE), bytes=size, some=sample_rows
+    )
 
 
-def _values(lines: DataFrame) -> DataFrame:
-    """Lines (`value`) as rows."""
+def _parse_json_lines(lines: DataFrame) -> DataFrame:
+    """Parse the column `value` of each line into a row."""
     value = F.col("value")
     frame = lines.select(
         wrapped(value).alias("_wrapped"),
@@ -79,27 +81,33 @@ def _values(lines: DataFrame) -> DataFrame:
 
 
 def json_table(spark: SparkSession, source: Source) -> Table:
-    """The rows at the iterator of each document; their lines are their numbers within it.
+    """Read the rows that the iterator selects in each document. The line number of a row is its number within the document.
 
     Raises:
-        SourceError: there are no files.
+        SourceError: There are no files.
     """
     files = files_at(spark, source.path)
-    documents = _documents(spark, files, charset_of(spark, replace(source, multiline=True)))
-    # Spark's reader of lines drops the mark, that of whole files does not.
-    text = F.when(F.col("value").startswith(_BOM), F.substring("value", 2, _ALL)).otherwise(F.col("value"))
-    values, is_bad = _rows(text, json_path(source.iterator or "$"))
-    fault = F.when(~F.is_valid_utf8("value"), Reason.BAD_ENCODING.value).when(is_bad, Reason.BAD_LINE.value)
+    documents = _read_documents(spark, files, charset_of(spark, replace(source, multiline=True)))
+    # Spark removes a byte order mark when it reads lines, but not when it reads whole files.
+    text = F.when(F.col("value").startswith(_BOM), F.substring("value", 2, _MAX_SUBSTRING_LENGTH)).otherwise(
+        F.col("value")
+    )
+    values, is_invalid = _select_document_rows(text, json_path(source.iterator or "$"))
+    fault = F.when(~F.is_valid_utf8("value"), Reason.BAD_ENCODING.value).when(
+        is_invalid, Reason.BAD_LINE.value
+    )
     frame = documents.where(F.btrim("value") != "").select(
         values.alias("_values"),
         fault.alias(FAULT),
         F.substring(F.make_valid_utf8("value"), 1, 1000).alias("_start"),
         FILE,
     )
-    # A document that can't be read is one row that can't.
-    one = F.array(F.lit(None).cast("variant"))
+    # An unparsable document gives one faulty row.
+    single_null_row = F.array(F.lit(None).cast("variant"))
     exploded = frame.select(
-        F.posexplode(F.when(F.col(FAULT).isNotNull(), one).otherwise(F.col("_values"))).alias("_place", ROW),
+        F.posexplode(F.when(F.col(FAULT).isNotNull(), single_null_row).otherwise(F.col("_values"))).alias(
+            "_place", ROW
+        ),
         FAULT,
         "_start",
         FILE,
@@ -115,49 +123,50 @@ def json_table(spark: SparkSession, source: Source) -> Table:
     return Table(source, rows, rows.select(FILE, BLOCK, PLACE), bytes=size_of(spark, files))
 
 
-def _documents(spark: SparkSession, files: list[str], charset: str) -> DataFrame:
-    """Each file as a `value`."""
+def _read_documents(spark: SparkSession, files: list[str], charset: str) -> DataFrame:
+    """Read each file as one string in the column `value`."""
     name = F.col("_metadata.file_path").alias(FILE)
     if charset == UTF_8:
         return spark.read.text(paths_of(files), wholetext=True).select("value", name)
-    whole = spark.read.format("binaryFile").load(paths_of(files))
-    return whole.select(F.decode("content", charset).alias("value"), name)
+    binary_files = spark.read.format("binaryFile").load(paths_of(files))
+    return binary_files.select(F.decode("content", charset).alias("value"), name)
 
 
-def _rows(text: Column, path: tuple[str | int | None, ...]) -> tuple[Column, Column]:
-    """The rows of a document as an array of JSON values, and whether it is no JSON.
+def _select_document_rows(text: Column, path: tuple[str | int | None, ...]) -> tuple[Column, Column]:
+    """Return the rows of a document as an array of variants, and whether the document is invalid JSON.
 
-    Up to the first `[*]` only what is on the way is read, so that the document itself may be larger than a value.
+    Up to the first `[*]`, only the members on the path are parsed, so the document may exceed the size limit
+    of a variant.
     """
-    start = before_all(path)
-    if None not in path or any(isinstance(step, int) for step in start):
+    prefix = before_all(path)
+    if None not in path or any(isinstance(step, int) for step in prefix):
         value = unwrapped(wrapped(text))
-        values = F.array_compact(F.array(json_at(value, start, "variant")))
-        is_bad = value.isNull()
+        values = F.array_compact(F.array(json_at(value, prefix, "variant")))
+        is_invalid = value.isNull()
     else:
-        elements, is_whole = _read(text, start, T.ArrayType(T.VariantType()))
-        members, is_whole_too = _read(text, start, T.MapType(T.StringType(), T.VariantType()))
-        # What is neither array nor object has no rows, but is no reason to say that the document is broken.
+        elements, parsed_as_array = _parse_at_path(text, prefix, T.ArrayType(T.VariantType()))
+        members, parsed_as_object = _parse_at_path(text, prefix, T.MapType(T.StringType(), T.VariantType()))
+        # A scalar at the path gives no rows, but does not make the document invalid.
         values = F.coalesce(elements, F.map_values(members), F.array().cast("array<variant>"))
-        is_bad = ~(is_whole | is_whole_too)
-        path = path[len(start) + 1 :]
-        start = ()
-    for way in path[len(start) :]:
-        values = all_of(values) if way is None else at_each(values, way)
-    return F.filter(values, lambda value: value.isNotNull()), is_bad
+        is_invalid = ~(parsed_as_array | parsed_as_object)
+        path = path[len(prefix) + 1 :]
+        prefix = ()
+    for next_step in path[len(prefix) :]:
+        values = all_of(values) if next_step is None else at_each(values, next_step)
+    return F.filter(values, lambda value: value.isNotNull()), is_invalid
 
 
-def _read(text: Column, start: tuple[str | int, ...], type_: T.DataType) -> tuple[Column, Column]:
-    """What is of this type at a place in a document, null where it is another; and whether all was read.
+def _parse_at_path(text: Column, path: tuple[str | int, ...], type_: T.DataType) -> tuple[Column, Column]:
+    """Return the value at `path` (null if it is not of `type_`), and whether the whole document was parsed.
 
-    The document is a member of an object, so that what stands behind it is one, too, or it came to no end.
+    The document is wrapped in an object before an end marker. The marker is found only if the document is complete.
     """
-    for step in reversed(start):
+    for step in reversed(path):
         type_ = T.StructType([T.StructField(str(step), type_)])
-    whole = T.StructType([T.StructField("in", type_), T.StructField("end", T.StringType())])
-    wrapping = F.concat(F.lit('{"in":'), text, F.lit(f',"end":"{END}"}}'))
-    read = F.from_json(wrapping, whole, {"mode": "PERMISSIVE"})
-    found = read.getField("in")
-    for step in start:
-        found = found.getField(str(step))
-    return found, F.coalesce(read.getField("end") == END, F.lit(False))
+    wrapper_type = T.StructType([T.StructField("in", type_), T.StructField("end", T.StringType())])
+    wrapped_text = F.concat(F.lit('{"in":'), text, F.lit(f',"end":"{END}"}}'))
+    parsed = F.from_json(wrapped_text, wrapper_type, {"mode": "PERMISSIVE"})
+    value = parsed.getField("in")
+    for step in path:
+        value = value.getField(str(step))
+    return value, F.coalesce(parsed.getField("end") == END, F.lit(False))

@@ -1,4 +1,4 @@
-"""What stands in a file where nothing was measured: words, and numbers that no sensor gives."""
+"""Markers that files use for a missing measurement: words such as "N/A", and impossible numbers such as -999."""
 
 from __future__ import annotations
 
@@ -10,27 +10,27 @@ NO_NUMBERS = (
     *("", "-", "--", "---", "?", "NaN", "NA", "N/A", "#N/A", "<NA>", "null", "(null)", "none", "nil"),
     *("unknown", "unavailable", "missing", "no data"),
 )
-"""What loggers and spreadsheets write where there is no number."""
+"""The texts that loggers and spreadsheets commonly write in place of a number."""
 
 
-def pattern_of(missing: Iterable[str]) -> str:
-    r"""What matches these texts: `-999` also matches ` -999.0` and `-999,00`."""
-    found = []
-    for text in missing:
+def pattern_of(markers: Iterable[str]) -> str:
+    """Return a regular expression for the markers. The marker `-999` also matches ` -999.0` and `-999,00`."""
+    alternatives = []
+    for text in markers:
         number = number_of(text)
         if number is None:
-            found.append("[ \t\r\n]+".join(map(_literal, text.split())))
+            alternatives.append("[ \t\r\n]+".join(map(_escape_for_regex, text.split())))
             continue
         sign, digits = ("-" if number < 0 else "[+]?"), f"{abs(number):f}"
-        whole, _, fraction = digits.partition(".")
+        integer_part, _, fraction = digits.partition(".")
         fraction = fraction.rstrip("0")
-        rest = f"[.,]{fraction}0*" if fraction else "(?:[.,]0*)?"
-        found.append(f"{sign}0*{whole.lstrip('0') or '0'}{rest}")
-    return rf"(?i)^[ \t\r\n\u00a0]*(?:{'|'.join(found)})[ \t\r\n\u00a0]*$"
+        fraction_pattern = f"[.,]{fraction}0*" if fraction else "(?:[.,]0*)?"
+        alternatives.append(f"{sign}0*{integer_part.lstrip('0') or '0'}{fraction_pattern}")
+    return rf"(?i)^[ \t\r\n\u00a0]*(?:{'|'.join(alternatives)})[ \t\r\n\u00a0]*$"
 
 
 def number_of(text: str) -> Decimal | None:
-    """The number that a text is; None where it is a word, as NaN is here."""
+    """Parse a text as a finite number, or return None for anything else, including NaN."""
     try:
         number = Decimal(text.strip())
     except InvalidOperation:
@@ -38,5 +38,5 @@ def number_of(text: str) -> Decimal | None:
     return number if number.is_finite() else None
 
 
-def _literal(text: str) -> str:
+def _escape_for_regex(text: str) -> str:
     return re.sub(r"([^A-Za-z0-9_\s])", r"\\\1", text)

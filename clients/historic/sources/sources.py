@@ -1,4 +1,4 @@
-"""Opens a source of the plan as a table, whatever its format."""
+"""Opens a source of a plan as a table, with the reader for its format."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final
 from py4j.protocol import Py4JJavaError
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.journal.source import JOURNAL, register
@@ -22,42 +22,42 @@ from .json_files import json_lines_table, json_table
 from .table import BLOCK, FAULT, FILE, PLACE, RAW, ROW, Table
 
 
-def columnar_table(spark: SparkSession, source: Source) -> Table:
-    """The rows of the files; a row's line is its number within its file.
+def read_columnar_table(spark: SparkSession, source: Source) -> Table:
+    """Read Parquet or ORC files. The line number of a row is its number within its file.
 
     Raises:
-        SourceError: there are none, or they are of another format.
+        SourceError: There are no files, or they have another format.
     """
     try:
-        read = spark.read.format(source.format).load(source.path)
-        files = read.inputFiles()
+        loaded = spark.read.format(source.format).load(source.path)
+        files = loaded.inputFiles()
     except PySparkException as error:
-        raise _unreadable(source, error.getMessage()) from error
+        raise _unreadable_source_error(source, error.getMessage()) from error
     except Py4JJavaError as error:
-        raise _unreadable(source, error.java_exception.getMessage()) from error
-    if not files or not read.columns:
+        raise _unreadable_source_error(source, error.java_exception.getMessage()) from error
+    if not files or not loaded.columns:
         raise SourceError(f"{source.path}: there are no files in it")
     row = F.struct("*")
     if source.format == "parquet":
-        place, block = F.col("_metadata.row_index"), F.lit(0).cast("bigint")
+        index, block = F.col("_metadata.row_index"), F.lit(0).cast("bigint")
     else:
-        place, block = F.monotonically_increasing_id(), F.col("_metadata.file_block_start")
-    frame = read.select(
-        row.alias(ROW), F.col("_metadata.file_path").alias(FILE), block.alias(BLOCK), place.alias(PLACE)
+        index, block = F.monotonically_increasing_id(), F.col("_metadata.file_block_start")
+    frame = loaded.select(
+        row.alias(ROW), F.col("_metadata.file_path").alias(FILE), block.alias(BLOCK), index.alias(PLACE)
     )
     rows = frame.withColumns({RAW: F.to_json(ROW), FAULT: F.lit(None).cast("string")})
     return Table(source, rows, frame.select(FILE, BLOCK, PLACE), bytes=size_of(spark, list(files)) * 3)
 
 
-def _unreadable(source: Source, why: object) -> SourceError:
-    return SourceError(f"{source.path} can't be read as {source.format}: {why!s:.300}")
+def _unreadable_source_error(source: Source, cause: object) -> SourceError:
+    return SourceError(f"{source.path} can't be read as {source.format}: {cause!s:.300}")
 
 
 def journal_table(spark: SparkSession, source: Source) -> Table:
-    """The changes in the journal of a broker's directory; a row's line is the change's sequence number.
+    """Read the changes in the journal of a data directory. The line number of a row is the change's sequence number.
 
     Raises:
-        OriginError: there is no journal.
+        JournalReadError: There is no journal.
     """
     register(spark)
     changes = spark.read.format(JOURNAL).option("data", source.path).load()
@@ -72,33 +72,35 @@ def journal_table(spark: SparkSession, source: Source) -> Table:
     return Table(source, rows, frame.select(FILE, BLOCK, PLACE))
 
 
-READERS: Final[dict[str, Callable[[SparkSession, Source], Table]]] = {
+READERS_BY_FORMAT: Final[dict[str, Callable[[SparkSession, Source], Table]]] = {
     "json": json_table,
     "jsonl": json_lines_table,
-    "parquet": columnar_table,
-    "orc": columnar_table,
+    "parquet": read_columnar_table,
+    "orc": read_columnar_table,
     "items": items_table,
     "journal": journal_table,
 }
 
 
-def table_of(spark: SparkSession, source: Source, wanted: Wanted = Wanted()) -> Table:  # noqa: B008 - it is frozen
-    """The rows of a source; by the `wanted` columns a CSV file's header is found.
+def table_of(spark: SparkSession, source: Source, expected: Wanted = Wanted()) -> Table:  # noqa: B008 - the default is immutable
+    """Open a source as a table. The `expected` columns help to find the header of a CSV file.
 
     Raises:
-        SourceError: its format is not known, there is nothing at its path, or it is not of its format.
+        SourceError: The format is unknown, the path has no files, or the files have another format.
     """
-    reader = READERS.get(source.format)
+    reader = READERS_BY_FORMAT.get(source.format)
     if reader is None and source.format != "csv":
-        raise SourceError(f"{source.name}: the format {source.format!r} is none of csv, {', '.join(READERS)}")
+        raise SourceError(
+            f"{source.name}: the format {source.format!r} is not one of csv, {', '.join(READERS_BY_FORMAT)}"
+        )
     pin_splits(spark)
-    # A mapping's names are exact, and a file may have both `Time` and `time`.
+    # Column names are case-sensitive, because a file may have both `Time` and `time`.
     spark.conf.set("spark.sql.caseSensitive", "true")
-    return csv_table(spark, source, wanted) if reader is None else reader(spark, source)
+    return csv_table(spark, source, expected) if reader is None else reader(spark, source)
 
 
 def pin_splits(spark: SparkSession) -> None:
-    """Files are cut at the same places each time they are read, also when executors come and go between."""
+    """Make Spark split files at the same offsets on every read, even if the number of executors changes."""
     setting = "spark.sql.files.minPartitionNum"
     if spark.conf.get(setting, None) is None:
         spark.conf.set(setting, str(spark.sparkContext.defaultParallelism))

@@ -1,1 +1,1 @@
-"""The Spark session, its Java, and what only Hadoop can do."""
+"""The Spark session, the choice of its Java, and access to Hadoop's file systems."""

@@ -1,4 +1,4 @@
-"""Starts one Spark session, with what this package relies on: UTC, ANSI, quiet, and on a laptop nothing open to the network."""
+"""Starts the Spark session with the settings that this package needs: UTC, ANSI mode, quiet logs, and loopback if local."""
 
 from __future__ import annotations
 
@@ -21,135 +21,143 @@ from .java import java_home
 if TYPE_CHECKING:
     import pyarrow as pa
 
-Session: TypeAlias = SparkSession  # for those who must not name pyspark
+Session: TypeAlias = SparkSession  # For modules that must not import pyspark.
 
 
 NO_SETTINGS: Final[Mapping[str, str]] = MappingProxyType({})
-_ALWAYS: Final = {
-    # Texts with a zone are turned by the mapping; everything else, and what is shown, is UTC.
+_REQUIRED_SETTINGS: Final = {
+    # The mapping converts times with a zone explicitly. All other times are parsed and shown in UTC.
     "spark.sql.session.timeZone": "UTC",
-    # What can't be cast is an error, but where the plan asks for null by try_...: nothing gets lost silently.
+    # A failed cast is an error unless the plan uses a try_ function, so no value is lost silently.
     "spark.sql.ansi.enabled": "true",
 }
-_UNLESS_TOLD: Final = {
+_DEFAULT_SETTINGS: Final = {
     "spark.ui.enabled": "false",
     "spark.ui.showConsoleProgress": "false",
     "spark.log.level": "ERROR",
-    # Where each expression was written: two thirds of the time that it takes to make one.
+    # Recording the call site of each expression takes two thirds of the time to build it.
     "spark.python.sql.dataFrameDebugging.enabled": "false",
 }
-_LAPTOP: Final = {
+_LOCAL_SETTINGS: Final = {
     "spark.driver.memory": "2g",
     "spark.driver.bindAddress": "127.0.0.1",
     "spark.driver.host": "127.0.0.1",
 }
-_JAVA_OPTIONS: Final = "spark.driver.extraJavaOptions"
+_DRIVER_JAVA_OPTIONS: Final = "spark.driver.extraJavaOptions"
 _EXECUTOR_JAVA_OPTIONS: Final = "spark.executor.extraJavaOptions"
-# A mapping with many rules becomes one long method, and Java never compiles those of more than 8,000 bytes unless it is told.
-_LONG_METHODS: Final = "-XX:-DontCompileHugeMethods"
-# Its default gives short pauses, for which nobody waits here, and takes a tenth more time for it.
-_COLLECTOR: Final = "-XX:+UseParallelGC"
-# For a run of seconds, what Java and Spark compile costs more than it saves.
-_SHORT: Final = {
+# A mapping with many rules becomes one long method, and by default Java never compiles a method of over 8,000
+# bytes.
+_COMPILE_HUGE_METHODS: Final = "-XX:-DontCompileHugeMethods"
+# The default collector keeps pauses short, which a batch job does not need, and is a tenth slower.
+_THROUGHPUT_COLLECTOR: Final = "-XX:+UseParallelGC"
+# In a run of a few seconds, code generation and compilation cost more than they save.
+_SHORT_RUN_SETTINGS: Final = {
     "spark.sql.codegen.wholeStage": "false",
     "spark.sql.codegen.factoryMode": "NO_CODEGEN",
     "spark.sql.shuffle.partitions": "1",
-    # It plans anew after each stage.
+    # Adaptive execution plans again after each stage.
     "spark.sql.adaptive.enabled": "false",
     "spark.sql.subexpressionElimination.enabled": "false",
     "spark.sql.constraintPropagation.enabled": "false",
-    # Plans as text, for a page that is not served.
+    # The plan texts are only for Spark's web UI, which is disabled.
     "spark.sql.maxPlanStringLength": "0",
     "spark.sql.ui.explainMode": "simple",
     "spark.sql.artifact.isolation.enabled": "false",
-    # Spark's only one registers the functions of MLlib, for two seconds.  Those of spark.sql.extensions are still loaded.
+    # Spark's only built-in extension spends two seconds registering MLlib's functions. Extensions in
+    # spark.sql.extensions are still loaded.
     "spark.sql.extensions.test.loadFromCp": "false",
 }
-# Spark's own classes need no proof that they are sound, which takes a part of the time in which they are loaded.
-# Each time that they outgrow their room, all garbage would be collected.
-_SHORT_OPTIONS: Final = (
+# Skipping bytecode verification speeds up the loading of Spark's classes. A large initial metaspace avoids a full
+# garbage collection each time that it grows.
+_SHORT_RUN_JAVA_OPTIONS: Final = (
     "-XX:TieredStopAtLevel=1 -XX:+IgnoreUnrecognizedVMOptions -XX:+UnlockDiagnosticVMOptions"
     " -XX:-BytecodeVerificationRemote -XX:MetaspaceSize=256m"
 )
-_SHORT_COLLECTOR: Final = "-XX:+UseSerialGC"
-_NAMES_COLLECTOR: Final = re.compile(r"-XX:\+Use\w+GC")
-# The charset of texts is ours to say, not the locale's (before Java 18 it is the locale's).
-_UTF_8: Final = "-Dfile.encoding=UTF-8"
+_SHORT_RUN_COLLECTOR: Final = "-XX:+UseSerialGC"
+_COLLECTOR_OPTION: Final = re.compile(r"-XX:\+Use\w+GC")
+# Before Java 18, the default charset depends on the locale.
+_UTF_8_OPTION: Final = "-Dfile.encoding=UTF-8"
 
 
 def spark_session(
     master: str, name: str, settings: Mapping[str, str] = NO_SETTINGS, *, is_short: bool = False
 ) -> SparkSession:
-    """A session of its own name, or the one there is in this process, with these settings.
+    """Start a Spark session, or return the existing session of this process.
 
-    `master` is Spark's: `local[*]`, `local[2]`, `spark://host:7077`, `yarn`, ...; empty: what spark-submit was told.
-    `settings` are Spark's too, and win over the defaults here; `spark.driver.memory` is 2g where the driver is local.
-    `is_short` is for little data on this machine.
+    Args:
+        master: Spark's master URL, such as `local[*]`, `spark://host:7077` or `yarn`. If empty,
+            spark-submit's is used.
+        name: Name of the Spark application.
+        settings: Spark settings, which override the defaults. A local driver has 2g of memory by default.
+        is_short: Optimize for a small input on this machine.
 
     Raises:
-        NoJava: no Java of 17 or newer is there; says how to get one.
+        JavaNotFound: There is no Java 17 or newer. The message explains how to get one.
     """
     if not is_jvm_running():
-        _choose_programs(master)
+        _set_launcher_environment(master)
     builder = SparkSession.builder.appName(name)
     if master:
         builder = builder.master(master)
     for key, value in session_settings(master, settings, is_short=is_short).items():
         builder = builder.config(key, value)
-    with warnings.catch_warnings(), ThreadPoolExecutor(1) as meanwhile:
-        # Spark's own module warns of pandas 3, which this package does not use, when it is first asked for NumPy.
+    with warnings.catch_warnings(), ThreadPoolExecutor(1) as executor:
+        # This PySpark module is imported on the first use of NumPy and warns about pandas 3, which is not used
+        # here.
         warnings.simplefilter("ignore", FutureWarning)
-        meanwhile.submit(import_module, "pyspark.testing.utils")
+        executor.submit(import_module, "pyspark.testing.utils")
         session = builder.getOrCreate()
     cache_function_lookups(session)
     return session
 
 
 def session_settings(master: str, settings: Mapping[str, str], *, is_short: bool = False) -> dict[str, str]:
-    """All that is told to Spark: defaults, then `settings`, then what this package relies on."""
-    local = master.startswith("local")
-    is_short = is_short and local
-    chosen = {
-        **_UNLESS_TOLD,
-        **(_LAPTOP if local else {}),
-        **(_SHORT if is_short else {}),
+    """Merge the defaults, the caller's `settings` and the required settings, in increasing order of priority."""
+    is_local = master.startswith("local")
+    is_short = is_short and is_local
+    merged = {
+        **_DEFAULT_SETTINGS,
+        **(_LOCAL_SETTINGS if is_local else {}),
+        **(_SHORT_RUN_SETTINGS if is_short else {}),
         **settings,
-        **_ALWAYS,
+        **_REQUIRED_SETTINGS,
     }
-    if local:
-        theirs = chosen.get(_JAVA_OPTIONS, "")
-        usual = _SHORT_COLLECTOR if is_short else _COLLECTOR
-        collector = () if _NAMES_COLLECTOR.search(theirs) else (usual,)
-        compiler = _SHORT_OPTIONS if is_short else _LONG_METHODS
-        ours = " ".join((_UTF_8, compiler, *collector, *_quiet()))
-        chosen[_JAVA_OPTIONS] = f"{ours} {theirs}".strip()
-    chosen[_EXECUTOR_JAVA_OPTIONS] = f"{_LONG_METHODS} {chosen.get(_EXECUTOR_JAVA_OPTIONS, '')}".strip()
-    return chosen
+    if is_local:
+        user_options = merged.get(_DRIVER_JAVA_OPTIONS, "")
+        default_collector = _SHORT_RUN_COLLECTOR if is_short else _THROUGHPUT_COLLECTOR
+        collector = () if _COLLECTOR_OPTION.search(user_options) else (default_collector,)
+        compiler_options = _SHORT_RUN_JAVA_OPTIONS if is_short else _COMPILE_HUGE_METHODS
+        default_options = " ".join((_UTF_8_OPTION, compiler_options, *collector, *_quiet_startup_options()))
+        merged[_DRIVER_JAVA_OPTIONS] = f"{default_options} {user_options}".strip()
+    merged[_EXECUTOR_JAVA_OPTIONS] = (
+        f"{_COMPILE_HUGE_METHODS} {merged.get(_EXECUTOR_JAVA_OPTIONS, '')}".strip()
+    )
+    return merged
 
 
-def _choose_programs(master: str) -> None:
-    """Spark's launcher reads both from the environment, and only there."""
+def _set_launcher_environment(master: str) -> None:
+    """Choose Java and Python through environment variables, which are the only settings that Spark's launcher reads."""
     if home := java_home():
         os.environ["JAVA_HOME"] = home
     if master.startswith("local"):
         os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
-        # Else Spark looks for a name of this machine, and warns of the one that it finds.
-        os.environ.setdefault("SPARK_LOCAL_IP", _LAPTOP["spark.driver.bindAddress"])
+        # Otherwise Spark resolves the machine's host name and warns about the result.
+        os.environ.setdefault("SPARK_LOCAL_IP", _LOCAL_SETTINGS["spark.driver.bindAddress"])
 
 
-def _quiet() -> list[str]:
-    """What silences Spark's start, where its level is not yet known; nothing where the file can't be named on a command line."""
-    place = resources.files("triplewire.conf") / "spark-logging.conf"
-    if not isinstance(place, Path) or not place.is_file() or " " in str(place):
+def _quiet_startup_options() -> list[str]:
+    """Return the Java options that silence Spark before its log level is set, or none if the file's path is unusable."""
+    config_file = resources.files("triplewire.conf") / "spark-logging.conf"
+    if not isinstance(config_file, Path) or not config_file.is_file() or " " in str(config_file):
         return []
-    return [f"-Dlog4j2.configurationFile={place.as_uri()}"]
+    return [f"-Dlog4j2.configurationFile={config_file.as_uri()}"]
 
 
 def in_arrow(
-    frame: DataFrame, made: Callable[[Iterator[pa.RecordBatch]], Iterator[pa.RecordBatch]], schema: str
+    frame: DataFrame, transform: Callable[[Iterator[pa.RecordBatch]], Iterator[pa.RecordBatch]], schema: str
 ) -> DataFrame:
-    """What a function makes of the batches of a frame; the schema is of what it makes, as in SQL."""
+    """Apply `transform` to the Arrow batches of a frame. `schema` describes the output in SQL syntax."""
     with warnings.catch_warnings():
-        # PySpark warns of pandas 3, which is not asked for anything here.
+        # PySpark warns about pandas 3, which is not used here.
         warnings.simplefilter("ignore", FutureWarning)
-        return frame.mapInArrow(made, schema)
+        return frame.mapInArrow(transform, schema)
