@@ -47,6 +47,6 @@ def genid(base_iri: str) -> str:
 
     Blank nodes become IRIs so that loading the same rows twice adds nothing (RDF 1.1 Concepts 3.5).
     """
-    scheme, separator, rest = base_iri.partition("://")
-    root = f"{scheme}://{rest.partition('/')[0]}/" if separator else base_iri
+    scheme, separator, after_scheme = base_iri.partition("://")
+    root = f"{scheme}://{after_scheme.partition('/')[0]}/" if separator else base_iri
     return f"{root}.well-known/genid/"

@@ -160,7 +160,7 @@ def _map_unless_cached(job: _MappingJob, pace: Pace, spark: SparkChoice) -> None
     inputs = Inputs(job.out, os.environ)
     inputs_fingerprint = fingerprint(job.mapping_file, job.files, job.mapping.base_iri, str(job.max_rejected))
     if not pace.anew and inputs.made(inputs_fingerprint, _read_manifest_hash(job.out, spark)):
-        print(f"mapped before: goes on with the parts in {job.out}", file=sys.stderr)
+        print(f"mapped before: resuming with the parts in {job.out}", file=sys.stderr)
         return
     _map(job, spark, restart=pace.anew)
     inputs.keep(inputs_fingerprint, _read_manifest_hash(job.out, spark))

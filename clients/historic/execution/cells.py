@@ -184,9 +184,9 @@ def _expand_exponent(text: Column) -> Column:
     return text.try_cast("decimal(38,18)").cast("string")
 
 
-def _flag_failed_conversion(reason: Reason, before: Column, after: Column) -> Flag:
+def _flag_failed_conversion(reason: Reason, original: Column, converted: Column) -> Flag:
     """Return a flag that is set if a conversion turned a value into null."""
-    return reason, before.isNotNull() & after.isNull()
+    return reason, original.isNotNull() & converted.isNull()
 
 
 def text_of(value: Column, type_: T.DataType) -> Column:

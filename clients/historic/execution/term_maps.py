@@ -159,10 +159,11 @@ class TermMaps:
         """Return an array with the result of `build_column` for each combination of the references' values."""
         if not wildcard_references:
             return F.array(build_column(self))
-        first, *rest = wildcard_references
+        first, *remaining = wildcard_references
         return F.flatten(
             F.transform(
-                self.texts.values(first), lambda value: self._bind(first, value).product(rest, build_column)
+                self.texts.values(first),
+                lambda value: self._bind(first, value).product(remaining, build_column),
             )
         )
 

@@ -201,6 +201,6 @@ def _describe_expected_format(value_format: Reading | None) -> str:
         return f"is not a number with a decimal {separator}"
     if not isinstance(value_format, Moment):
         return "is not a single value"
-    formats = " or ".join(value_format.formats) or "ISO 8601, as 2024-03-31T06:30:00"
+    formats = " or ".join(value_format.formats) or "ISO 8601, such as 2024-03-31T06:30:00"
     suffix = f", or does not exist in {value_format.zone}" if value_format.zone else ""
     return f"is not a time of the form {formats}{suffix}"

@@ -203,8 +203,8 @@ class JournalDirectory(Origin):
 
     def _gap_error(self, missing_sequence: int) -> JournalGap:
         segment_starts = first_sequences(self._directory)
-        retained = f"it begins with record {segment_starts[0]}" if segment_starts else "it keeps none"
+        retained = f"it begins with record {segment_starts[0]}" if segment_starts else "it has no records"
         return JournalGap(
-            f"{self._directory}: record {missing_sequence} of the journal is not kept any more, {retained}: begin a new archive, and "
-            "let the broker keep more (journal.keep_bytes, journal.keep_s)"
+            f"{self._directory}: record {missing_sequence} of the journal is no longer retained; {retained}: begin a new archive, and "
+            "let the broker retain more (journal.keep_bytes, journal.keep_s)"
         )

@@ -126,7 +126,7 @@ def write_records(records: DataFrame, out: str, settings: PartSettings, sample: 
     if folder.has(MANIFEST):
         if not settings.overwrite:
             raise HistoryError(
-                f"{out} has parts already: name another directory, or say that they shall be overwritten"
+                f"{out} has parts already: name another directory, or use --restart to overwrite them"
             )
         folder.remove(MANIFEST)
     # Remove the output of an interrupted run, or of the run that is being overwritten.

@@ -258,7 +258,7 @@ class _YarrrmlTranslator:
         if len(parameters) != 2 or not all(
             isinstance(parameter, list) and len(parameter) in (2, 3) for parameter in parameters
         ):
-            raise Problem("equal has two parameters, as [str1, $(id)]")
+            raise Problem("equal has two parameters, such as [str1, $(id)]")
         first, second = parameters
         if [*first, "s"][2] in _OBJECT_KEYS or [*second, "o"][2] in _SUBJECT_KEYS:
             first, second = second, first

@@ -77,11 +77,11 @@ def draft(path: Path) -> str:
             ]
     for index in roles.mixed:
         example = next(filter(None, sheet.column(index)))
-        lines += ["", f"# left out: {sheet.names[index]!r} has text beside its numbers, as {example!r}"]
+        lines += ["", f"# left out: {sheet.names[index]!r} has text beside its numbers, such as {example!r}"]
     if not sheet.is_whole:
         lines += [
             "",
-            f"# by the first {len(sheet.rows) + len(sheet.later):,} rows: other codes for no value may stand further down",
+            f"# based on the first {len(sheet.rows) + len(sheet.later):,} rows: later rows may have other codes for missing values",
         ]
     return "\n".join(lines) + "\n"
 
@@ -90,7 +90,7 @@ def _draft_sensor(sheet: Sheet, index: int | None, path: Path) -> list[str]:
     if index is not None:
         return [f"sensor = {{ column = {_to_toml_string(sheet.names[index])} }}"]
     stem = re.sub(r"[^A-Za-z0-9]+", "-", path.name.partition(".")[0]).strip("-").lower()
-    return [f'sensor = "sensor/{stem or "1"}"  # its name: no column has one']
+    return [f'sensor = "sensor/{stem or "1"}"  # no column names the sensor']
 
 
 def _draft_source_section(sheet: Sheet, path: Path) -> list[str]:
@@ -100,10 +100,10 @@ def _draft_source_section(sheet: Sheet, path: Path) -> list[str]:
     if sheet.delimiter != ",":
         lines.append(f"delimiter = {_to_toml_string(sheet.delimiter)}")
     if sheet.encoding == "windows-1252":
-        lines.append('encoding = "windows-1252"  # it is not in UTF-8')
+        lines.append('encoding = "windows-1252"  # the file is not UTF-8')
     if not sheet.has_header:
         names = ", ".join(map(_to_toml_string, sheet.names))
-        lines += ["header = false", f"columns = [{names}]  # the file has no names: give them yours"]
+        lines += ["header = false", f"columns = [{names}]  # the file has no header: choose the names"]
     return lines
 
 
@@ -115,13 +115,15 @@ def _time(sheet: Sheet, times: Times) -> list[str]:
         template = " ".join("{" + re.sub(r"([{}\\])", r"\\\1", name) + "}" for name in names)
         lines = ["[time]", f"template = {_to_toml_string(template)}"]
     if times.format:
-        note = "  # or the month first: no row tells" if times.is_unsure else ""
+        note = "  # or month first: the rows are ambiguous" if times.is_unsure else ""
         lines.append(f"formats = [{_to_toml_string(times.format)}]{note}")
     if times.zone:
         lines.append(f"zone = {_to_toml_string(times.zone)}")
     elif not times.has_zone:
         zone_remark = f"says {times.hint!r}: name that zone" if times.hint else "does not say"
-        lines.append(f'zone = "UTC"  # where the clock was, as "Europe/Berlin": the file {zone_remark}')
+        lines.append(
+            f'zone = "UTC"  # the zone of the clock, such as "Europe/Berlin": the file {zone_remark}'
+        )
     return lines
 
 
@@ -155,7 +157,9 @@ def _draft_observation_section(
     elif symbol in SYMBOLS or symbol in _UNIT_COLUMN_SYMBOLS.values():
         lines.append(f"unit = {_to_toml_string(symbol)}")
     elif symbol and roles.kind is None:
-        lines.append(f"# unit: the file says {symbol!r}, which is not known: write its IRI, as unit:DEG_C")
+        lines.append(
+            f"# unit: the file says {symbol!r}, which is not known: write its IRI, such as unit:DEG_C"
+        )
     elif possible_unit := _guess_unit_in_name(name):
         lines.append(f"# unit = {_to_toml_string(possible_unit)}, if that is what the name means")
     lines += _draft_number_separators(sheet, sheet.column(index))
@@ -164,7 +168,7 @@ def _draft_observation_section(
         lines.append(f"nulls = [{', '.join(codes)}]")
     if (code := doubtful_in(cells)) and code not in codes:
         lines.append(
-            f"# nulls = [{', '.join([*codes, code])}], if {code} stands for no value: no other is below zero"
+            f"# nulls = [{', '.join([*codes, code])}], if {code} means no value: it is the only negative number"
         )
     return lines
 
@@ -181,14 +185,17 @@ def _draft_number_separators(sheet: Sheet, cells: Sequence[str]) -> list[str]:
         if with_point:
             return ['grouping = ","']
         if sheet.delimiter == ",":
-            return [f'grouping = ","  # or decimal = ",", if {with_comma[0]} is no thousands']
-        return [f'decimal = ","  # or grouping = ",", if {with_comma[0]} is thousands']
+            return [f'grouping = ","  # or decimal = ",", if {with_comma[0]} has no thousands separator']
+        return [f'decimal = ","  # or grouping = ",", if {with_comma[0]} has a thousands separator']
     if with_point and all(map(_POINT_GROUPED_NUMBER.fullmatch, with_point)):
         if with_comma:
             return ['decimal = ","', 'grouping = "."']
         other_cells = (cell.strip() for row in sheet.rows for cell in row if "," in cell)
         if any(NUMBER.fullmatch(cell) and not _COMMA_GROUPED_NUMBER.fullmatch(cell) for cell in other_cells):
-            return ['decimal = ","', f'grouping = "."  # or neither, if {with_point[0]} is no thousands']
+            return [
+                'decimal = ","',
+                f'grouping = "."  # or neither, if {with_point[0]} has no thousands separator',
+            ]
     return ['decimal = ","'] if with_comma else []
 
 

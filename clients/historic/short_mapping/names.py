@@ -129,7 +129,9 @@ class Names:
 
     def _parse_constant_name(self, text: str, builtin_names: dict[str, str] | None) -> Name:
         if builtin_names is not None and text not in builtin_names and ":" not in text:
-            raise Problem(f"{text!r} is not known{near(text, builtin_names)}: write its IRI, as unit:DEG_C")
+            raise Problem(
+                f"{text!r} is not known{near(text, builtin_names)}: write its IRI, such as unit:DEG_C"
+            )
         iri = builtin_names[text] if builtin_names is not None and text in builtin_names else self.iri(text)
         return Name(Constant(iri), (quote(re.split("[/#:]", iri.rstrip("/#:"))[-1], safe="-._~%"),))
 

@@ -151,7 +151,7 @@ def _detect_file_layout(
     if any(LOST in name for name in layout.columns):
         raise SourceError(
             f"{shown(uri)}: the header is not in {encoding}: {', '.join(layout.columns)[:100]!r}; name the source's "
-            'encoding, as encoding = "windows-1252" for files of Excel'
+            'encoding, such as encoding = "windows-1252" for files from Excel'
         )
     if expected.names and not expected.names & set(layout.columns):
         raise SourceError(
