@@ -1,4 +1,4 @@
-"""One Spark for all tests of this folder: starting one costs seconds."""
+"""Fixtures for the Spark tests, which share one session because starting Spark takes seconds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Journals made by hand, at any time."""
+"""Helper that writes journals with chosen timestamps."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ P = NamedNode("http://example.org/p")
 
 
 def append(directory, moment, count, config=None):
-    """`count` more records of two quads, all of that moment, in an epoch of their own."""
+    """Append `count` records with two quads each and the time `moment`, in a new epoch."""
     journal = Journal.open(directory, config or JournalConfig())
     try:
         Epochs.begin(directory, journal.last_sequence)

@@ -1,4 +1,4 @@
-"""Slices of a history in plain Python, quad by quad: what Spark's must equal."""
+"""Reference implementation of archive queries in plain Python, which Spark's results must equal."""
 
 from __future__ import annotations
 
@@ -36,77 +36,79 @@ class Value(NamedTuple):
 
 
 def moment(term):
-    found = _DATE_TIME.fullmatch(term)
-    if found is None:
+    match = _DATE_TIME.fullmatch(term)
+    if match is None:
         return None
-    base, fraction, zone, _ = found.groups()
+    base, fraction, zone, _ = match.groups()
     try:
-        made = datetime.fromisoformat(base + (zone or "Z").replace("Z", "+00:00"))
+        parsed = datetime.fromisoformat(base + (zone or "Z").replace("Z", "+00:00"))
     except ValueError:
         return None
-    return made.astimezone(UTC) + timedelta(microseconds=int(((fraction or ".") + "000000")[1:7]))
+    return parsed.astimezone(UTC) + timedelta(microseconds=int(((fraction or ".") + "000000")[1:7]))
 
 
 def number(term):
-    found = _NUMBER.fullmatch(term)
-    made = float(found[1]) if found else math.inf
-    return made if math.isfinite(made) else None
+    match = _NUMBER.fullmatch(term)
+    parsed = float(match[1]) if match else math.inf
+    return parsed if math.isfinite(parsed) else None
 
 
-def facts(history, as_of):
-    """Quads with (sequence, time): of when each came first, or of when it came that is there as of a time."""
-    there = {}
+def present_quads(history, as_of):
+    """Map each quad to the (sequence, time) of its first addition or, with `as_of`, of the addition that was then in effect."""
+    quads = {}
     for change in sorted(history, key=lambda change: change.sequence):
         if as_of is None:
             if change.added:
-                there.setdefault(change.quad, (change.sequence, change.time))
+                quads.setdefault(change.quad, (change.sequence, change.time))
         elif change.time <= as_of:
-            there.pop(change.quad, None)
+            quads.pop(change.quad, None)
             if change.added:
-                there[change.quad] = (change.sequence, change.time)
-    return there
+                quads[change.quad] = (change.sequence, change.time)
+    return quads
 
 
 def observed(history, start, end, as_of=None):
     by_subject = defaultdict(lambda: defaultdict(list))
-    for (graph, subject, predicate, object_), (sequence, _) in facts(history, as_of).items():
+    for (graph, subject, predicate, object_), (sequence, _) in present_quads(history, as_of).items():
         by_subject[graph, subject][predicate].append((object_, sequence))
-    known = {}
-    for (_, subject), told in by_subject.items():
-        parts = told[SENSOR], told[TIME], told[VALUE], told[PROPERTY] or [(None, 0)]
+    sequence_by_row = {}
+    for (_, subject), objects in by_subject.items():
+        parts = objects[SENSOR], objects[TIME], objects[VALUE], objects[PROPERTY] or [(None, 0)]
         for (sensor, a), (time, b), (value, c), (property_, d) in product(*parts):
             at = moment(time)
             if at is None or not start <= at < end:
                 continue
             row = at, sensor, property_, subject, value
-            known[row] = min(max(a, b, c, d), known.get(row, math.inf))
-    return {Value(*row, sequence) for row, sequence in known.items()}
+            sequence_by_row[row] = min(max(a, b, c, d), sequence_by_row.get(row, math.inf))
+    return {Value(*row, sequence) for row, sequence in sequence_by_row.items()}
 
 
 def replaced(history, start, end, as_of=None):
     if as_of is None:
-        came = [(change.quad, change.sequence, change.time) for change in history if change.added]
+        additions = [(change.quad, change.sequence, change.time) for change in history if change.added]
     else:
-        came = [(quad, *at) for quad, at in facts(history, as_of).items()]
+        additions = [(quad, *at) for quad, at in present_quads(history, as_of).items()]
     return {
         Value(time, None, predicate, subject, object_, sequence)
-        for (_, subject, predicate, object_), sequence, time in came
+        for (_, subject, predicate, object_), sequence, time in additions
         if start <= time < end
     }
 
 
-_UNDER = {
+_TRUNCATED_FIELDS = {
     "minute": {"second": 0, "microsecond": 0},
     "hour": {"minute": 0, "second": 0, "microsecond": 0},
     "day": {"hour": 0, "minute": 0, "second": 0, "microsecond": 0},
 }
 
 
-def downsampled(found, every):
+def downsampled(values, every):
     buckets = defaultdict(list)
-    for row in found:
+    for row in values:
         if (value := number(row.value)) is not None:
-            buckets[row.time.replace(**_UNDER[every]), row.sensor, row.property].append((row, value))
+            buckets[row.time.replace(**_TRUNCATED_FIELDS[every]), row.sensor, row.property].append(
+                (row, value)
+            )
     return {
         (
             *key,
@@ -114,7 +116,10 @@ def downsampled(found, every):
             max(v for _, v in rows),
             math.fsum(v for _, v in rows) / len(rows),
             len(rows),
-            max(rows, key=lambda one: (one[0].time, one[0].sequence, one[0].observation, one[0].value))[1],
+            max(
+                rows,
+                key=lambda entry: (entry[0].time, entry[0].sequence, entry[0].observation, entry[0].value),
+            )[1],
         )
         for key, rows in buckets.items()
     }

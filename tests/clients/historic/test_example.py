@@ -1,4 +1,4 @@
-"""The example of the documents: years of Seattle's weather into a running broker, told to a subscription, and asked for."""
+"""Runs the documented example, which loads Seattle's weather into a running broker."""
 
 from __future__ import annotations
 
@@ -15,44 +15,45 @@ from triplewire.clients.subscriber import Subscriber
 EXAMPLE = ROOT / "conf" / "historic"
 DAYS = 1461
 PREFIXES = "PREFIX sosa: <http://www.w3.org/ns/sosa/> PREFIX ex: <https://example.org/vocabulary#>"
-HOT = f"""{PREFIXES} SELECT ?time ?value {{
+HOT_DAYS_QUERY = f"""{PREFIXES} SELECT ?time ?value {{
   ?observation sosa:observedProperty ex:maximumTemperature ; sosa:resultTime ?time ; sosa:hasSimpleResult ?value
   FILTER (?value >= 33)
 }}"""
-COUNT = f"{PREFIXES} SELECT (COUNT(*) AS ?n) {{ ?o a sosa:Observation ; sosa:observedProperty ex:maximumTemperature }}"
+COUNT_QUERY = f"{PREFIXES} SELECT (COUNT(*) AS ?n) {{ ?o a sosa:Observation ; sosa:observedProperty ex:maximumTemperature }}"
 
 
-def hot_days():
-    """From the file, by hand."""
+def count_hot_days():
+    """Count the hot days directly in the CSV file."""
     lines = (EXAMPLE / "seattle-weather.csv").read_text().splitlines()[1:]
     return sum(float(line.split(",")[2]) >= 33 for line in lines)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_one_command_loads_the_example_and_a_subscription_hears_of_it(tmp_path):
-    """The command is the documents'; the same again changes nothing."""
-    heard, complete = [], threading.Event()
+def test_documented_load_command_fills_broker_and_notifies_subscriber(tmp_path):
+    added_rows, complete = [], threading.Event()
     triplewire, history, *command = shlex.split(documented("triplewire history load conf/historic"))
     assert (triplewire, history) == ("triplewire", "history")
-    expected = hot_days()
+    expected = count_hot_days()
     assert expected > 3
 
-    def told(rows):
-        heard.extend(rows)
-        if len(heard) >= expected:
+    def on_added(rows):
+        added_rows.extend(rows)
+        if len(added_rows) >= expected:
             complete.set()
 
     broker = RunningBroker.start()
     try:
         with SparqlClient(broker.http) as client, Subscriber(broker.ws) as subscriber:
-            subscriber.subscribe(HOT, on_added=told)
+            subscriber.subscribe(HOT_DAYS_QUERY, on_added=on_added)
             (tmp_path / "conf").symlink_to(ROOT / "conf")
-            done = run(tmp_path, *command, "--url", broker.http, "--master", "local[2]", *QUICK, timeout=500)
-            assert done.returncode == 0, done.stderr
+            process = run(
+                tmp_path, *command, "--url", broker.http, "--master", "local[2]", *QUICK, timeout=500
+            )
+            assert process.returncode == 0, process.stderr
             assert complete.wait(30)
-            assert len(heard) == expected
-            assert int(client.select(COUNT)[0]["n"].value) == DAYS
-            assert len(client.select(HOT)) == expected
+            assert len(added_rows) == expected
+            assert int(client.select(COUNT_QUERY)[0]["n"].value) == DAYS
+            assert len(client.select(HOT_DAYS_QUERY)) == expected
     finally:
         broker.kill()

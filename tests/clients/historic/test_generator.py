@@ -1,3 +1,5 @@
+"""Tests of the generator of synthetic sensor data."""
+
 import csv
 import tracemalloc
 from datetime import datetime
@@ -8,11 +10,11 @@ import pytest
 from triplewire.clients.historic.generator import BREAKAGES, PROPERTIES, rows
 
 
-def parsed(lines):
+def parse_csv(lines):
     return list(csv.reader(lines))
 
 
-def is_good(row):
+def is_valid_row(row):
     station, name, value, unit, time = row
     float(value)
     return (
@@ -23,45 +25,41 @@ def is_good(row):
     )
 
 
-def test_the_rows_are_observations():
-    """Several stations, properties, units and zones; no observation twice."""
-    header, *found = parsed(rows(2000))
+def test_rows_are_distinct_observations_of_several_stations_and_zones():
+    header, *result = parse_csv(rows(2000))
 
     assert header == ["station", "property", "value", "unit", "time"]
-    assert len(found) == 2000
-    assert all(is_good(row) for row in found)
-    assert len({row[0] for row in found}) == 100
-    assert {row[1] for row in found} == {p.name for p in PROPERTIES}
-    assert len({datetime.fromisoformat(row[4]).utcoffset() for row in found}) == 4
-    assert len({(row[0], row[1], datetime.fromisoformat(row[4])) for row in found}) == 2000
+    assert len(result) == 2000
+    assert all(is_valid_row(row) for row in result)
+    assert len({row[0] for row in result}) == 100
+    assert {row[1] for row in result} == {p.name for p in PROPERTIES}
+    assert len({datetime.fromisoformat(row[4]).utcoffset() for row in result}) == 4
+    assert len({(row[0], row[1], datetime.fromisoformat(row[4])) for row in result}) == 2000
 
 
-def test_a_seed_says_all():
-    """The same seed the same rows, another others; a longer file begins as a shorter one."""
+def test_seed_determines_rows_regardless_of_row_count():
     assert list(rows(500, 7, 0.1)) == list(rows(500, 7, 0.1))
     assert list(rows(500, 7)) != list(rows(500, 8))
     assert list(islice(rows(10**9, 7, 0.1), 501)) == list(rows(500, 7, 0.1))
 
 
-def test_broken_rows_are_of_all_kinds_and_as_many_as_asked_for():
-    """And each is broken."""
-    good, broken = parsed(rows(6000, 3)), parsed(rows(6000, 3, 0.01))
-    assert 30 < len(broken) - sum(map(_fine, broken)) < 100
+def test_broken_share_is_respected_and_every_corruption_invalidates_a_row():
+    good, broken = parse_csv(rows(6000, 3)), parse_csv(rows(6000, 3, 0.01))
+    assert 30 < len(broken) - sum(map(_is_valid_or_header, broken)) < 100
     assert len(BREAKAGES) == 12
     for kind, breaks in BREAKAGES.items():
-        assert not _fine(breaks(good[1])), kind
+        assert not _is_valid_or_header(breaks(good[1])), kind
 
 
-def _fine(row):
+def _is_valid_or_header(row):
     try:
-        return bool(is_good(row))
+        return bool(is_valid_row(row))
     except ValueError:
         return row[0] == "station"
 
 
 @pytest.mark.slow
-def test_any_number_of_rows_fits():
-    """A row at a time."""
+def test_rows_are_generated_in_constant_memory():
     tracemalloc.start()
     count = sum(1 for _ in islice(rows(10**8, 1, 0.01), 50_000))
     _, peak = tracemalloc.get_traced_memory()
@@ -72,7 +70,6 @@ def test_any_number_of_rows_fits():
 
 
 @pytest.mark.parametrize("share", [-0.1, 1.1])
-def test_a_share_is_within_0_and_1(share):
-    """Anything else is an error."""
+def test_broken_share_outside_0_to_1_is_rejected(share):
     with pytest.raises(ValueError, match="share"):
         list(rows(1, broken=share))

@@ -1,3 +1,5 @@
+"""Tests of the regular expressions for IRIs and language tags."""
+
 from __future__ import annotations
 
 import re
@@ -79,8 +81,8 @@ PIECES = [
 )
 @example("http://", "a/b?c#d")
 @example("http://", "a\n")
-def test_an_iri_is_what_oxigraph_takes(start, rest):
-    """One line that Oxigraph refuses would stop a load of millions."""
+def test_iri_pattern_accepts_exactly_what_oxigraph_accepts(start, rest):
+    """One line that Oxigraph rejects would stop a load of millions."""
     text = start + rest
     try:
         NamedNode(text)
@@ -100,13 +102,13 @@ def test_an_iri_is_what_oxigraph_takes(start, rest):
         ),
     ],
 )
-def test_language_tags_have_the_shape_of_bcp_47(tag, is_one):
-    """`english` has the shape of a registered language, and none of that length ever was."""
+def test_language_tag_pattern_follows_bcp_47(tag, is_one):
+    """No language of 4 to 8 letters, such as `english`, has ever been registered."""
     assert bool(re.fullmatch(LANGUAGE_TAG, tag)) is is_one
 
 
-def test_letters_of_any_script_are_unreserved_in_iris_only():
-    """RFC 3987 2.2 and RFC 3986 2.3."""
+def test_non_ascii_letters_are_unreserved_in_iris_but_not_in_uris():
+    """See RFC 3987 2.2 and RFC 3986 2.3."""
     assert re.fullmatch(f"[{IUNRESERVED}]+", "aZ9-._~é日\U00010000")
     assert re.fullmatch(f"[{UNRESERVED}]+", "aZ9-._~")
     for character in "é/ %\ue000\ufdd0":

@@ -1,3 +1,5 @@
+"""Tests of collecting the problems of a mapping."""
+
 from __future__ import annotations
 
 import pytest
@@ -5,21 +7,18 @@ import pytest
 from triplewire.clients.historic.errors import MappingError, Problems, near
 
 
-def test_no_problem_raises_nothing():
-    """A document that is right passes."""
+def test_collector_without_problems_raises_nothing():
     Problems("a.ttl").raise_if_any()
 
 
-def test_one_problem_is_one_line():
-    """The file, the part, and what is wrong."""
+def test_single_problem_is_reported_on_one_line():
     problems = Problems("a.ttl")
     problems.add("<#A>", "there is no subject")
     with pytest.raises(MappingError, match=r"^a\.ttl: <#A>: there is no subject$"):
         problems.raise_if_any()
 
 
-def test_all_problems_are_told_once():
-    """Not the first only, and what two rules share is said once."""
+def test_all_problems_are_reported_without_duplicates():
     problems = Problems("a.ttl")
     problems.add("<#A>", "x")
     problems.add("", "y")
@@ -29,7 +28,6 @@ def test_all_problems_are_told_once():
     assert str(raised.value) == "a.ttl: 2 problems\n  <#A>: x\n  y"
 
 
-def test_near_misses_are_told():
-    """What may have been meant, and nothing where nothing is near."""
+def test_only_similar_names_are_suggested():
     assert near("temlate", {"template", "constant"}) == "; did you mean template?"
     assert near("xyz", {"template"}) == ""

@@ -1,4 +1,4 @@
-"""A whole run: sources to parts, a quarantine and a report; with one in a hundred rows broken, in 12 ways."""
+"""Tests of a complete mapping run: parts, quarantine and report."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ from triplewire.clients.historic.plan import (
 SOSA = "http://www.w3.org/ns/sosa/"
 XSD = "http://www.w3.org/2001/XMLSchema#"
 HEADER = "sensor,property,value,link,language,time"
-# Each is a line, and why it makes nothing.
-BROKEN = (
+# Each entry has a line and the reason for rejecting it.
+INVALID_ROWS = (
     ("s1,temperature,n/a,http://e/x,en,2020-01-01T00:00:00Z", "bad number"),
     ("s1,temperature,1.2.3,http://e/x,en,2020-01-01T00:00:00Z", "bad number"),
     ("s1,temperature,1,http://e/x,en,2020-02-30T00:00:00Z", "impossible time"),
@@ -45,11 +45,11 @@ BROKEN = (
 )
 
 
-def iri(text):
+def constant_iri(text):
     return TermMap(Constant(text), TermType.IRI)
 
 
-def mapping(path, **source):
+def observation_mapping(path, **source):
     time = Moment(zone="Europe/Berlin")
     subject = TermMap(
         Template(("http://e/", Reference("sensor"), "/", Reference("time", reading=time))), TermType.IRI
@@ -58,36 +58,47 @@ def mapping(path, **source):
     value = TermMap(Reference("value"), TermType.LITERAL, f"{XSD}decimal", reading=Number())
     note = TermMap(Reference("property"), TermType.LITERAL, language=Reference("language"))
     sensor = TermMap(Template(("http://e/sensor/", Reference("sensor"))), TermType.IRI)
-    told = (
-        (iri(f"{SOSA}madeBySensor"), sensor, True),
-        (iri("http://www.w3.org/1999/02/22-rdf-syntax-ns#type"), iri(f"{SOSA}Observation"), False),
-        (iri(f"{SOSA}hasSimpleResult"), value, False),
-        (iri(f"{SOSA}observedProperty"), TermMap(names, TermType.IRI), False),
-        (iri(f"{SOSA}resultTime"), TermMap(Reference("time"), TermType.LITERAL, reading=time), False),
-        (iri("http://e/link"), TermMap(Reference("link"), TermType.IRI), False),
-        (iri("http://e/note"), note, False),
+    predicate_objects = (
+        (constant_iri(f"{SOSA}madeBySensor"), sensor, True),
+        (
+            constant_iri("http://www.w3.org/1999/02/22-rdf-syntax-ns#type"),
+            constant_iri(f"{SOSA}Observation"),
+            False,
+        ),
+        (constant_iri(f"{SOSA}hasSimpleResult"), value, False),
+        (constant_iri(f"{SOSA}observedProperty"), TermMap(names, TermType.IRI), False),
+        (
+            constant_iri(f"{SOSA}resultTime"),
+            TermMap(Reference("time"), TermType.LITERAL, reading=time),
+            False,
+        ),
+        (constant_iri("http://e/link"), TermMap(Reference("link"), TermType.IRI), False),
+        (constant_iri("http://e/note"), note, False),
     )
-    rules = tuple(Rule("s", subject, predicate, found, required=needed) for predicate, found, needed in told)
+    rules = tuple(
+        Rule("s", subject, predicate, object_map, required=is_required)
+        for predicate, object_map, is_required in predicate_objects
+    )
     return Mapping((Source("s", str(path), "csv", **source),), rules, "http://e/")
 
 
-def good(number):
+def valid_line(number):
     return f"s{number % 3},temperature,{number},http://e/x,en,2020-01-{number // 24 % 28 + 1:02}T{number % 24:02}:00:00Z"
 
 
-def lines_of(out):
-    """The lines of all parts, in the manifest's order."""
+def read_part_lines(out):
+    """Return the lines of all parts in the manifest's order."""
     manifest = json.loads((out / "manifest.json").read_text())
-    found = []
+    result = []
     for part in manifest["parts"]:
         read = gzip.decompress((out / part["name"]).read_bytes()).decode().splitlines()
         assert len(read) == part["lines"]
         assert sum(len(line.encode()) + 1 for line in read) == part["bytes"]
-        found += read
-    return found
+        result += read
+    return result
 
 
-def quarantined(out):
+def read_quarantine(out):
     rows = [
         json.loads(line)
         for file in (out / "quarantine").glob("*.json")
@@ -98,21 +109,21 @@ def quarantined(out):
 
 @pytest.fixture(scope="module")
 def ran(spark, tmp_path_factory):
-    """1,200 rows in two files that are cut into many splits; one in a hundred is broken."""
+    """Map 1,200 valid rows and some invalid rows, in two files that Spark cuts into many splits."""
     folder = tmp_path_factory.mktemp("run")
     broken = {}
     for file, start in (("a.csv", 0), ("b.csv", 600)):
         lines = [HEADER]
         for number in range(start, start + 600):
             if number % 100 == 50:
-                line, reason = BROKEN[number // 100]
+                line, reason = INVALID_ROWS[number // 100]
                 lines.append(line)
                 broken[file, len(lines)] = (reason, line)
             if number % 100 == 70 and number // 100 < 6:
-                line, reason = BROKEN[number // 100 + 6]
+                line, reason = INVALID_ROWS[number // 100 + 6]
                 lines.append(line)
                 broken[file, len(lines)] = (reason, line)
-            lines.append(good(number))
+            lines.append(valid_line(number))
             if number == 300:
                 lines.append("")
         (folder / "in").mkdir(exist_ok=True)
@@ -121,32 +132,33 @@ def ran(spark, tmp_path_factory):
     before = spark.conf.get(size)
     spark.conf.set(size, "5000")
     try:
-        report = run(spark, mapping(folder / "in"), {}, str(folder / "out"))
+        report = run(spark, observation_mapping(folder / "in"), {}, str(folder / "out"))
     finally:
         spark.conf.set(size, before)
     return folder / "out", report, broken
 
 
-def test_each_broken_row_is_in_the_quarantine_with_its_line_and_reason(ran):
-    """Files are split in the middle, and lines are those of the file."""
+def test_each_invalid_row_is_quarantined_with_line_and_reason(ran):
     out, _, broken = ran
-    found = {(file, line): (reasons, raw) for file, line, reasons, raw in quarantined(out)}
-    assert found == {place: ([reason], raw) for place, (reason, raw) in broken.items()}
-    assert {reason for reason, _ in broken.values()} >= {reason for _, reason in BROKEN[:6]}
+    result = {(file, line): (reasons, raw) for file, line, reasons, raw in read_quarantine(out)}
+    assert result == {place: ([reason], raw) for place, (reason, raw) in broken.items()}
+    assert {reason for reason, _ in broken.values()} >= {reason for _, reason in INVALID_ROWS[:6]}
 
 
-def test_nothing_of_a_broken_row_is_in_the_parts_and_all_of_the_others(ran):
-    """Each good row is an observation with its own time; all lines are N-Quads."""
+def test_parts_have_all_valid_rows_and_nothing_of_invalid_rows(ran):
     out, report, _ = ran
-    lines = lines_of(out)
+    lines = read_part_lines(out)
     assert lines == sorted(set(lines), key=str.encode)
     assert len(list(parse("\n".join(lines), RdfFormat.N_QUADS))) == len(lines) == report.quads
     times = {line for line in lines if f"<{SOSA}resultTime>" in line}
-    assert len(times) == report.observations == len({(good(n)[:2], good(n)[-20:]) for n in range(1200)})
+    assert (
+        len(times)
+        == report.observations
+        == len({(valid_line(n)[:2], valid_line(n)[-20:]) for n in range(1200)})
+    )
 
 
-def test_the_report_counts(ran):
-    """Rows in, rejected by reason, duplicates, sensors and times."""
+def test_report_counts_rows_rejections_sensors_and_time_range(ran):
     _, report, broken = ran
     assert report.rows == 1200 + len(broken)
     assert report.rejected == len(broken)
@@ -162,35 +174,35 @@ def test_the_report_counts(ran):
     assert json.loads(report.json())["rejected"] == len(broken)
 
 
-def test_over_the_limit_nothing_can_be_loaded(spark, tmp_path):
-    """There is a quarantine, and no manifest; what another run left half is gone."""
-    (tmp_path / "x.csv").write_text("\n".join([HEADER, good(1), BROKEN[0][0], BROKEN[1][0]]))
+def test_run_over_rejection_limit_writes_quarantine_but_no_manifest(spark, tmp_path):
+    (tmp_path / "x.csv").write_text(
+        "\n".join([HEADER, valid_line(1), INVALID_ROWS[0][0], INVALID_ROWS[1][0]])
+    )
     left = tmp_path / "out" / "records-of-a-run-that-was-cut-off"
     left.mkdir(parents=True)
     settings = RunSettings(max_rejected=Limit(count=1))
-    with pytest.raises(TooManyRejected, match="2 of 3 rows") as told:
-        run(spark, mapping(tmp_path / "x.csv"), {}, str(tmp_path / "out"), settings)
-    assert told.value.report.reasons == {"bad number": 2}
+    with pytest.raises(TooManyRejected, match="2 of 3 rows") as raised:
+        run(spark, observation_mapping(tmp_path / "x.csv"), {}, str(tmp_path / "out"), settings)
+    assert raised.value.report.reasons == {"bad number": 2}
     assert not (tmp_path / "out" / "manifest.json").exists()
     assert not left.exists()
-    assert [line for _, line, _, _ in quarantined(tmp_path / "out")] == [3, 4]
+    assert [line for _, line, _, _ in read_quarantine(tmp_path / "out")] == [3, 4]
 
 
-def test_parts_are_not_overwritten_unasked(spark, tmp_path):
-    """They may be what somebody is loading."""
+def test_run_refuses_to_overwrite_existing_parts(spark, tmp_path):
+    """Another process may be loading them."""
     (tmp_path / "out").mkdir()
     (tmp_path / "out" / "manifest.json").write_text("{}")
-    (tmp_path / "x.csv").write_text(f"{HEADER}\n{good(1)}\n")
+    (tmp_path / "x.csv").write_text(f"{HEADER}\n{valid_line(1)}\n")
     with pytest.raises(HistoryError, match="has parts already"):
-        run(spark, mapping(tmp_path / "x.csv"), {}, str(tmp_path / "out"))
+        run(spark, observation_mapping(tmp_path / "x.csv"), {}, str(tmp_path / "out"))
 
 
-def test_what_is_not_there_is_said(spark, tmp_path):
-    """A path without files, a column that no file has, a source of another name."""
+def test_missing_file_column_or_source_name_raises_source_error(spark, tmp_path):
     with pytest.raises(SourceError, match="nothing to read"):
-        run(spark, mapping(tmp_path / "none.csv"), {}, str(tmp_path / "out"))
+        run(spark, observation_mapping(tmp_path / "none.csv"), {}, str(tmp_path / "out"))
     (tmp_path / "x.csv").write_text("sensor,property\n1,2\n")
     with pytest.raises(SourceError, match="no column 'time'"):
-        run(spark, mapping(tmp_path / "x.csv"), {}, str(tmp_path / "out"))
+        run(spark, observation_mapping(tmp_path / "x.csv"), {}, str(tmp_path / "out"))
     with pytest.raises(SourceError, match="no source 'y'"):
-        run(spark, mapping(tmp_path / "x.csv"), {"y": "z"}, str(tmp_path / "out"))
+        run(spark, observation_mapping(tmp_path / "x.csv"), {"y": "z"}, str(tmp_path / "out"))

@@ -1,4 +1,4 @@
-"""Whatever stands in a mapping's file, it is a plan or a MappingError: never another error, and never half a plan."""
+"""Property tests that any mapping file gives a complete plan or a `MappingError`, and never another exception."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from triplewire.clients.historic.plan import Mapping
 from triplewire.clients.historic.short_mapping.table import Table
 
 EXAMPLE = Path(__file__).parents[3] / "conf" / "historic" / "seattle-temps.toml"
-FORM = tomllib.loads(EXAMPLE.read_text(encoding="utf-8")) | {
+SHORT_MAPPING = tomllib.loads(EXAMPLE.read_text(encoding="utf-8")) | {
     "procedure": {"column": "p", "names": {"a": "ex:a"}},
     "graph": {"template": "g/{g}"},
 }
-ANY = st.one_of(
+ANY_VALUE = st.one_of(
     st.none(),
     st.booleans(),
     st.integers(),
@@ -33,7 +33,7 @@ ANY = st.one_of(
     st.just({}),
     st.just([{}]),
 )
-QUIET = settings(
+PROPERTY_SETTINGS = settings(
     max_examples=examples(300), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
 )
 MAPPINGS = sorted({case.files["mapping.ttl"] for case in cases() if not case.is_error})
@@ -49,7 +49,7 @@ TERMS = st.sampled_from(
         NamedNode("http://example.com/base/TriplesMap1"),
     ]
 )
-WORDS = st.sampled_from(
+PROPERTIES = st.sampled_from(
     [
         f"http://w3id.org/rml/{name}"
         for name in ("reference", "template", "constant", "language", "datatype", "source", "graph")
@@ -66,45 +66,43 @@ WORDS = st.sampled_from(
 ).map(NamedNode)
 
 
-def places(value: Any, path: tuple[str | int, ...] = ()) -> list[tuple[str | int, ...]]:
-    """Each place in a document."""
+def list_key_paths(value: Any, path: tuple[str | int, ...] = ()) -> list[tuple[str | int, ...]]:
+    """Return the path of every value in a document."""
     inner = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
-    return [path, *(found for key, one in inner for found in places(one, (*path, key)))]
+    return [path, *(child_path for key, child in inner for child_path in list_key_paths(child, (*path, key)))]
 
 
-def read(path: Path) -> Mapping | str:
-    """The plan, or what is wrong."""
+def read_plan_or_error(path: Path) -> Mapping | str:
+    """Return the plan of a mapping file, or its error message."""
     try:
         return read_mapping(path)
     except MappingError as error:
         return str(error)
 
 
-def put(document: Any, path: tuple[str | int, ...], value: Any) -> None:
+def set_at_path(document: Any, path: tuple[str | int, ...], value: Any) -> None:
     for step in path[:-1]:
         document = document[step]
     document[path[-1]] = value
 
 
-@QUIET
-@given(st.sampled_from(places(FORM)[1:]), ANY, st.text("abc", max_size=3))
-def test_any_value_anywhere_in_a_form(monkeypatch, path, value, more):
-    """Of whatever kind it is; a key that is none as well."""
-    document = copy.deepcopy(FORM)
-    put(document, path, value)
+@PROPERTY_SETTINGS
+@given(st.sampled_from(list_key_paths(SHORT_MAPPING)[1:]), ANY_VALUE, st.text("abc", max_size=3))
+def test_any_value_in_short_mapping_gives_plan_or_mapping_error(monkeypatch, path, value, more):
+    document = copy.deepcopy(SHORT_MAPPING)
+    set_at_path(document, path, value)
     if more and path[:-1]:
-        put(document, (*path[:-1], more) if isinstance(path[-1], str) else path, value)
+        set_at_path(document, (*path[:-1], more) if isinstance(path[-1], str) else path, value)
     monkeypatch.setattr(
         "triplewire.clients.historic.short_mapping.mapping_file._document", lambda _: document
     )
-    found = read(EXAMPLE)
-    assert isinstance(found, Mapping) or str(EXAMPLE) in found
+    result = read_plan_or_error(EXAMPLE)
+    assert isinstance(result, Mapping) or str(EXAMPLE) in result
 
 
-@QUIET
+@PROPERTY_SETTINGS
 @given(st.data())
-def test_any_triple_changed_in_a_mapping_of_rml(tmp_path, data):
-    """Taken out, with another word, or with another object."""
+def test_any_changed_rml_triple_gives_consistent_plan_or_mapping_error(tmp_path, data):
     document = data.draw(st.sampled_from(MAPPINGS))
     triples = [
         Triple(quad.subject, quad.predicate, quad.object)
@@ -117,24 +115,23 @@ def test_any_triple_changed_in_a_mapping_of_rml(tmp_path, data):
             st.one_of(
                 st.sampled_from(triples),
                 TERMS.map(lambda term, triple=triple: Triple(triple.subject, triple.predicate, term)),
-                WORDS.map(lambda word, triple=triple: Triple(triple.subject, word, triple.object)),
+                PROPERTIES.map(lambda word, triple=triple: Triple(triple.subject, word, triple.object)),
             )
         )
     path = tmp_path / "mapping.ttl"
     path.write_bytes(serialize(triples, format=RdfFormat.TURTLE))
-    found = read(path)
-    if isinstance(found, str):
-        assert str(path) in found
+    result = read_plan_or_error(path)
+    if isinstance(result, str):
+        assert str(path) in result
         return
-    names = {source.name for source in found.sources}
-    assert all(rule.source in names for rule in found.rules)
-    assert all(rule.join is None or rule.join.parent in names for rule in found.rules)
+    names = {source.name for source in result.sources}
+    assert all(rule.source in names for rule in result.rules)
+    assert all(rule.join is None or rule.join.parent in names for rule in result.rules)
 
 
-@QUIET
-@given(st.dictionaries(st.text(max_size=3), ANY, max_size=4), st.text(max_size=3))
-def test_any_table_can_be_asked_for_anything(values, name):
-    """What is asked for is of the kind that was asked for."""
+@PROPERTY_SETTINGS
+@given(st.dictionaries(st.text(max_size=3), ANY_VALUE, max_size=4), st.text(max_size=3))
+def test_table_getters_return_the_requested_type_for_any_value(values, name):
     table = Table(values, "", Problems("f.toml"))
     assert isinstance(table.text(name), str)
     assert isinstance(table.flag(name, default=True), bool)

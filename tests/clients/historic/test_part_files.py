@@ -1,3 +1,5 @@
+"""Tests of reading parts and their manifest."""
+
 import gzip
 from io import BytesIO
 
@@ -10,41 +12,37 @@ LINES = observations(20)
 
 
 @pytest.mark.parametrize("gzipped", [False, True])
-def test_parts_are_read_in_their_order(tmp_path, gzipped):
-    """Whether compressed or not; the numbers are the manifest's."""
+def test_parts_are_read_in_manifest_order(tmp_path, gzipped):
     files = write_parts(tmp_path, LINES, 4, gzipped=gzipped)
-    found = []
+    result = []
     for part in files.parts:
         with files.open(part) as lines:
-            found += list(lines)
+            result += list(lines)
 
-    assert found == LINES
+    assert result == LINES
     assert (files.lines, files.size) == (len(LINES), len(b"".join(LINES)))
 
 
 @pytest.mark.parametrize("size", [1, 7, 100_000, -1])
-def test_all_parts_are_one_stream(tmp_path, size):
-    """However it is read; what was read is told."""
-    told = []
+def test_concatenated_parts_are_complete_for_any_read_size(tmp_path, size):
+    read_sizes = []
     files = write_parts(tmp_path, LINES, 4, gzipped=True)
-    stream, data = files.stream(told.append), BytesIO()
+    stream, data = files.stream(read_sizes.append), BytesIO()
     while chunk := stream.read(size):
         data.write(chunk)
 
     assert data.getvalue() == b"".join(LINES)
-    assert sum(told) == files.size
+    assert sum(read_sizes) == files.size
 
 
-def test_the_hash_is_of_the_manifest(tmp_path):
-    """Other parts have another one."""
+def test_manifest_hash_differs_only_for_different_parts(tmp_path):
     one, same, other = (
         write_parts(tmp_path / name, lines) for name, lines in (("a", LINES), ("b", LINES), ("c", LINES[1:]))
     )
     assert one.hash == same.hash != other.hash
 
 
-def test_parts_that_are_elsewhere_are_fetched(tmp_path):
-    """One at a time, and nothing of them is left."""
+def test_remote_parts_are_fetched_one_at_a_time_and_removed(tmp_path):
     write_parts(tmp_path / "there", LINES, 3)
     here = []
 
@@ -55,15 +53,14 @@ def test_parts_that_are_elsewhere_are_fetched(tmp_path):
 
     files = PartFiles("hdfs://somewhere/there", fetch)
     stream = files.stream(lambda _: None)
-    found = b"".join(iter(stream.read, b""))
+    result = b"".join(iter(stream.read, b""))
 
-    assert found == b"".join(LINES)
+    assert result == b"".join(LINES)
     assert len(here) == 4
     assert not here[0].parent.exists()
 
 
-def test_unfinished_parts_are_none(tmp_path):
-    """The manifest is written last."""
+def test_directory_without_manifest_is_reported_as_unfinished(tmp_path):
     (tmp_path / "part-0.nq").write_bytes(b"")
     with pytest.raises(PartsError, match="never finished"):
         PartFiles(str(tmp_path))
@@ -82,16 +79,14 @@ def test_unfinished_parts_are_none(tmp_path):
     ],
     ids=range(7),
 )
-def test_what_is_no_manifest_is_refused(tmp_path, text):
-    """With its place."""
+def test_invalid_manifest_is_rejected_with_its_path(tmp_path, text):
     (tmp_path / "manifest.json").write_text(text)
-    with pytest.raises(PartsError, match=r"manifest\.json is no manifest"):
+    with pytest.raises(PartsError, match=r"manifest\.json is not a valid manifest"):
         PartFiles(str(tmp_path))
 
 
 @pytest.mark.parametrize("damage", ["missing", "torn", "not gzip"])
-def test_damaged_parts_are_named(tmp_path, damage):
-    """Before or while they are read."""
+def test_damaged_part_is_reported_by_name(tmp_path, damage):
     files = write_parts(tmp_path, LINES, 1, gzipped=True)
     part = tmp_path / files.parts[0].name
     if damage == "missing":
@@ -114,11 +109,9 @@ def test_damaged_parts_are_named(tmp_path, damage):
         ("C:/x", True),
     ],
 )
-def test_a_scheme_tells_where_a_directory_is(directory, local):
-    """Only `file:` is here."""
+def test_only_plain_paths_and_file_urls_are_local(directory, local):
     assert is_local(directory) is local
 
 
-def test_a_file_url_is_a_path():
-    """Decoded."""
+def test_file_url_is_decoded_to_a_path():
     assert str(local_path("file:///a/b%20c")) == "/a/b c"

@@ -1,4 +1,4 @@
-"""The reference itself: what it says is compared with the standards' examples, and read back by Oxigraph."""
+"""Tests of the reference evaluator against the examples of the standards and against Oxigraph's parser."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ SUBJECT = TermMap(Constant("urn:s"), TermType.IRI)
 PREDICATE = TermMap(Constant("urn:p"), TermType.IRI)
 
 
-def objects(row, term: TermMap, **more):
-    """The objects that a term map makes of a row, and the reasons why it makes none."""
+def evaluate_object_map(row, term: TermMap, **more):
+    """Return the objects that a term map produces from a row, and the rejection reasons."""
     rule = Rule("a.csv", SUBJECT, PREDICATE, term, **more)
-    lines, broken = plain_mapping([row], Mapping((SOURCE,), (rule,), "http://example.com/base/"))
+    lines, rejections = plain_mapping([row], Mapping((SOURCE,), (rule,), "http://example.com/base/"))
     return {line.removeprefix("<urn:s> <urn:p> ").removesuffix(" .") for line in lines}, [
-        why for _, why in broken
+        reason for _, reason in rejections
     ]
 
 
@@ -64,8 +64,8 @@ def objects(row, term: TermMap, **more):
         ("4.9E-324", "double", "5.0E-324"),
     ],
 )
-def test_numbers_in_their_canonical_form(text, kind, expected):
-    """XSD 1.1 part 2, E.1."""
+def test_numbers_are_written_in_canonical_form(text, kind, expected):
+    """See XSD 1.1 part 2, E.1."""
     assert number(text, Number(), XSD + kind) == (expected, XSD + kind)
 
 
@@ -80,8 +80,7 @@ def test_numbers_in_their_canonical_form(text, kind, expected):
         *((text, "integer") for text in ("1.5", "1e3", "")),
     ],
 )
-def test_what_is_no_number(text, kind):
-    """XSD's spelling only, and nothing that a float can't hold."""
+def test_invalid_or_overflowing_number_is_rejected(text, kind):
     with pytest.raises(Broken, match=Reason.BAD_NUMBER):
         number(text, Number(), XSD + kind)
 
@@ -100,8 +99,7 @@ def test_what_is_no_number(text, kind):
         (",234", Number(".", ","), None),
     ],
 )
-def test_marks_of_other_countries(text, reading, expected):
-    """Groups are of three digits: 1,5 is not fifteen."""
+def test_grouping_separator_requires_groups_of_three_digits(text, reading, expected):
     if expected is None:
         with pytest.raises(Broken):
             number(text, reading, XSD + "decimal")
@@ -110,8 +108,7 @@ def test_marks_of_other_countries(text, reading, expected):
 
 
 @given(st.floats())
-def test_a_double_is_read_back(value):
-    """Its canonical form is the same double, and what Oxigraph takes for one."""
+def test_canonical_double_round_trips(value):
     text = double(value)
     again = float(text.replace("INF", "inf"))
     assert again == value or (math.isnan(again) and math.isnan(value))
@@ -150,8 +147,7 @@ def test_a_double_is_read_back(value):
         ("", Moment(), None),
     ],
 )
-def test_moments(text, reading, expected):
-    """In UTC; None is a moment that never was."""
+def test_times_are_converted_to_utc_and_nonexistent_times_rejected(text, reading, expected):
     if expected is None:
         with pytest.raises(Broken, match=Reason.IMPOSSIBLE_TIME):
             moment(text, reading)
@@ -171,42 +167,43 @@ def test_moments(text, reading, expected):
         ("\ufdd0\ue000", "%EF%B7%90%EE%80%80"),
     ],
 )
-def test_percent_encoding(text, expected):
-    """The examples of R2RML 7.3, and characters that are none of its."""
+def test_percent_encoding_matches_r2rml_examples(text, expected):
     assert encoded(text, Encoding.IRI) == expected
 
 
-def test_a_relative_iri_is_put_behind_the_base():
-    """R2RML 7.3: as it is, dots included; what is then no IRI breaks the row."""
+def test_relative_iri_is_appended_to_base_without_normalization():
+    """See R2RML 7.3."""
     term = TermMap(Reference("v"), TermType.IRI)
-    assert objects({"v": "path/../Danny"}, term) == ({"<http://example.com/base/path/../Danny>"}, [])
-    assert objects({"v": "http://example.com/company/Alice"}, term)[0] == {
+    assert evaluate_object_map({"v": "path/../Danny"}, term) == (
+        {"<http://example.com/base/path/../Danny>"},
+        [],
+    )
+    assert evaluate_object_map({"v": "http://example.com/company/Alice"}, term)[0] == {
         "<http://example.com/company/Alice>"
     }
-    assert objects({"v": "Bob Charles"}, term) == (set(), [Reason.BAD_IRI])
+    assert evaluate_object_map({"v": "Bob Charles"}, term) == (set(), [Reason.BAD_IRI])
 
 
 @given(st.text())
-def test_any_text_is_a_literal_that_is_read_back(text):
-    """Canonical N-Quads: one line, whatever is in it."""
-    (found,), broken = objects({"v": text}, TermMap(Reference("v"), TermType.LITERAL))
+def test_any_text_gives_a_literal_that_oxigraph_reads_back(text):
+    (result,), broken = evaluate_object_map({"v": text}, TermMap(Reference("v"), TermType.LITERAL))
     assert not broken
-    assert not set(found) & set("\n\r\t\b\f\x7f\x00")
-    (quad,) = parse(f"<urn:s> <urn:p> {found} .\n".encode(), format=RdfFormat.N_QUADS)
+    assert not set(result) & set("\n\r\t\b\f\x7f\x00")
+    (quad,) = parse(f"<urn:s> <urn:p> {result} .\n".encode(), format=RdfFormat.N_QUADS)
     assert quad == Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(text))
 
 
 @given(st.text(min_size=1))
-def test_any_text_in_a_template_is_an_iri_that_is_read_back(text):
-    """And another one for another text."""
-    (found,), broken = objects({"v": text}, TermMap(Template(("urn:x:", Reference("v"))), TermType.IRI))
+def test_any_text_in_template_gives_an_iri_that_oxigraph_reads_back(text):
+    (result,), broken = evaluate_object_map(
+        {"v": text}, TermMap(Template(("urn:x:", Reference("v"))), TermType.IRI)
+    )
     assert not broken
-    (quad,) = parse(f"<urn:s> <urn:p> {found} .\n".encode(), format=RdfFormat.N_QUADS)
-    assert quad.object == NamedNode(found[1:-1])
+    (quad,) = parse(f"<urn:s> <urn:p> {result} .\n".encode(), format=RdfFormat.N_QUADS)
+    assert quad.object == NamedNode(result[1:-1])
 
 
-def test_a_broken_row_makes_nothing_and_has_all_its_reasons():
-    """Each once, also where another part is null."""
+def test_rejected_row_produces_no_quads_and_lists_each_reason_once():
     number_ = Rule(
         "a.csv",
         SUBJECT,
@@ -218,43 +215,41 @@ def test_a_broken_row_makes_nothing_and_has_all_its_reasons():
     )
     good = Rule("a.csv", SUBJECT, PREDICATE, TermMap(Constant("x"), TermType.LITERAL))
     rows = [{"n": "x", "i": "<>", "z": None}, {"n": "1", "i": "y", "z": None}]
-    lines, broken = plain_mapping(rows, Mapping((SOURCE,), (number_, iri, good)))
-    assert broken == [(0, Reason.BAD_IRI), (0, Reason.BAD_NUMBER)]
+    lines, rejections = plain_mapping(rows, Mapping((SOURCE,), (number_, iri, good)))
+    assert rejections == [(0, Reason.BAD_IRI), (0, Reason.BAD_NUMBER)]
     assert len(lines) == 2
 
 
-def test_given_passes_a_rule_over():
-    """Nothing of it is looked at where what must be given is null."""
+def test_rule_is_skipped_if_a_precondition_is_null():
     bad = TermMap(Constant("no IRI"), TermType.IRI)
-    assert objects({"v": None}, bad, given=(Reference("v"),)) == (set(), [])
-    assert objects({"v": "1"}, bad, given=(Reference("v"),)) == (set(), [Reason.BAD_IRI])
+    assert evaluate_object_map({"v": None}, bad, given=(Reference("v"),)) == (set(), [])
+    assert evaluate_object_map({"v": "1"}, bad, given=(Reference("v"),)) == (set(), [Reason.BAD_IRI])
 
 
-def test_tables_languages_and_datatypes_of_the_row():
-    """What a table does not have, and a tag that is none, break the row; null makes none."""
+def test_lookups_languages_and_datatypes_from_the_row_are_validated():
     table = TermMap(Lookup(Reference("v"), (("a", "urn:a"),)), TermType.IRI)
-    assert objects({"v": "a"}, table) == ({"<urn:a>"}, [])
-    assert objects({"v": None}, table) == (set(), [])
-    assert objects({"v": "A"}, table) == (set(), [Reason.UNKNOWN_NAME])
+    assert evaluate_object_map({"v": "a"}, table) == ({"<urn:a>"}, [])
+    assert evaluate_object_map({"v": None}, table) == (set(), [])
+    assert evaluate_object_map({"v": "A"}, table) == (set(), [Reason.UNKNOWN_NAME])
     tagged = TermMap(Reference("v"), TermType.LITERAL, language=Reference("l"))
-    assert objects({"v": "a", "l": "en-GB"}, tagged) == ({'"a"@en-GB'}, [])
-    assert objects({"v": "a", "l": "english"}, tagged) == (set(), [Reason.BAD_LANGUAGE_TAG])
-    assert objects({"v": None, "l": "english"}, tagged) == (set(), [])
+    assert evaluate_object_map({"v": "a", "l": "en-GB"}, tagged) == ({'"a"@en-GB'}, [])
+    assert evaluate_object_map({"v": "a", "l": "english"}, tagged) == (set(), [Reason.BAD_LANGUAGE_TAG])
+    assert evaluate_object_map({"v": None, "l": "english"}, tagged) == (set(), [])
     typed = TermMap(Reference("v"), TermType.LITERAL, datatype=Reference("d"))
-    assert objects({"v": "a", "d": "x"}, typed) == ({'"a"^^<http://example.com/base/x>'}, [])
-    assert objects({"v": "a", "d": XSD + "string"}, typed) == ({'"a"'}, [])
+    assert evaluate_object_map({"v": "a", "d": "x"}, typed) == ({'"a"^^<http://example.com/base/x>'}, [])
+    assert evaluate_object_map({"v": "a", "d": XSD + "string"}, typed) == ({'"a"'}, [])
 
 
-def test_what_is_no_value_and_what_is_no_column():
-    """An object of JSON breaks the row; a column that no file has is the mapping's mistake."""
+def test_json_object_rejects_row_and_missing_column_raises_source_error():
     path = TermMap(Reference("$.v", ("v",)), TermType.LITERAL)
-    assert objects({"v": {"w": 1}}, path) == (set(), [Reason.NOT_A_VALUE])
-    assert objects({}, path) == (set(), [])
+    assert evaluate_object_map({"v": {"w": 1}}, path) == (set(), [Reason.NOT_A_VALUE])
+    assert evaluate_object_map({}, path) == (set(), [])
     with pytest.raises(SourceError, match="there is no column 'v'"):
-        objects({}, TermMap(Reference("v"), TermType.LITERAL))
+        evaluate_object_map({}, TermMap(Reference("v"), TermType.LITERAL))
 
 
-def test_blank_nodes_are_iris_of_their_labels():
-    """So that the same row gives the same node again."""
+def test_blank_node_becomes_iri_derived_from_its_label():
     term = TermMap(Template((Reference("a"), " ", Reference("b"))), TermType.BLANK)
-    assert objects({"a": "x", "b": "y"}, term)[0] == {"<http://example.com/.well-known/genid/x%20y>"}
+    assert evaluate_object_map({"a": "x", "b": "y"}, term)[0] == {
+        "<http://example.com/.well-known/genid/x%20y>"
+    }

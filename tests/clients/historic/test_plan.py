@@ -1,3 +1,5 @@
+"""Tests of the data classes of a mapping plan."""
+
 from __future__ import annotations
 
 import pytest
@@ -14,8 +16,7 @@ from triplewire.clients.historic.plan import (
 )
 
 
-def test_a_source_is_found_by_its_name():
-    """Rules name their sources; one that is not there is a mistake of ours."""
+def test_source_is_looked_up_by_name():
     source = Source("a.csv", "/data/a.csv", "csv")
     mapping = Mapping((source,), ())
     assert mapping.source("a.csv") is source
@@ -23,8 +24,7 @@ def test_a_source_is_found_by_its_name():
         mapping.source("b.csv")
 
 
-def test_equal_rules_are_one():
-    """Rules can be compared and put into sets, readings within references included."""
+def test_equal_rules_hash_equally():
 
     def rule() -> Rule:
         when = Reference("t", reading=Moment(("yyyy",), "UTC"))

@@ -1,4 +1,4 @@
-"""What `--dry-run` says of rows that would be rejected."""
+"""Tests of the rejections that `--dry-run` shows."""
 
 from __future__ import annotations
 
@@ -8,8 +8,7 @@ from triplewire.clients.historic.mapping_run import preview
 from triplewire.clients.historic.mappings import read_mapping
 
 
-def test_each_says_why(spark, tmp_path):
-    """Also the time of a row whose last value is empty."""
+def test_preview_explains_unclosed_quote_and_invalid_time(spark, tmp_path):
     mapping = read_mapping(resources.files("triplewire.conf") / "historic/seattle-weather.toml", "urn:x:")
     file = tmp_path / "rows.csv"
     file.write_text(
@@ -17,4 +16,4 @@ def test_each_says_why(spark, tmp_path):
     )
     _, quote, total = preview(spark, mapping, {mapping.sources[0].name: str(file)}).problems()
     assert "multiline = true" in quote
-    assert "date: 'Total' is no time of the form yyyy/MM/dd" in total
+    assert "date: 'Total' is not a time of the form yyyy/MM/dd" in total

@@ -1,14 +1,14 @@
+"""Tests of the texts of rejection reasons."""
+
 from __future__ import annotations
 
 from triplewire.clients.historic.plan import Reason
 
 
-def test_a_reason_is_its_own_text():
-    """What the quarantine and the report write is the word itself."""
+def test_reason_formats_as_its_text():
     assert f"{Reason.BAD_NUMBER}" == "bad number"
     assert Reason("impossible time") is Reason.IMPOSSIBLE_TIME
 
 
-def test_reasons_are_words_for_people():
-    """Small letters and spaces, but for the two that are abbreviations."""
+def test_reason_texts_are_lowercase_words():
     assert all(reason.replace("IRI", "iri").islower() and "_" not in reason for reason in Reason)

@@ -1,3 +1,5 @@
+"""Tests of the script for spark-submit."""
+
 import json
 import subprocess
 import sys
@@ -26,14 +28,12 @@ INTERPRETED = {
 }
 
 
-def test_it_tells_its_path(capsys):
-    """For spark-submit, which takes a file."""
+def test_path_option_prints_the_scripts_location(capsys):
     assert submit.main(["--path"]) == 0
     assert Path(capsys.readouterr().out.strip()).samefile(submit.__file__)
 
 
-def test_it_is_the_command_line(capsys):
-    """`triplewire history`, with its exit codes."""
+def test_script_runs_history_commands_with_their_exit_codes(capsys):
     assert submit.main(["generate", "--rows", "2", "-"]) == 0
     assert capsys.readouterr().out == "".join(rows(2))
     assert submit.main(["nonsense"]) == 2
@@ -41,15 +41,14 @@ def test_it_is_the_command_line(capsys):
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_spark_submit_makes_parts_on_executors_of_their_own(spark, tmp_path):
-    """The documented command, run on a cluster of processes, makes the same parts as threads do."""
+def test_documented_spark_submit_command_writes_same_parts_as_local_threads(spark, tmp_path):
     (tmp_path / "rows.csv").write_text("".join(rows(ROWS, 7, 0.05)))
     (tmp_path / "mapping.ttl").write_text(MAPPING)
     home = Path(pyspark.__file__).parent
     submitted, _ = documented("spark-submit").split("triplewire history parts")
     on_loopback = SMALL_JOBS | INTERPRETED | {"spark.driver.host": "127.0.0.1"}
     settings = " ".join(f"--conf {key}={value}" for key, value in on_loopback.items())
-    for there, here in (
+    for documented_text, replacement in (
         ("spark-submit", f"{home}/bin/spark-submit"),
         ("--master yarn", f"--master 'local-cluster[1,2,1024]' {settings}"),
         ("$(python ", f"$({sys.executable} -P "),
@@ -57,14 +56,14 @@ def test_spark_submit_makes_parts_on_executors_of_their_own(spark, tmp_path):
         ("hdfs:///parts", f"file://{tmp_path}/parts"),
         ("'hdfs:///2015/*.csv'", f"'{tmp_path}/row*.csv' --report report.json --max-rejected {ROWS}"),
     ):
-        assert there in submitted
-        submitted = submitted.replace(there, here)
+        assert documented_text in submitted
+        submitted = submitted.replace(documented_text, replacement)
     programs = {
         "SPARK_HOME": str(home),
         "PYSPARK_PYTHON": write_worker_launcher(tmp_path),
         "PYSPARK_DRIVER_PYTHON": sys.executable,
     }
-    done = subprocess.run(
+    process = subprocess.run(
         ["bash", "-c", submitted],
         env=environment(tmp_path) | programs,
         capture_output=True,
@@ -73,7 +72,7 @@ def test_spark_submit_makes_parts_on_executors_of_their_own(spark, tmp_path):
         timeout=500,
         cwd=tmp_path,
     )
-    assert done.returncode == 0, done.stderr
+    assert process.returncode == 0, process.stderr
     mapping = read_mapping(tmp_path / "mapping.ttl")
     expected = run(spark, mapping, {}, str(tmp_path / "threads"), RunSettings(max_rejected=Limit(count=ROWS)))
     report = json.loads((tmp_path / "report.json").read_text())

@@ -1,3 +1,5 @@
+"""Tests of the string template parser."""
+
 from __future__ import annotations
 
 import pytest
@@ -20,22 +22,20 @@ from triplewire.clients.historic.references import template
         ("{größe}", (Reference("größe"),)),
     ],
 )
-def test_a_template_is_texts_and_references(text, parts):
-    """R2RML 7.3: braces around names, a backslash before braces and backslashes that are meant."""
+def test_template_is_parsed_into_texts_and_references(text, parts):
+    """See R2RML 7.3 for the braces and escapes."""
     assert template(text, Reference) == Template(parts)
 
 
-def test_a_template_without_a_reference_is_a_constant():
-    """It is the same for each row."""
+def test_template_without_reference_is_a_constant():
     assert template(r"a\{b\}", Reference) == Constant("a{b}")
 
 
 @pytest.mark.parametrize(
     "text", ["{{Name}}", "{Name", "Name}", r"{N\ame}", r"a\b", "{}", "{ }", r"{\\{Name\\}}", "{Name\\}"]
 )
-def test_what_is_no_template_is_refused(text):
-    """With the place from which it can't be read."""
-    with pytest.raises(Problem, match="is no template"):
+def test_malformed_template_is_rejected(text):
+    with pytest.raises(Problem, match="is not a valid template"):
         template(text, Reference)
 
 
@@ -44,8 +44,7 @@ def test_what_is_no_template_is_refused(text):
         st.text(max_size=6) | st.text(min_size=1, max_size=6).filter(str.strip).map(Reference), max_size=6
     )
 )
-def test_a_template_that_is_written_is_read(parts):
-    """Whatever the texts and the names are."""
+def test_any_escaped_template_round_trips(parts):
 
     def escaped(text: str) -> str:
         return "".join(f"\\{c}" if c in "{}\\" else c for c in text)
@@ -53,8 +52,8 @@ def test_a_template_that_is_written_is_read(parts):
     text = "".join(
         f"{{{escaped(part.name)}}}" if isinstance(part, Reference) else escaped(part) for part in parts
     )
-    found = template(text, Reference)
-    again = (found.value,) if isinstance(found, Constant) else found.parts
+    result = template(text, Reference)
+    again = (result.value,) if isinstance(result, Constant) else result.parts
     assert [p for p in again if isinstance(p, Reference)] == [p for p in parts if isinstance(p, Reference)]
     assert "".join(p if isinstance(p, str) else "\0" for p in again) == "".join(
         p if isinstance(p, str) else "\0" for p in parts

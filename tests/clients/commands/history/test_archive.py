@@ -1,4 +1,4 @@
-"""The archive from the command line: kept, asked, and rolled up into the broker again."""
+"""Tests of the commands `history archive`, `history query` and `history rollup`."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ def session(tmp_path_factory):
     shared_session(tmp_path_factory)
 
 
-def history(*arguments):
+def run_history(*arguments):
     return run(["history", *map(str, arguments), "--master", "local[2]"])
 
 
-def observe(broker, number, time, value):
+def insert_observation(broker, number, time, value):
     update(
         broker,
         SOSA
@@ -40,17 +40,17 @@ def observe(broker, number, time, value):
     )
 
 
-def replaced(broker, value):
+def replace_room_temperature(broker, value):
     update(
         broker,
         f"DELETE {{ :room :heat ?v }} INSERT {{ :room :heat {value} }} WHERE {{ OPTIONAL {{ :room :heat ?v }} }}",
     )
 
 
-def measure(broker):
+def insert_four_observations(broker):
     for number, (minute, value) in enumerate([("00", 20.0), ("20", 22.0), ("59", 21.0)]):
-        observe(broker, number, f"2020-05-04T10:{minute}:00Z", value)
-    observe(broker, 3, "2020-05-04T11:30:00Z", 30.5)
+        insert_observation(broker, number, f"2020-05-04T10:{minute}:00Z", value)
+    insert_observation(broker, 3, "2020-05-04T11:30:00Z", 30.5)
 
 
 @pytest.fixture(scope="module")
@@ -59,40 +59,44 @@ def archived_broker(tmp_path_factory):
     folder = tmp_path_factory.mktemp("archived")
     data, archive = folder / "data", folder / "archive"
     with broker_at(data) as broker:
-        measure(broker)
-        replaced(broker, 1)
-        replaced(broker, 2)
-        assert history("archive", "--data", data, "--out", archive, "--once") == 0
+        insert_four_observations(broker)
+        replace_room_temperature(broker, 1)
+        replace_room_temperature(broker, 2)
+        assert run_history("archive", "--data", data, "--out", archive, "--once") == 0
         shutil.copytree(archive, folder / "copy")
         yield broker, archive, folder / "copy"
 
 
-def test_an_archive_is_asked(archived_broker, capsys):
-    """Observations as they were measured, and by the hour; and what replaced what."""
+def test_query_prints_observations_hourly_statistics_and_replaced_values(archived_broker, capsys):
     _, _, archive = archived_broker
-    asked = ["query", "--archive", archive, "--sensor", SENSOR, "--from", "2020-05-04T10:00:00Z"]
-    assert history(*asked, "--to", "2020-05-04T11:00:00Z", "--format", "json") == 0
-    found = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
-    assert [(row["time"], row["value"]) for row in found] == [
+    query = ["query", "--archive", archive, "--sensor", SENSOR, "--from", "2020-05-04T10:00:00Z"]
+    assert run_history(*query, "--to", "2020-05-04T11:00:00Z", "--format", "json") == 0
+    result = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
+    assert [(row["time"], row["value"]) for row in result] == [
         ("2020-05-04T10:00:00Z", 20.0),
         ("2020-05-04T10:20:00Z", 22.0),
         ("2020-05-04T10:59:00Z", 21.0),
     ]
-    assert history(*asked, "--every", "hour", "--format", "csv") == 0
+    assert run_history(*query, "--every", "hour", "--format", "csv") == 0
     table = list(csv.DictReader(io.StringIO(capsys.readouterr().out)))
     assert [(row["min"], row["max"], row["mean"], row["count"], row["last"]) for row in table] == [
         ("20.0", "22.0", "21.0", "3", "21.0"),
         ("30.5", "30.5", "30.5", "1", "30.5"),
     ]
-    place = ["--subject", "http://example.org/room", "--predicate", "http://example.org/heat"]
-    assert history("query", "--archive", archive, *place, "--from", "2020-01-01", "--format", "csv") == 0
+    subject_options = ["--subject", "http://example.org/room", "--predicate", "http://example.org/heat"]
+    assert (
+        run_history(
+            "query", "--archive", archive, *subject_options, "--from", "2020-01-01", "--format", "csv"
+        )
+        == 0
+    )
     assert [row["value"] for row in csv.DictReader(io.StringIO(capsys.readouterr().out))] == ["1", "2"]
     assert (
-        history(
+        run_history(
             "query",
             "--archive",
             archive,
-            *place,
+            *subject_options,
             "--from",
             "2020-01-01",
             "--as-of",
@@ -105,13 +109,12 @@ def test_an_archive_is_asked(archived_broker, capsys):
     assert capsys.readouterr().out.splitlines()[1].split()[-2:] == ["2", "6"]
 
 
-def test_rollups_come_back(archived_broker, tmp_path):
-    """As observations with their provenance; a second time changes nothing, but for an observation that came late."""
+def test_rollup_loads_statistics_and_updates_only_those_with_late_observations(archived_broker, tmp_path):
     broker, archive, _ = archived_broker
-    roll = ["rollup", "--archive", archive, "--url", broker.http, "--from", "2020-05-04", "--grace", "0s"]
-    roll += ["--statistic", "mean", "--statistic", "count", "--base", "http://example.org/"]
-    assert history(*roll) == 0
-    wanted = (
+    rollup = ["rollup", "--archive", archive, "--url", broker.http, "--from", "2020-05-04", "--grace", "0s"]
+    rollup += ["--statistic", "mean", "--statistic", "count", "--base", "http://example.org/"]
+    assert run_history(*rollup) == 0
+    query = (
         SOSA
         + PROV
         + (
@@ -124,8 +127,8 @@ def test_rollups_come_back(archived_broker, tmp_path):
         "http://example.org/procedure/mean-of-hour",
         "http://example.org/procedure/count-of-hour",
     )
-    there = rows(broker, wanted)
-    assert there == sorted(
+    loaded = rows(broker, query)
+    assert loaded == sorted(
         [
             f"2020-05-04T10:00:00Z,{mean},21",
             f"2020-05-04T10:00:00Z,{count},3",
@@ -134,43 +137,41 @@ def test_rollups_come_back(archived_broker, tmp_path):
         ]
     )
     before = journal(broker)["last_sequence"]
-    assert history(*roll) == 0
+    assert run_history(*rollup) == 0
     assert journal(broker)["last_sequence"] == before
 
-    observe(broker, 4, "2020-05-04T10:30:00Z", 41.0)
-    assert history("archive", "--url", broker.http, "--out", archive, "--once") == 0
-    assert history(*roll) == 0
-    assert rows(broker, wanted)[:2] == sorted(
+    insert_observation(broker, 4, "2020-05-04T10:30:00Z", 41.0)
+    assert run_history("archive", "--url", broker.http, "--out", archive, "--once") == 0
+    assert run_history(*rollup) == 0
+    assert rows(broker, query)[:2] == sorted(
         [f"2020-05-04T10:00:00Z,{mean},26", f"2020-05-04T10:00:00Z,{count},4"]
     )
-    assert len(rows(broker, wanted)) == 4
+    assert len(rows(broker, query)) == 4
 
     parts = tmp_path / "parts"
-    assert history(*roll, "--out", parts) == 0
+    assert run_history(*rollup, "--out", parts) == 0
     assert json.loads((parts / "manifest.json").read_text())["parts"]
 
 
 @pytest.mark.parametrize(
     ("arguments", "wanted"),
     [
-        (["--from", "2020-01-01"], "one of the two"),
-        (["--sensor", "urn:s", "--subject", "urn:x", "--from", "2020-01-01"], "one of the two"),
-        (["--subject", "urn:x", "--from", "2020-01-01"], "belong together"),
+        (["--from", "2020-01-01"], "give either"),
+        (["--sensor", "urn:s", "--subject", "urn:x", "--from", "2020-01-01"], "give either"),
+        (["--subject", "urn:x", "--from", "2020-01-01"], "together"),
         (["--sensor", "urn:s", "--from", "2020-01-02", "--to", "2020-01-01"], "not before"),
-        (["--sensor", "urn:s", "--from", "yesterday"], "no time"),
+        (["--sensor", "urn:s", "--from", "yesterday"], "not a time"),
     ],
 )
-def test_questions_that_make_no_sense(tmp_path, capsys, arguments, wanted):
-    """They are refused with the reason, before anything is read."""
-    assert history("query", "--archive", tmp_path, *arguments) == USAGE
+def test_query_rejects_contradictory_options_as_usage_error(tmp_path, capsys, arguments, wanted):
+    assert run_history("query", "--archive", tmp_path, *arguments) == USAGE
     assert wanted in capsys.readouterr().err
 
 
-def test_what_is_not_there(tmp_path, capsys):
-    """No archive, and no broker."""
-    assert history("query", "--archive", tmp_path, "--sensor", "urn:s", "--from", "2020-01-01") == REFUSED
+def test_missing_archive_and_unreachable_broker_are_reported(tmp_path, capsys):
+    assert run_history("query", "--archive", tmp_path, "--sensor", "urn:s", "--from", "2020-01-01") == REFUSED
     assert "there is no archive" in capsys.readouterr().err
     out = tmp_path / "out"
-    assert history("archive", "--url", "http://127.0.0.1:9", "--out", out, "--once") == REFUSED
+    assert run_history("archive", "--url", "http://127.0.0.1:9", "--out", out, "--once") == REFUSED
     assert "127.0.0.1:9" in capsys.readouterr().err
     assert not list(out.glob("manifest/*"))

@@ -1,4 +1,4 @@
-"""Rows of an archive for people and programs."""
+"""Tests of the table, CSV and JSON output of archive queries."""
 
 from __future__ import annotations
 
@@ -23,36 +23,32 @@ ROWS = [
 ]
 
 
-def written(format_, rows=ROWS):
+def render_rows(format_, rows=ROWS):
     out = io.StringIO()
     write_rows(iter(rows), COLUMNS, format_, out)
     return out.getvalue()
 
 
-def test_csv():
-    """The texts as they are."""
-    rows = list(csv.reader(io.StringIO(written("csv"))))
+def test_csv_output_has_lexical_forms_without_term_syntax():
+    rows = list(csv.reader(io.StringIO(render_rows("csv"))))
     assert rows[0] == list(COLUMNS)
     assert rows[1] == ["2026-05-04T12:00:00Z", "http://example.org/p", "21.50", "7"]
     assert rows[2] == ["2026-05-04T12:00:00.12Z", "", 'a "b"\n,', "8"]
 
 
-def test_json():
-    """Numbers are numbers where JSON and a double can say them; what is not there is left out."""
-    rows = [json.loads(line) for line in written("json").splitlines()]
+def test_json_output_has_exact_numbers_and_omits_nulls():
+    rows = [json.loads(line) for line in render_rows("json").splitlines()]
     assert [row["value"] for row in rows] == [21.5, 'a "b"\n,', "NaN", 12345678901234567890, "7"]
     assert "property" not in rows[1]
 
 
-def test_a_table():
-    """Columns stand below each other, and no value can make a line of its own."""
-    lines = written("table").splitlines()
+def test_table_output_aligns_columns_and_escapes_line_feeds():
+    lines = render_rows("table").splitlines()
     assert len(lines) == 1 + len(ROWS)
     assert len({line.index(word) for line, word in zip(lines, ["value", "21.50", "a "], strict=False)}) == 1
     assert "\\u000A" in lines[2]
 
 
 @pytest.mark.parametrize("format_", FORMATS)
-def test_nothing(format_):
-    """No rows are no error."""
-    assert written(format_, []).split() in ([], ["time,property,value,sequence"], list(COLUMNS))
+def test_empty_result_prints_at_most_the_header(format_):
+    assert render_rows(format_, []).split() in ([], ["time,property,value,sequence"], list(COLUMNS))

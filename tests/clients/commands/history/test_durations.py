@@ -1,4 +1,4 @@
-"""Durations and times as people write them."""
+"""Tests of the click types for durations and times."""
 
 from __future__ import annotations
 
@@ -20,26 +20,23 @@ from triplewire.clients.commands.history.options import Duration, Time
         ("0m", timedelta(0)),
     ],
 )
-def test_durations(text, wanted):
-    """A number and a unit."""
+def test_duration_is_parsed_from_number_and_unit(text, wanted):
     assert Duration().convert(text, None, None) == wanted
     assert Duration().convert(wanted, None, None) == wanted
 
 
 @pytest.mark.parametrize("text", ["", "10", "s", "-1s", "1y", "1 000s", "9" * 30 + "d"])
-def test_no_durations(text):
-    """Anything else is said to be none."""
+def test_malformed_or_huge_duration_is_rejected(text):
     with pytest.raises(click.BadParameter, match=r"duration|too long"):
         Duration().convert(text, None, None)
 
 
-def test_times():
-    """With a zone as they are, without one as the clock here shows them."""
+def test_time_is_parsed_with_local_default_zone_and_invalid_time_is_rejected():
     convert = Time().convert
     assert convert("2026-05-04T10:00:00+02:00", None, None) == datetime(2026, 5, 4, 8, tzinfo=UTC)
     assert convert("2026-05-04", None, None) == datetime(2026, 5, 4).astimezone()
     assert abs(convert("now", None, None) - datetime.now(UTC)) < timedelta(minutes=1)
-    with pytest.raises(click.BadParameter, match="no time"):
+    with pytest.raises(click.BadParameter, match="not a time"):
         convert("yesterday", None, None)
-    with pytest.raises(click.BadParameter, match="no time"):
+    with pytest.raises(click.BadParameter, match="not a time"):
         convert("0001-01-01T00:00:00+05:00", None, None)

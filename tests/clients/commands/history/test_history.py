@@ -1,3 +1,5 @@
+"""Tests of the commands `history generate` and `history parts`."""
+
 import csv
 import subprocess
 import sys
@@ -13,63 +15,59 @@ LINES = observations(50)
 
 @pytest.fixture(autouse=True)
 def state(tmp_path, monkeypatch):
-    """The user's state directory: never the real one."""
+    """Redirect the user's state directory to a temporary folder."""
     folder = tmp_path / "state"
     monkeypatch.setenv("XDG_STATE_HOME", str(folder))
     return folder
 
 
-def history(*arguments):
+def run_history(*arguments):
     return cli.run(["history", *map(str, arguments)])
 
 
-def test_generated_rows_are_the_generators(tmp_path, capsys):
-    """Into a file or to standard output."""
-    assert history("generate", "--rows", 30, "--seed", 7, "--broken", "10%", tmp_path / "a.csv") == 0
+def test_generate_writes_rows_to_file_or_standard_output(tmp_path, capsys):
+    assert run_history("generate", "--rows", 30, "--seed", 7, "--broken", "10%", tmp_path / "a.csv") == 0
     assert (tmp_path / "a.csv").read_text() == "".join(rows(30, 7, 0.1))
 
-    assert history("generate", "--rows", 3, "-") == 0
+    assert run_history("generate", "--rows", 3, "-") == 0
     assert len(list(csv.reader(capsys.readouterr().out.splitlines()))) == 4
 
 
 @pytest.mark.parametrize("share", ["2", "-1%", "101%", "some", "nan"])
-def test_a_share_is_within_0_and_1(tmp_path, capsys, share):
-    """Else it is wrong usage."""
-    assert history("generate", "--rows", 3, f"--broken={share}", tmp_path / "a.csv") == 2
-    assert "1% and 0.01 are" in " ".join(capsys.readouterr().err.split())
+def test_generate_rejects_broken_share_outside_0_to_1(tmp_path, capsys, share):
+    assert run_history("generate", "--rows", 3, f"--broken={share}", tmp_path / "a.csv") == 2
+    assert "not a share" in " ".join(capsys.readouterr().err.split())
 
 
-def test_parts_go_into_a_running_broker(fake, tmp_path, capsys):
-    """And letting others go first; the same again sends nothing."""
+def test_parts_loads_with_low_priority_and_skips_loaded_lines(fake, tmp_path, capsys):
     write_parts(tmp_path / "parts", LINES)
-    assert history("parts", tmp_path / "parts", "--url", fake.http) == 0
+    assert run_history("parts", tmp_path / "parts", "--url", fake.http) == 0
     assert len(fake.store) == len(LINES)
     assert fake.requests[-1]["headers"]["priority"] == "u=6"
     assert capsys.readouterr().err.startswith("150 quads loaded in ")
 
-    assert history("parts", tmp_path / "parts", "--url", fake.http) == 0
+    assert run_history("parts", tmp_path / "parts", "--url", fake.http) == 0
     assert capsys.readouterr().err.endswith("; 150 were loaded before\n")
 
-    assert history("parts", tmp_path / "parts", "--url", fake.http, "--anew") == 0
+    assert run_history("parts", tmp_path / "parts", "--url", fake.http, "--anew") == 0
     assert capsys.readouterr().err.startswith("150 quads loaded in ")
 
 
-def test_a_broker_that_had_lost_it_gets_everything_again(fake, tmp_path, capsys):
-    """And so it is said."""
+def test_parts_resends_everything_if_broker_lost_the_data(fake, tmp_path, capsys):
     write_parts(tmp_path / "parts", LINES)
-    assert history("parts", tmp_path / "parts", "--url", fake.http) == 0
+    assert run_history("parts", tmp_path / "parts", "--url", fake.http) == 0
     fake.store.clear()
-    assert history("parts", tmp_path / "parts", "--url", fake.http) == 0
+    assert run_history("parts", tmp_path / "parts", "--url", fake.http) == 0
 
     assert "everything was sent again" in capsys.readouterr().err
     assert len(fake.store) == len(LINES)
 
 
-def test_parts_go_with_a_token_into_a_graph(fake, tmp_path, capsys):
-    """The token is on every request, and in no output."""
+def test_parts_sends_token_without_printing_it_and_loads_into_graph(fake, tmp_path, capsys):
     write_parts(tmp_path / "parts", LINES)
     assert (
-        history("parts", tmp_path / "parts", "--url", fake.http, "--graph", "g:1", "--token", "s3cret") == 0
+        run_history("parts", tmp_path / "parts", "--url", fake.http, "--graph", "g:1", "--token", "s3cret")
+        == 0
     )
 
     assert {quad.graph_name.value for quad in fake.store} == {"g:1"}
@@ -77,20 +75,20 @@ def test_parts_go_with_a_token_into_a_graph(fake, tmp_path, capsys):
     assert "s3cret" not in "".join(capsys.readouterr())
 
 
-def test_parts_go_into_a_directory(tmp_path, capsys):
-    """Of a broker that is not running."""
+def test_parts_loads_into_data_directory_of_stopped_broker(tmp_path, capsys):
     write_parts(tmp_path / "parts", LINES)
-    assert history("parts", tmp_path / "parts", "--data", tmp_path / "data") == 0
+    assert run_history("parts", tmp_path / "parts", "--data", tmp_path / "data") == 0
 
     assert "150 quads loaded into" in capsys.readouterr().err
-    assert history("parts", tmp_path / "parts", "--data", tmp_path / "data") == 0  # nothing is new
+    assert (
+        run_history("parts", tmp_path / "parts", "--data", tmp_path / "data") == 0
+    )  # Repeating the load adds nothing.
 
 
-def test_chunks_are_of_the_size_that_was_asked_for(fake, tmp_path):
-    """Within the bounds."""
+def test_parts_respects_chunk_size_options(fake, tmp_path):
     write_parts(tmp_path / "parts", LINES, 1)
     bounds = ("--chunk-least", 10, "--chunk-most", 10, "--chunk-ms", 5)
-    assert history("parts", tmp_path / "parts", "--url", fake.http, *bounds) == 0
+    assert run_history("parts", tmp_path / "parts", "--url", fake.http, *bounds) == 0
 
     assert [request["body"].count(" .\n") for request in fake.requests] == [0, 0, 0, *[10] * 15]
 
@@ -98,36 +96,33 @@ def test_chunks_are_of_the_size_that_was_asked_for(fake, tmp_path):
 @pytest.mark.parametrize(
     ("arguments", "code", "words"),
     [
-        (["--graph", "no iri"], 2, "no absolute IRI"),
+        (["--graph", "no iri"], 2, "absolute IRI"),
         (["--chunk-least", 10, "--chunk-most", 5], 2, "--chunk-min is larger"),
         (["--spark-conf", "memory=4g"], 2, "spark.executor.memory"),
         (["--url", "http://127.0.0.1:9"], 3, "can't reach"),
     ],
 )
-def test_what_is_wrong_is_told(tmp_path, capsys, arguments, code, words):
-    """With the exit code of the other commands."""
+def test_parts_reports_bad_options_with_standard_exit_codes(tmp_path, capsys, arguments, code, words):
     write_parts(tmp_path / "parts", LINES)
-    assert history("parts", tmp_path / "parts", *arguments) == code
+    assert run_history("parts", tmp_path / "parts", *arguments) == code
     assert words in " ".join(capsys.readouterr().err.split())
 
 
-def test_a_directory_without_parts_is_told(tmp_path, capsys):
-    """With its name."""
-    assert history("parts", tmp_path / "none") == 1
+def test_parts_reports_directory_without_manifest(tmp_path, capsys):
+    assert run_history("parts", tmp_path / "none") == 1
     assert "none: there is no manifest.json" in capsys.readouterr().err
 
 
-def test_without_spark_it_says_how_to_get_it(capsys, monkeypatch):
-    """Parts elsewhere are read by it."""
+def test_remote_parts_without_spark_suggest_installing_the_extra(capsys, monkeypatch):
     import sys
 
     monkeypatch.setitem(sys.modules, "pyspark", None)
-    monkeypatch.delitem(sys.modules, "triplewire.clients.historic.spark.session", raising=False)
-    assert history("parts", "hdfs://somewhere/parts") == 1
+    monkeypatch.delitem(sys.modules, "triplewire.clients.historic.spark.internals", raising=False)
+    assert run_history("parts", "hdfs://somewhere/parts") == 1
     assert "pip install 'triplewire[spark]'" in capsys.readouterr().err
 
 
-def test_the_commands_that_need_no_spark_start_without_it():
+def test_history_commands_import_without_pyspark():
     program = "import sys; sys.modules['pyspark'] = None; import triplewire.clients.commands.history.history"
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stderr) == (0, "")
+    process = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    assert (process.returncode, process.stderr) == (0, "")

@@ -1,4 +1,4 @@
-"""What of an archive's files counts."""
+"""Tests of archive manifests and of the preparation of an archive's folder."""
 
 from __future__ import annotations
 
@@ -8,30 +8,28 @@ from triplewire.clients.historic.archive.archive import Archive, Manifest, live_
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.place import Place
 
-FIRST = Manifest.first(Place(7, "e"), 1_000)
+INITIAL_MANIFEST = Manifest.first(Place(7, "e"), 1_000)
 
 
-def test_manifests():
-    """There and back; a generation follows on another; the name stays."""
-    assert Manifest.decode(FIRST.encode()) == FIRST
-    second = FIRST.next(Place(9, "f"))
+def test_manifest_round_trips_and_keeps_its_name_across_generations():
+    assert Manifest.decode(INITIAL_MANIFEST.encode()) == INITIAL_MANIFEST
+    second = INITIAL_MANIFEST.next(Place(9, "f"))
     assert (second.generation, second.folded, second.place) == (2, (0, 1), Place(9, "f"))
-    assert second.name == FIRST.name
-    assert FIRST.name.startswith("urn:uuid:")
-    assert FIRST.name != Manifest.first(Place(7, "e"), 1_000).name
+    assert second.name == INITIAL_MANIFEST.name
+    assert INITIAL_MANIFEST.name.startswith("urn:uuid:")
+    assert INITIAL_MANIFEST.name != Manifest.first(Place(7, "e"), 1_000).name
     assert live_folder(2) == "live/00000002"
-    for text in ("", "[]", "{}", FIRST.encode().replace('"format": 1', '"format": 2')):
+    for text in ("", "[]", "{}", INITIAL_MANIFEST.encode().replace('"format": 1', '"format": 2')):
         with pytest.raises(ValueError, match=r"format|manifest|JSON|Expecting"):
             Manifest.decode(text)
 
 
-def test_the_newest_counts(spark, tmp_path):
-    """A few older ones are kept; one of the same number is another writer's; damage is named."""
+def test_newest_manifest_is_read_and_duplicate_or_damaged_manifest_is_rejected(spark, tmp_path):
     archive = Archive(spark, str(tmp_path))
     assert archive.manifest() is None
     with pytest.raises(HistoryError, match="there is no archive"):
         archive.whole()
-    manifest = FIRST
+    manifest = INITIAL_MANIFEST
     for sequence in range(8):
         archive.publish(manifest)
         assert archive.whole() == manifest
@@ -46,11 +44,10 @@ def test_the_newest_counts(spark, tmp_path):
         archive.whole()
 
 
-def test_a_folder_of_its_own(spark, tmp_path):
-    """What is somebody else's is not touched; what a beginning left that was cut short goes."""
+def test_prepare_folder_rejects_foreign_files_and_clears_interrupted_attempt(spark, tmp_path):
     (tmp_path / "theirs").mkdir()
     (tmp_path / "theirs/days").mkdir()
-    with pytest.raises(HistoryError, match="is no archive"):
+    with pytest.raises(HistoryError, match="not an archive"):
         Archive(spark, str(tmp_path / "theirs")).begin()
     assert (tmp_path / "theirs/days").exists()
     archive = Archive(spark, str(tmp_path / "ours"))

@@ -1,4 +1,4 @@
-"""Files of an archive that was moved, though the log of Spark's sink names them where they were."""
+"""Tests of reading an archive that has moved, whose sink log still has the old paths."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from triplewire.clients.historic.journal.place import Place
 FOLDER = "live/00000001/changes"
 
 
-class Files:
-    """A folder's names and texts, as `Folder` has them."""
+class FakeHadoopFolder:
+    """Stand-in for `HadoopFolder` that reads a local path without Spark."""
 
     def __init__(self, path):
         self.path = path
@@ -26,8 +26,8 @@ class Files:
         return (self.path / name).read_text()
 
 
-def write_log(path, **texts):
-    """The log's files, each with the paths that it adds or takes away."""
+def write_sink_log(path, **texts):
+    """Write the files of a sink log. An entry that starts with `-` removes a path."""
     log = path / FOLDER / LOG
     log.mkdir(parents=True)
     for name, entries in texts.items():
@@ -38,23 +38,20 @@ def write_log(path, **texts):
         (log / name.strip("_").replace("__", ".")).write_text("\n".join(["v1", *lines]))
 
 
-def test_names_come_from_the_newest_compact_file_and_those_behind_it(tmp_path):
-    """Each file of the log has its own version in its first line."""
+def test_relocated_files_are_listed_from_newest_compact_log_onward(tmp_path):
     old = f"file:///old%20place/{FOLDER}/day=2026-05-04"
-    write_log(
+    write_sink_log(
         tmp_path, _8=[f"{old}/z"], _9__compact=[f"{old}/a", f"{old}/b%20c"], _10=[f"{old}/d", f"-{old}/a"]
     )
-    assert logged_files(Files(tmp_path), FOLDER) == ["day=2026-05-04/b c", "day=2026-05-04/d"]
+    assert logged_files(FakeHadoopFolder(tmp_path), FOLDER) == ["day=2026-05-04/b c", "day=2026-05-04/d"]
 
 
-def test_spark_reads_an_archive_itself_that_is_where_it_was(tmp_path):
-    """Its log is right then."""
-    write_log(tmp_path, _0=[f"{tmp_path.as_uri()}/{FOLDER}/day=2026-05-04/a"])
-    assert logged_files(Files(tmp_path), FOLDER) is None
+def test_archive_at_original_path_needs_no_relocated_files(tmp_path):
+    write_sink_log(tmp_path, _0=[f"{tmp_path.as_uri()}/{FOLDER}/day=2026-05-04/a"])
+    assert logged_files(FakeHadoopFolder(tmp_path), FOLDER) is None
 
 
-def test_the_rows_of_a_moved_archive(spark, tmp_path):
-    """With the day, which stands in the files' paths only; what is not in the log does not count."""
+def test_moved_archive_returns_only_logged_files_with_their_day(spark, tmp_path):
     schema = spark.createDataFrame([], LIVE_SCHEMA).schema
     row = [F.lit(None).cast(field.dataType).alias(field.name) for field in schema if field.name != "day"]
     rows = spark.range(1).select(*row, F.lit("2026-05-04").cast("date").alias("day"))
@@ -62,7 +59,7 @@ def test_the_rows_of_a_moved_archive(spark, tmp_path):
     for _ in range(2):
         rows.coalesce(1).write.mode("append").partitionBy("day").parquet(str(changes))
     first, _ = sorted((changes / "day=2026-05-04").glob("*.parquet"))
-    write_log(tmp_path, _0=[f"file:///old/{FOLDER}/day=2026-05-04/{first.name}"])
+    write_sink_log(tmp_path, _0=[f"file:///old/{FOLDER}/day=2026-05-04/{first.name}"])
     manifest = Manifest("urn:a", 1, Place(0, "e"), 0, ())
-    found = Archive(spark, str(tmp_path)).live(manifest).select(F.col("day").cast("string")).collect()
-    assert [day for (day,) in found] == ["2026-05-04"]
+    result = Archive(spark, str(tmp_path)).live(manifest).select(F.col("day").cast("string")).collect()
+    assert [day for (day,) in result] == ["2026-05-04"]

@@ -1,4 +1,4 @@
-"""A journal becomes an archive: all of it, each change once, whatever happens in between."""
+"""Tests that an archive has every change of the journal exactly once, despite restarts, trimming and outages."""
 
 from __future__ import annotations
 
@@ -22,48 +22,48 @@ from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.options import JournalOptions
 from triplewire.clients.historic.journal.place import JournalGap
 
-ONCE = ArchiveSettings()
+RUN_ONCE = ArchiveSettings()
 WAIT_S = 120.0
-SMALL = (
+SMALL_JOURNAL_OPTIONS = (
     "--set=journal.segment_bytes=4096",
     "--set=journal.keep_bytes=4096",
     "--set=journal.snapshot_bytes=8192",
 )
 
 
-def keep(spark, options, out, settings=ONCE):
+def run_archiver(spark, options, out, settings=RUN_ONCE):
     archive = Archive(spark, str(out))
     Archiving(archive, options, settings).run(threading.Event())
     return archive
 
 
-def state(rows):
-    """The quads that are there after all of the rows."""
+def replay_changes(rows):
+    """Return the quads that are present after all change rows."""
     last = {}
     for row in sorted(rows):
         last[row[4:]] = row[3]
     return {quad for quad, added in last.items() if added}
 
 
-def quads(broker):
-    """The dataset of a broker, as texts of N-Triples, blank nodes by their labels."""
+def query_all_quads(broker):
+    """Return a broker's dataset as tuples of N-Triples terms, with blank nodes by label."""
     response = httpx.post(
         f"{broker.http}/query",
         data={"query": "SELECT ?g ?s ?p ?o { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }"},
         headers={"Accept": "application/sparql-results+json"},
         timeout=30,
     )
-    found = pyoxigraph.parse_query_results(response.content, format=QueryResultsFormat.JSON)
-    return {tuple("" if term is None else str(term) for term in row) for row in found}
+    result = pyoxigraph.parse_query_results(response.content, format=QueryResultsFormat.JSON)
+    return {tuple("" if term is None else str(term) for term in row) for row in result}
 
 
-def test_an_archive_is_the_journal(spark, tmp_path):
-    """It can be moved, and continued in the new place, though Spark's log names the old one."""
+def test_archive_equals_journal_and_can_be_continued_after_moving(spark, tmp_path):
+    """Spark's sink log still names the old location."""
     data = tmp_path / "data"
     with broker_at(data) as broker:
         fill(broker, 5)
     options = JournalOptions(data=str(data))
-    archive = keep(spark, options, tmp_path / "out")
+    archive = run_archiver(spark, options, tmp_path / "out")
     assert archived(archive.changes()) == told(data)
     assert len(told(data)) > 15
     (tmp_path / "elsewhere").mkdir()
@@ -72,68 +72,66 @@ def test_an_archive_is_the_journal(spark, tmp_path):
     assert archived(Archive(spark, str(moved)).changes()) == told(data)
     with broker_at(data) as broker:
         fill(broker, 3, first=5)
-        assert archived(keep(spark, options, moved).changes()) == told(data)
+        assert archived(run_archiver(spark, options, moved).changes()) == told(data)
 
 
-def test_what_a_trimmed_journal_lost_comes_from_the_snapshot(spark, tmp_path):
-    """The dataset of before its first record stands at the archive's beginning, so that its end is the dataset."""
+def test_archive_of_trimmed_journal_starts_with_dataset_from_snapshot(spark, tmp_path):
     data = tmp_path / "data"
-    with broker_at(data, *SMALL) as broker:
+    with broker_at(data, *SMALL_JOURNAL_OPTIONS) as broker:
         fill(broker, 150)
         deadline = time.monotonic() + WAIT_S
         while journal(broker)["first_sequence"] == 1:
             assert time.monotonic() < deadline
             fill(broker, 10, first=150)
             update(broker, "DELETE { ?s :p ?o } WHERE { ?s :p ?o }")
-        everything = quads(broker)
-        by_url = keep(spark, JournalOptions(url=broker.http), tmp_path / "by-url")
+        everything = query_all_quads(broker)
+        by_url = run_archiver(spark, JournalOptions(url=broker.http), tmp_path / "by-url")
         rows = archived(by_url.changes())
-        assert state(rows) == everything
+        assert replay_changes(rows) == everything
         assert not [count for count in Counter(rows).values() if count > 1]
     first = first_sequences(data)[0]
-    rows = archived(keep(spark, JournalOptions(data=str(data)), tmp_path / "out").changes())
+    rows = archived(run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out").changes())
     assert [row for row in rows if row[0] >= first] == told(data, first - 1)
     assert {row[0] for row in rows if row[0] < first} <= {first - 1}
-    assert state(rows) == everything
+    assert replay_changes(rows) == everything
 
 
-def test_records_that_went_before_they_were_read_are_told_of(spark, tmp_path):
-    """An archive with a gap would be worse than none: it ends, and says from which record on there is anything."""
+def test_expired_records_raise_journal_gap_with_first_retained_record(spark, tmp_path):
+    """An archive with a silent gap would be worse than no archive."""
     data = tmp_path / "data"
     with broker_at(data) as broker:
         fill(broker, 3)
-    keep(spark, JournalOptions(data=str(data)), tmp_path / "out")
-    with broker_at(data, *SMALL) as broker:
+    run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out")
+    with broker_at(data, *SMALL_JOURNAL_OPTIONS) as broker:
         deadline = time.monotonic() + WAIT_S
         while journal(broker)["first_sequence"] <= 5:
             assert time.monotonic() < deadline
             fill(broker, 30)
         with pytest.raises(JournalGap, match="begin a new archive"):
-            keep(spark, JournalOptions(url=broker.http), tmp_path / "out")
+            run_archiver(spark, JournalOptions(url=broker.http), tmp_path / "out")
     first = first_sequences(data)[0]
     with pytest.raises(JournalGap, match=f"record 4 .* begins with record {first}: begin a new archive"):
-        keep(spark, JournalOptions(data=str(data)), tmp_path / "out")
+        run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out")
 
 
-def test_a_journal_that_gave_its_numbers_to_other_changes_is_noticed(spark, tmp_path):
-    """The directory was put back from a backup: what the archive has is not its past any more."""
+def test_journal_restored_from_backup_raises_journal_gap(spark, tmp_path):
+    """The restored journal reuses sequence numbers that the archive already has."""
     data, backup = tmp_path / "data", tmp_path / "backup"
     with broker_at(data) as broker:
         fill(broker, 2)
     shutil.copytree(data, backup)
     with broker_at(data) as broker:
         fill(broker, 2, first=2)
-    keep(spark, JournalOptions(data=str(data)), tmp_path / "out")
+    run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out")
     shutil.rmtree(data)
     backup.rename(data)
     with broker_at(data) as broker:
         fill(broker, 5, first=10)
     with pytest.raises(JournalGap, match="lost record 4"):
-        keep(spark, JournalOptions(data=str(data)), tmp_path / "out")
+        run_archiver(spark, JournalOptions(data=str(data)), tmp_path / "out")
 
 
-def test_while_the_broker_is_at_work(spark, tmp_path):
-    """The stream follows, is stopped, and folds what is over; nothing is lost between the generations."""
+def test_continuous_archiver_has_all_changes_when_stopped(spark, tmp_path):
     data, out = tmp_path / "data", tmp_path / "out"
     with broker_at(data) as broker:
         archive = Archive(spark, str(out))
@@ -151,16 +149,14 @@ def test_while_the_broker_is_at_work(spark, tmp_path):
     assert archived(archive.changes()) == told(data)
 
 
-def test_nothing_is_there(spark, tmp_path):
-    """Without a journal there is an error that names the place, and no archive."""
+def test_missing_journal_is_reported_and_creates_no_archive(spark, tmp_path):
     with pytest.raises(HistoryError, match="nowhere: there is no journal"):
-        keep(spark, JournalOptions(data=str(tmp_path / "nowhere")), tmp_path / "out")
+        run_archiver(spark, JournalOptions(data=str(tmp_path / "nowhere")), tmp_path / "out")
     with pytest.raises(HistoryError, match="there is no archive"):
         Archive(spark, str(tmp_path / "out")).changes()
 
 
-def test_a_broker_that_went_away_is_waited_for(spark, tmp_path, caplog):
-    """It is killed and comes back at its address; the archive goes on, with all that it had."""
+def test_continuous_archiver_resumes_after_broker_restart(spark, tmp_path, caplog):
     data, out = tmp_path / "data", tmp_path / "out"
     with broker_at(data) as broker:
         fill(broker, 2)

@@ -1,4 +1,4 @@
-"""What was there before the first record, whatever of the records a snapshot already holds."""
+"""Tests of reconstructing the dataset before the journal's oldest record, from a fuzzy snapshot and the records."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ from triplewire.clients.historic.journal.source import register
 from ..histories import P
 
 PAST = (datetime.now(UTC) - timedelta(hours=1)).timestamp()
-SMALL = JournalConfig(segment_bytes=600, keep_bytes=1, snapshots_kept=1)
+SMALL_JOURNAL = JournalConfig(segment_bytes=600, keep_bytes=1, snapshots_kept=1)
 STEPS = st.lists(st.sets(st.integers(0, 7), min_size=1), min_size=30, max_size=30)
 
 
-def quad(number):
+def numbered_quad(number):
     return Quad(P, P, Literal(number), *([P] if number % 2 else []))
 
 
-def journal_of(directory, steps, seen):
-    """Records that toggle quads; a snapshot between two of them; then the first segments go.  The states after each."""
+def write_trimmed_journal(directory, steps, seen):
+    """Write records that toggle quads, add a fuzzy snapshot, and trim the journal. Return the state after each record."""
     states = [frozenset()]
-    journal = Journal.open(directory, SMALL)
+    journal = Journal.open(directory, SMALL_JOURNAL)
     Epochs.begin(directory, 0)
     store = pyoxigraph.Store()
     try:
@@ -41,12 +41,16 @@ def journal_of(directory, steps, seen):
             before = states[-1]
             states.append(before ^ toggled)
             inserted, deleted = states[-1] - before, before - states[-1]
-            journal.append(QuadDelta(frozenset(map(quad, inserted)), frozenset(map(quad, deleted))), "", PAST)
+            journal.append(
+                QuadDelta(frozenset(map(numbered_quad, inserted)), frozenset(map(numbered_quad, deleted))),
+                "",
+                PAST,
+            )
             journal.settle()
         sequence, fuzzy, until = sorted(seen)
-        # Of each quad either what was so at first or what was so last: that is what a snapshot may have.
-        kept = {n for n in range(8) if n in (states[sequence] if n % 3 else states[fuzzy])}
-        store.extend(map(quad, kept))
+        # A fuzzy snapshot may have each quad as it was at either of two positions.
+        snapshot_numbers = {n for n in range(8) if n in (states[sequence] if n % 3 else states[fuzzy])}
+        store.extend(map(numbered_quad, snapshot_numbers))
         write_draft(directory, store, sequence).publish(until, int(PAST * 1000))
         journal.retain(PAST)
     finally:
@@ -56,10 +60,11 @@ def journal_of(directory, steps, seen):
 
 @settings(max_examples=4, deadline=None, suppress_health_check=list(HealthCheck), database=None)
 @given(STEPS, st.sets(st.integers(18, 30), min_size=3, max_size=3))
-def test_any_snapshot(spark, tmp_path_factory, steps, seen):
-    """The first word of the records, and else the snapshot's, is the dataset of before."""
+def test_initial_dataset_equals_state_before_oldest_record_for_any_snapshot(
+    spark, tmp_path_factory, steps, seen
+):
     directory = tmp_path_factory.mktemp("data")
-    states = journal_of(directory, steps, seen)
+    states = write_trimmed_journal(directory, steps, seen)
     first = first_sequences(directory)[0]
     assert first > 1
     register(spark)
@@ -69,13 +74,12 @@ def test_any_snapshot(spark, tmp_path_factory, steps, seen):
     rows = dataset_before(spark, options, beginning).collect()
     lines = "".join(f"{r.subject} {r.predicate} {r.object} {r.graph or ''} .\n" for r in rows)
     assert sorted(map(str, pyoxigraph.parse(lines, format=RdfFormat.N_QUADS))) == sorted(
-        str(quad(number)) for number in states[first - 1]
+        str(numbered_quad(number)) for number in states[first - 1]
     )
     assert {(row.sequence, row.added) for row in rows} <= {(first - 1, True)}
 
 
-def test_nothing_before_record_one(spark, tmp_path):
-    """Without a snapshot the journal tells everything."""
-    Journal.open(tmp_path, SMALL).close()
+def test_journal_without_snapshot_has_no_initial_dataset(spark, tmp_path):
+    Journal.open(tmp_path, SMALL_JOURNAL).close()
     options = JournalOptions(data=str(tmp_path))
     assert dataset_before(spark, options, options.origin().beginning()) is None

@@ -1,4 +1,4 @@
-"""Small files of an archive."""
+"""Tests of the `HadoopFolder` operations that an archive uses."""
 
 from __future__ import annotations
 
@@ -8,8 +8,7 @@ from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.spark.hadoop import Folder
 
 
-def test_a_file_is_new_or_it_is_not_written(spark, tmp_path):
-    """Its text comes back; another one of its name is refused; what a crash left of one does not matter."""
+def test_write_new_never_replaces_a_file_and_ignores_leftover_drafts(spark, tmp_path):
     files = Folder(spark, str(tmp_path / "out"))
     assert files.names("manifest") == []
     assert files.write_new("manifest/1.json", "é\n")
@@ -26,7 +25,6 @@ def test_a_file_is_new_or_it_is_not_written(spark, tmp_path):
         files.read("manifest/1.json")
 
 
-def test_a_file_system_that_nobody_knows(spark):
-    """Its path is in the error."""
+def test_unknown_file_system_error_names_the_path(spark):
     with pytest.raises(HistoryError, match="nofs://x/y"):
         Folder(spark, "nofs://x/y")

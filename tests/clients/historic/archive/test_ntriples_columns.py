@@ -1,4 +1,4 @@
-"""Terms of N-Triples in columns."""
+"""Tests of parsing N-Triples terms in Spark columns."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ NUMBERS = {
     "<http://example.org/7>": None,
     "_:b7": None,
 }
-MOMENTS = {
+TIMESTAMPS = {
     f'"2026-05-04T10:00:00Z"^^<{XSD}dateTime>': datetime(2026, 5, 4, 10, tzinfo=UTC),
     f'"2026-05-04T10:00:00+05:30"^^<{XSD}dateTimeStamp>': datetime(2026, 5, 4, 4, 30, tzinfo=UTC),
     f'"2026-05-04T10:00:00"^^<{XSD}dateTime>': datetime(2026, 5, 4, 10, tzinfo=UTC),
@@ -36,24 +36,23 @@ MOMENTS = {
 }
 
 
-def test_numbers_and_moments(spark):
-    """What XSD calls so, and nothing that Spark would make of other texts."""
-    rows = [(term,) for term in [*NUMBERS, *MOMENTS]]
+def test_only_valid_xsd_numbers_and_times_are_parsed(spark):
+    rows = [(term,) for term in [*NUMBERS, *TIMESTAMPS]]
     frame = spark.createDataFrame(rows, "term string")
     term = F.col("term")
-    found = frame.select("term", number_of(term).alias("number"), moment_of(term).alias("moment")).collect()
-    assert {row.term: row.number for row in found if row.term in NUMBERS} == NUMBERS
-    moments = {row.term: row.moment and row.moment.astimezone(UTC) for row in found if row.term in MOMENTS}
-    assert moments == MOMENTS
+    result = frame.select("term", number_of(term).alias("number"), moment_of(term).alias("moment")).collect()
+    assert {row.term: row.number for row in result if row.term in NUMBERS} == NUMBERS
+    moments = {
+        row.term: row.moment and row.moment.astimezone(UTC) for row in result if row.term in TIMESTAMPS
+    }
+    assert moments == TIMESTAMPS
 
 
 @pytest.mark.parametrize("iri", ["a b", "relative", "http://x/>", "http://x/\n", ""])
-def test_no_iris(iri):
-    """They can't get into a term."""
-    with pytest.raises(ValueError, match="not a whole IRI"):
+def test_invalid_iri_is_rejected(iri):
+    with pytest.raises(ValueError, match="absolute IRI"):
         iri_term(iri)
 
 
-def test_iris():
-    """In brackets."""
+def test_iri_term_has_angle_brackets():
     assert iri_term("urn:x") == "<urn:x>"

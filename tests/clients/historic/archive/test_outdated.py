@@ -1,4 +1,4 @@
-"""Old results of roll-ups go, in a real store, and nothing else."""
+"""Tests of the updates that delete outdated rollup results, executed in a real store."""
 
 from __future__ import annotations
 
@@ -11,32 +11,32 @@ from triplewire.clients.historic.lexical import SOSA
 RESULT = NamedNode(f"{SOSA}hasSimpleResult")
 
 
-def name(number):
+def example_iri(number):
     return NamedNode(f"http://example.org/{number}")
 
 
 @pytest.mark.parametrize("graph", [None, "http://example.org/g"])
-def test_other_results_go(graph):
-    """Of the observations that are named, in that graph; in bounded updates."""
+def test_only_changed_results_in_the_graph_are_deleted_in_batches(graph):
     at = [] if graph is None else [NamedNode(graph)]
     store = Store()
-    kept = {Quad(name(number), RESULT, Literal(number / 4), *at) for number in range(1200)}
-    kept |= {
-        Quad(name("other"), RESULT, Literal(5), *at),
-        Quad(name(1), RESULT, Literal(5), NamedNode("http://example.org/elsewhere")),
-        Quad(name(1), NamedNode(f"{SOSA}madeBySensor"), Literal(5), *at),
+    remaining = {Quad(example_iri(number), RESULT, Literal(number / 4), *at) for number in range(1200)}
+    remaining |= {
+        Quad(example_iri("other"), RESULT, Literal(5), *at),
+        Quad(example_iri(1), RESULT, Literal(5), NamedNode("http://example.org/elsewhere")),
+        Quad(example_iri(1), NamedNode(f"{SOSA}madeBySensor"), Literal(5), *at),
     }
-    store.extend(kept)
-    store.extend([Quad(name(number), RESULT, Literal(99.5), *at) for number in (0, 700, 1199)])
-    updates = list(outdated_updates([(str(name(number)), number / 4) for number in range(1200)], graph))
+    store.extend(remaining)
+    store.extend([Quad(example_iri(number), RESULT, Literal(99.5), *at) for number in (0, 700, 1199)])
+    updates = list(
+        outdated_updates([(str(example_iri(number)), number / 4) for number in range(1200)], graph)
+    )
     assert len(updates) == 3
     for update in updates:
         store.update(update)
-    assert set(store) == kept
+    assert set(store) == remaining
 
 
-def test_the_client_is_told_each():
-    """In order; nothing for nothing."""
+def test_each_delete_update_is_sent_to_the_client():
 
     class Client:
         def __init__(self):
@@ -53,12 +53,13 @@ def test_the_client_is_told_each():
     assert client.updates == list(outdated_updates(results, None))
 
 
-def test_numbers_of_any_size():
-    """1e300 and 1e-7 are doubles of SPARQL, too."""
+def test_unchanged_results_of_any_magnitude_are_not_deleted():
     store = Store()
     numbers = [1e300, 1e-7, -3.0, 0.1, 123456789.123]
-    store.extend([Quad(name(at), RESULT, Literal(number)) for at, number in enumerate(numbers)])
+    store.extend([Quad(example_iri(at), RESULT, Literal(number)) for at, number in enumerate(numbers)])
     before = set(store)
-    for update in outdated_updates([(str(name(at)), number) for at, number in enumerate(numbers)], None):
+    for update in outdated_updates(
+        [(str(example_iri(at)), number) for at, number in enumerate(numbers)], None
+    ):
         store.update(update)
     assert set(store) == before

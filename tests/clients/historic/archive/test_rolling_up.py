@@ -1,4 +1,4 @@
-"""Only what is over is rolled up."""
+"""Tests of choosing the periods that are rolled up."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ NOON = datetime(2026, 5, 4, 12, tzinfo=UTC)
 DATE_TIME = NamedNode("http://www.w3.org/2001/XMLSchema#dateTime")
 
 
-def observation(number, time):
+def observation_quads(number, time):
     subject = NamedNode(f"http://example.org/o{number}")
     parts = {
         "madeBySensor": NamedNode("http://example.org/s"),
@@ -31,24 +31,23 @@ def observation(number, time):
     return frozenset(Quad(subject, NamedNode(SOSA + name), object_) for name, object_ in parts.items())
 
 
-def test_periods_that_are_over(spark, tmp_path):
-    """Whole hours of the slice that ended an hour before the last change; loaded again, the samples are the same."""
+def test_only_complete_periods_before_the_grace_time_are_rolled_up(spark, tmp_path):
     data = tmp_path / "data"
     journal = Journal.open(data, JournalConfig())
-    for number in range(12):  # one each half hour, told at once
+    for number in range(12):  # One observation every half hour, journaled without delay.
         time = NOON + timedelta(minutes=30 * number)
-        journal.append(QuadDelta(observation(number, time), frozenset()), "", time.timestamp())
+        journal.append(QuadDelta(observation_quads(number, time), frozenset()), "", time.timestamp())
         journal.settle()
     journal.close()
     archive = Archive(spark, str(tmp_path / "out"))
     Archiving(archive, JournalOptions(data=str(data)), ArchiveSettings()).run(threading.Event())
     assert last_change(archive) == NOON + timedelta(hours=5, minutes=30)
-    wanted = Slice(start=NOON + timedelta(minutes=10), end=NOON + timedelta(days=9))
-    done = rolled_up(archive, wanted, Rollup("hour", "", "http://example.org/"), timedelta(hours=1))
-    found = {(row.start.astimezone(UTC).hour, row["count"]) for row in done.samples.collect()}
-    assert found == {(13, 2), (14, 2), (15, 2)}
-    assert done.rollup.archive == archive.whole().name
-    manifest = done.write(str(tmp_path / "parts"))
-    assert done.write(str(tmp_path / "parts")).lines == manifest.lines > 0
-    assert len(list(done.results())) == 15
-    done.close()
+    selection = Slice(start=NOON + timedelta(minutes=10), end=NOON + timedelta(days=9))
+    rollups = rolled_up(archive, selection, Rollup("hour", "", "http://example.org/"), timedelta(hours=1))
+    result = {(row.start.astimezone(UTC).hour, row["count"]) for row in rollups.samples.collect()}
+    assert result == {(13, 2), (14, 2), (15, 2)}
+    assert rollups.rollup.archive == archive.whole().name
+    manifest = rollups.write(str(tmp_path / "parts"))
+    assert rollups.write(str(tmp_path / "parts")).lines == manifest.lines > 0
+    assert len(list(rollups.results())) == 15
+    rollups.close()

@@ -1,4 +1,4 @@
-"""Roll-ups as RDF: the same samples are the same quads, each a whole observation."""
+"""Tests of the RDF that describes rollups."""
 
 from __future__ import annotations
 
@@ -26,70 +26,72 @@ SAMPLES = [
 ]
 
 
-def graph_of(frame):
+def parse_lines(frame):
     lines = [row.line for row in frame.collect()]
     return set(pyoxigraph.parse("\n".join(lines), format=RdfFormat.N_TRIPLES))
 
 
-def told_of(quads):
-    found = defaultdict(lambda: defaultdict(set))
+def index_by_subject(quads):
+    result = defaultdict(lambda: defaultdict(set))
     for quad in quads:
-        found[quad.subject][quad.predicate.value].add(quad.object)
-    return found
+        result[quad.subject][quad.predicate.value].add(quad.object)
+    return result
 
 
-def test_observations(spark):
-    """Five of each sample of a named sensor, with interval, procedure, result and provenance."""
+def test_each_statistic_is_an_observation_with_interval_procedure_and_provenance(spark):
     samples = spark.createDataFrame(SAMPLES, SCHEMA)
-    quads = graph_of(rollup_lines(samples, Rollup("hour", ARCHIVE, BASE)))
-    found = told_of(quads)
-    observed = {it: told for it, told in found.items() if f"{SOSA}hasSimpleResult" in told}
+    quads = parse_lines(rollup_lines(samples, Rollup("hour", ARCHIVE, BASE)))
+    result = index_by_subject(quads)
+    observed = {
+        subject: properties
+        for subject, properties in result.items()
+        if f"{SOSA}hasSimpleResult" in properties
+    }
     assert len(observed) == 2 * len(STATISTICS)
     with_property = {
-        next(iter(told[f"{SOSA}usedProcedure"])).value: told
-        for told in observed.values()
-        if told[f"{SOSA}observedProperty"]
+        next(iter(properties[f"{SOSA}usedProcedure"])).value: properties
+        for properties in observed.values()
+        if properties[f"{SOSA}observedProperty"]
     }
-    wanted = {"min": 1.0, "max": 1e10, "mean": 2.5, "last": -0.1}
+    expected = {"min": 1.0, "max": 1e10, "mean": 2.5, "last": -0.1}
     results_ = {
         name: with_property[f"{BASE}procedure/{name}-of-hour"][f"{SOSA}hasSimpleResult"]
         for name in STATISTICS
     }
-    assert {name: float(next(iter(results_[name])).value) for name in wanted} == wanted
-    assert all(next(iter(results_[name])).datatype.value == f"{XSD}double" for name in wanted)
+    assert {name: float(next(iter(results_[name])).value) for name in expected} == expected
+    assert all(next(iter(results_[name])).datatype.value == f"{XSD}double" for name in expected)
     assert results_["count"] == {Literal("3", datatype=NamedNode(f"{XSD}integer"))}
-    for told in observed.values():
-        assert told[f"{SOSA}madeBySensor"] == {NamedNode("http://example.org/s")}
-        assert told[f"{PROV}wasDerivedFrom"] == {NamedNode(ARCHIVE)}
-        (activity,) = told[f"{PROV}wasGeneratedBy"]
-        (interval,) = told[f"{SOSA}phenomenonTime"]
-        assert found[activity][f"{PROV}used"] == {NamedNode(ARCHIVE), NamedNode("http://example.org/s")}
-        assert found[activity][f"{TIME}hasTime"] == {interval}
+    for properties in observed.values():
+        assert properties[f"{SOSA}madeBySensor"] == {NamedNode("http://example.org/s")}
+        assert properties[f"{PROV}wasDerivedFrom"] == {NamedNode(ARCHIVE)}
+        (activity,) = properties[f"{PROV}wasGeneratedBy"]
+        (interval,) = properties[f"{SOSA}phenomenonTime"]
+        assert result[activity][f"{PROV}used"] == {NamedNode(ARCHIVE), NamedNode("http://example.org/s")}
+        assert result[activity][f"{TIME}hasTime"] == {interval}
         times = [
             next(
-                iter(found[next(iter(found[interval][f"{TIME}{bound}"]))][f"{TIME}inXSDDateTimeStamp"])
+                iter(result[next(iter(result[interval][f"{TIME}{bound}"]))][f"{TIME}inXSDDateTimeStamp"])
             ).value
             for bound in ("hasBeginning", "hasEnd")
         ]
         assert times == ["2026-05-04T10:00:00Z", "2026-05-04T11:00:00Z"]
-        assert not told[f"{SOSA}resultTime"]
+        assert not properties[f"{SOSA}resultTime"]
 
 
-def test_the_same_again(spark):
-    """Quad by quad; and another base, period, archive or value are others."""
+def test_same_samples_give_same_quads_and_other_period_gives_other_iris(spark):
     samples = spark.createDataFrame(SAMPLES[:1], SCHEMA)
-    one = Rollup("hour", ARCHIVE, BASE, ("mean",))
-    quads = graph_of(rollup_lines(samples, one))
-    assert graph_of(rollup_lines(samples, one)) == quads
-    day = graph_of(rollup_lines(samples, Rollup("day", ARCHIVE, BASE, ("mean",))))
+    hourly = Rollup("hour", ARCHIVE, BASE, ("mean",))
+    quads = parse_lines(rollup_lines(samples, hourly))
+    assert parse_lines(rollup_lines(samples, hourly)) == quads
+    day = parse_lines(rollup_lines(samples, Rollup("day", ARCHIVE, BASE, ("mean",))))
     assert not {quad.subject for quad in day if "/rollup/" in str(quad.subject)} & {
         quad.subject for quad in quads
     }
     assert "2026-05-05T10:00:00Z" in str(day)
-    (row,) = results(samples, one).collect()
+    (row,) = results(samples, hourly).collect()
     assert row.number == 2.5
     assert {str(quad.subject) for quad in quads if quad.predicate.value == f"{SOSA}hasSimpleResult"} == {
         row.observation
     }
-    with pytest.raises(ValueError, match="not a whole IRI"):
+    with pytest.raises(ValueError, match="absolute IRI"):
         rollup_lines(samples, Rollup("hour", ARCHIVE, "no base"))

@@ -1,4 +1,4 @@
-"""Slices and samples by Spark are those of a plain loop over the history."""
+"""Tests that Spark's archive queries match a plain Python loop over the history."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ TIMES = [
     for day in (3, 4, 5)
     for clock in ("00:00:00Z", "10:00:00.25+02:00", "23:59:59.9999999Z", "08:00:30", "25:00:00Z")
 ] + ['"today"', "<http://example.org/instant>", f'"2026-05-04T08:00:00Z"^^<{XSD}dateTimeStamp>']
-# Quarters: their sums are the same in any order.
+# Sums of quarters are exact in any order.
 NUMBERS = [f'"{number / 4}"^^<{XSD}double>' for number in range(-8, 9)]
 VALUES = [
     *NUMBERS,
@@ -50,20 +50,20 @@ STEPS = st.lists(
 )
 
 
-def history_of(number, steps):
-    """Changes of a history whose subjects and sensors are its own: what is there goes, what is not comes."""
-    there, changes, time = set(), [], DAY - timedelta(days=1)
-    for sequence, (later, toggled) in enumerate(steps, start=1):
-        time += timedelta(seconds=later)
+def build_history(number, steps):
+    """Return changes that toggle quads. `number` makes the subjects and sensors unique to this history."""
+    present, changes, time = set(), [], DAY - timedelta(days=1)
+    for sequence, (delay_s, toggled) in enumerate(steps, start=1):
+        time += timedelta(seconds=delay_s)
         for graph, observation, (predicate, object_) in dict.fromkeys(toggled):
-            made = f"<http://example.org/{number}/{object_}>" if predicate == SENSOR else object_
-            quad = graph, f"<http://example.org/{number}/{observation}>", predicate, made
-            changes.append(Change(sequence, time, quad not in there, quad))
-            there ^= {quad}
+            term = f"<http://example.org/{number}/{object_}>" if predicate == SENSOR else object_
+            quad = graph, f"<http://example.org/{number}/{observation}>", predicate, term
+            changes.append(Change(sequence, time, quad not in present, quad))
+            present ^= {quad}
     return changes
 
 
-def frame_of(spark, history):
+def history_to_frame(spark, history):
     rows = [
         (change.sequence, change.time, "", change.added, *change.quad, change.time.date())
         for change in history
@@ -71,14 +71,14 @@ def frame_of(spark, history):
     return spark.createDataFrame(rows, SCHEMA)
 
 
-def found_in(frame):
+def collect_values(frame):
     return {
         Value(row.time.astimezone(UTC), row.sensor, row.property, row.observation, row.value, row.sequence)
         for row in frame.collect()
     }
 
 
-def samples_in(frame):
+def collect_samples(frame):
     return {(row.start.astimezone(UTC), *row[1:]) for row in frame.collect()}
 
 
@@ -88,28 +88,28 @@ def samples_in(frame):
     st.timedeltas(timedelta(0), timedelta(days=4)),
     st.sampled_from(["minute", "hour", "day"]),
 )
-def test_any_history(spark, histories, as_of, every):
-    """Sixty histories at once, with ties, late arrivals and removals; as observed, and as of a time."""
-    history = [change for number, steps in enumerate(histories) for change in history_of(number, steps)]
-    frame = frame_of(spark, history).cache()
+def test_values_and_samples_match_reference_for_random_histories(spark, histories, as_of, every):
+    """The sixty histories include ties, late observations and removals."""
+    history = [change for number, steps in enumerate(histories) for change in build_history(number, steps)]
+    frame = history_to_frame(spark, history).cache()
     start, end, then = DAY - timedelta(hours=3), DAY + timedelta(days=1), DAY - timedelta(days=1) + as_of
     try:
         for moment in (None, then):
             wanted = Slice(start=start, end=end, as_of=moment)
-            found = values(frame, wanted, date(2026, 5, 1))
+            result = values(frame, wanted, date(2026, 5, 1))
             plain = plain_slices.observed(history, start, end, moment)
-            assert found_in(found) == plain
-            assert samples_in(downsampled(found, every)) == plain_slices.downsampled(plain, every)
+            assert collect_values(result) == plain
+            assert collect_samples(downsampled(result, every)) == plain_slices.downsampled(plain, every)
             replaced = values(
                 frame, Slice(start=start, end=end, as_of=moment, predicate=VALUE[1:-1]), DAY.date()
             )
             only = [change for change in history if change.quad[2] == VALUE]
-            assert found_in(replaced) == plain_slices.replaced(only, start, end, moment)
+            assert collect_values(replaced) == plain_slices.replaced(only, start, end, moment)
     finally:
         frame.unpersist()
 
 
-def observation(number, time, result_time, sensor="s", heat="heat"):
+def observation_changes(number, time, result_time, sensor="s", heat="heat"):
     subject = f"<http://example.org/o{number}>"
     parts = (
         (SENSOR, f"<http://example.org/{sensor}>"),
@@ -120,20 +120,19 @@ def observation(number, time, result_time, sensor="s", heat="heat"):
     return [Change(number, time, True, (None, subject, *part)) for part in parts]
 
 
-def test_what_is_asked_for_is_what_comes(spark):
-    """A sensor, a property, a graph, a time; a late arrival is found, but by `within`, which promises that none is."""
+def test_slice_filters_by_sensor_property_graph_and_arrival_delay(spark):
     history = [
-        *observation(1, DAY, "2026-05-04T00:00:00Z"),
-        *observation(2, DAY + timedelta(days=9), "2026-05-04T01:00:00Z"),
-        *observation(3, DAY, "2026-05-04T01:00:00Z", sensor="other"),
-        *observation(4, DAY, "2026-05-04T01:00:00Z", heat="rain"),
+        *observation_changes(1, DAY, "2026-05-04T00:00:00Z"),
+        *observation_changes(2, DAY + timedelta(days=9), "2026-05-04T01:00:00Z"),
+        *observation_changes(3, DAY, "2026-05-04T01:00:00Z", sensor="other"),
+        *observation_changes(4, DAY, "2026-05-04T01:00:00Z", heat="rain"),
     ]
-    frame = frame_of(spark, history)
+    frame = history_to_frame(spark, history)
     sensor, end = "http://example.org/s", DAY + timedelta(hours=2)
 
     def numbers(since=DAY, **asked):
-        found = values(frame, Slice(start=DAY, end=end, **asked), since.date())
-        return sorted(row.value[1] for row in found.collect())
+        result = values(frame, Slice(start=DAY, end=end, **asked), since.date())
+        return sorted(row.value[1] for row in result.collect())
 
     assert numbers(sensor=sensor) == ["1", "2", "4"]
     assert numbers(sensor=sensor, property="http://example.org/heat") == ["1", "2"]
@@ -145,5 +144,5 @@ def test_what_is_asked_for_is_what_comes(spark):
     ]
     assert numbers(graph="http://example.org/g") == []
     assert numbers(subject="http://example.org/o3", predicate=VALUE[1:-1]) == ["3"]
-    with pytest.raises(ValueError, match="not a whole IRI"):
+    with pytest.raises(ValueError, match="absolute IRI"):
         numbers(sensor="a b")

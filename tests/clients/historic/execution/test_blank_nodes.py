@@ -1,3 +1,5 @@
+"""Tests of the IRI prefix that replaces blank nodes."""
+
 from __future__ import annotations
 
 import pytest
@@ -14,6 +16,6 @@ from triplewire.clients.historic.lexical import genid
         ("urn:station:", "urn:station:.well-known/genid/"),
     ],
 )
-def test_blank_nodes_stand_at_the_root_of_the_base(base, expected):
-    """RFC 8615 has well-known places below the host, not below a path; a base without a host has no root."""
+def test_skolem_prefix_is_at_the_root_of_the_base_host(base, expected):
+    """RFC 8615 puts well-known paths directly below the host."""
     assert genid(base) == expected

@@ -1,4 +1,4 @@
-"""Joins of two sources make what plain Python makes of the same rows."""
+"""Tests that Spark's joins produce the same quads as the reference evaluator."""
 
 from __future__ import annotations
 
@@ -49,8 +49,10 @@ NAME = Reference("name", ("name",))
 STATION = Reference("station")
 
 
-def rule(number, found, join, **more):
-    return Rule("readings", ID, TermMap(Constant(f"urn:{number}"), TermType.IRI), found, join=join, **more)
+def join_rule(number, object_map, join, **more):
+    return Rule(
+        "readings", ID, TermMap(Constant(f"urn:{number}"), TermType.IRI), object_map, join=join, **more
+    )
 
 
 RULES = (
@@ -60,13 +62,17 @@ RULES = (
         TermMap(Constant("urn:value"), TermType.IRI),
         TermMap(Reference("value"), TermType.LITERAL, reading=Number()),
     ),
-    rule(0, SITE, Join("stations", ((STATION, NAME),))),
-    rule(1, RAW_SITE, Join("stations", ((STATION, NAME), (Reference("kind"), Reference("k", ("kinds", 0)))))),
-    rule(2, SITE, Join("stations"), given=(Reference("kind"),)),
-    rule(3, SITE, Join("stations", ((Template(("s-", STATION)), Template(("s-", NAME))),))),
-    rule(4, SITE, Join("stations", ((Constant("a"), NAME),)), graph=TermMap(Constant("urn:g"), TermType.IRI)),
-    # The object is a parent's subject that is broken for one of them: it is passed over.
-    rule(
+    join_rule(0, SITE, Join("stations", ((STATION, NAME),))),
+    join_rule(
+        1, RAW_SITE, Join("stations", ((STATION, NAME), (Reference("kind"), Reference("k", ("kinds", 0)))))
+    ),
+    join_rule(2, SITE, Join("stations"), given=(Reference("kind"),)),
+    join_rule(3, SITE, Join("stations", ((Template(("s-", STATION)), Template(("s-", NAME))),))),
+    join_rule(
+        4, SITE, Join("stations", ((Constant("a"), NAME),)), graph=TermMap(Constant("urn:g"), TermType.IRI)
+    ),
+    # One parent row has an invalid subject, and is skipped.
+    join_rule(
         5,
         TermMap(Reference("site", ("site",)), TermType.IRI, base="http://raw/"),
         Join("stations", ((STATION, NAME),)),
@@ -76,7 +82,7 @@ RULES = (
 
 @pytest.fixture(scope="module")
 def made(spark, tmp_path_factory):
-    """The mapping, and the records that Spark makes of it."""
+    """Return the mapping and the lines that Spark produces from it."""
     folder = tmp_path_factory.mktemp("joins")
     with (folder / "readings.csv").open("w", newline="") as file:
         writer = csv.DictWriter(file, list(READINGS[0]))
@@ -95,16 +101,16 @@ def made(spark, tmp_path_factory):
     return mapping, lines_in(reduce(lambda one, other: one.unionByName(other), frames))
 
 
-def test_joins_are_equal_to_plain_python(made):
-    """With no key, one, two, templates and constants; nulls agree with nothing; broken rows on both sides."""
-    mapping, found = made
+def test_joins_match_reference_evaluator(made):
+    """The rules cover zero to two keys, templates, constants, nulls, and invalid rows on both sides."""
+    mapping, result = made
     nulled = [{name: value or None for name, value in row.items()} for row in READINGS]
-    expected, broken = plain_mapping_of({"readings": nulled, "stations": STATIONS}, mapping)
-    assert {line for line in found if line.startswith("<")} == expected
-    rejected = [json.loads(line) for line in found if not line.startswith("<")]
+    expected, rejections = plain_mapping_of({"readings": nulled, "stations": STATIONS}, mapping)
+    assert {line for line in result if line.startswith("<")} == expected
+    rejected = [json.loads(line) for line in result if not line.startswith("<")]
     assert [
         (row["source"], row["place"] - 1, row["reasons"]) for row in rejected if row["reasons"] != ["header"]
-    ] == [(name, number, [str(reason)]) for name, number, reason in broken]
+    ] == [(name, number, [str(reason)]) for name, number, reason in rejections]
     assert {f"urn:{number}" for number in range(6)} <= {
         line.split("> <")[1].partition(">")[0] for line in expected
     }

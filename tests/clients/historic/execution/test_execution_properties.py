@@ -1,4 +1,4 @@
-"""Spark's expressions make what plain Python makes of the same rows: odd characters, nulls, zones, DST, huge numbers."""
+"""Property tests that Spark's expressions match the reference evaluator: odd characters, nulls, zones and huge numbers."""
 
 from __future__ import annotations
 
@@ -31,8 +31,9 @@ from triplewire.clients.historic.sources.table import Table
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 XSD = "http://www.w3.org/2001/XMLSchema#"
-# Many rows in few examples, as each is a job of Spark's; a failure names its rows, so none is looked for that is smaller.
-FEW = settings(
+# Each example costs Spark jobs, so there is one example with many rows. A failure names its rows, so shrinking is
+# off.
+ONE_LARGE_EXAMPLE = settings(
     max_examples=1,
     deadline=None,
     suppress_health_check=list(HealthCheck),
@@ -40,9 +41,9 @@ FEW = settings(
     database=None,
     phases=(Phase.generate,),
 )
-ODD = st.characters(exclude_categories=["Cs"])
+ANY_CHARACTER = st.characters(exclude_categories=["Cs"])
 TEXTS = st.one_of(
-    st.text(ODD, max_size=12),
+    st.text(ANY_CHARACTER, max_size=12),
     st.text(string.printable, max_size=12),
     st.text(
         "abc -_.~/:%?#[]@!$&'()*+,;=\"<>\\^`{|}\t\n\r\x00\x7f\u00e4\u65e5\U0001f600\ue000\ufffe", max_size=8
@@ -100,10 +101,10 @@ NUMBERS = st.one_of(
     st.text(max_size=4),
 )
 ZONES = ("Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Asia/Kathmandu", "UTC", "")
-MOMENTS = st.one_of(
+TIME_TEXTS = st.one_of(
     st.datetimes().map(lambda moment: moment.isoformat()),
     st.datetimes().map(lambda moment: moment.isoformat(" ", "seconds") + "+05:45"),
-    # Around the nights in which clocks are set.
+    # Times around daylight saving transitions.
     st.builds(
         "{}T{:02}:{:02}:00".format,
         st.sampled_from(["2020-03-29", "2020-10-25", "2021-03-14", "2021-11-07", "2020-10-04", "2021-04-04"]),
@@ -145,34 +146,35 @@ def lists_of(values, size):
     return st.lists(values, min_size=size, max_size=size).filter(lambda rows: len(set(map(repr, rows))) > 10)
 
 
-def constant(value):
+def constant_iri(value):
     return TermMap(Constant(value), TermType.IRI)
 
 
-def rules(*objects, subject):
+def rules_for_objects(*objects, subject):
     return tuple(
-        Rule("s", subject, constant(f"http://p/{number}"), found) for number, found in enumerate(objects)
+        Rule("s", subject, constant_iri(f"http://p/{number}"), object_map)
+        for number, object_map in enumerate(objects)
     )
 
 
-def of_column(name="x", **more):
+def column_literal(name="x", **more):
     return TermMap(Reference(name), TermType.LITERAL, **more)
 
 
-def agree(table, mapping, rows):
-    """The same quads and the same rows broken for the same reasons."""
-    found = lines_in(records(apply_rules(table, mapping)))
-    lines = {line for line in found if line.startswith("<")}
-    expected, told = plain_mapping(rows, mapping)
-    broken: dict[int, set[str]] = {}
-    for row, reason in told:
-        broken.setdefault(row, set()).add(str(reason))
-    rejected = [json.loads(line) for line in found if not line.startswith("<")]
-    assert {row["place"]: set(row["reasons"]) for row in rejected} == broken
+def assert_matches_reference(table, mapping, rows):
+    """Assert that Spark and the reference evaluator produce the same quads, and reject the same rows for the same reasons."""
+    result = lines_in(records(apply_rules(table, mapping)))
+    lines = {line for line in result if line.startswith("<")}
+    expected, rejections = plain_mapping(rows, mapping)
+    reasons_by_row: dict[int, set[str]] = {}
+    for row, reason in rejections:
+        reasons_by_row.setdefault(row, set()).add(str(reason))
+    rejected = [json.loads(line) for line in result if not line.startswith("<")]
+    assert {row["place"]: set(row["reasons"]) for row in rejected} == reasons_by_row
     assert lines == expected
 
 
-def texts_table(spark, mapping, rows):
+def string_table(spark, mapping, rows):
     names = list(rows[0])
     fields = ", ".join(f"{name} string" for name in names)
     data = [(number, tuple(row[name] for name in names)) for number, row in enumerate(rows)]
@@ -182,27 +184,26 @@ def texts_table(spark, mapping, rows):
     return Table(mapping.sources[0], frame, frame)
 
 
-def texts_mapping(found):
-    return Mapping((Source("s", "", "csv", nulls=()),), found, "http://base/x/")
+def csv_mapping(mapping_rules):
+    return Mapping((Source("s", "", "csv", nulls=()),), mapping_rules, "http://base/x/")
 
 
 SUBJECT = TermMap(Template(("http://s/", Reference("n"))), TermType.IRI)
 
 
-def with_numbers(values):
+def numbered_rows(values):
     return [{"n": str(number), "x": value} for number, value in enumerate(values)]
 
 
 @given(lists_of(st.one_of(st.none(), TEXTS), 200))
-@FEW
+@ONE_LARGE_EXAMPLE
 @pytest.mark.usefixtures("large_input_settings")
-def test_texts_in_literals_and_templates(spark, values):
-    """Escapes and percent-encoding, whatever the characters."""
-    rows = with_numbers(values)
-    mapping = texts_mapping(
-        rules(
-            of_column(),
-            of_column(datatype="http://d/t"),
+def test_escaping_and_percent_encoding_match_reference(spark, values):
+    rows = numbered_rows(values)
+    mapping = csv_mapping(
+        rules_for_objects(
+            column_literal(),
+            column_literal(datatype="http://d/t"),
             TermMap(Template(("http://t/", Reference("x"), "/e")), TermType.IRI),
             TermMap(Template(("http://t/", Reference("x"))), TermType.IRI, encoding=Encoding.URI),
             TermMap(Template((Reference("x"), "-", Reference("n"))), TermType.IRI),
@@ -211,56 +212,56 @@ def test_texts_in_literals_and_templates(spark, values):
             subject=SUBJECT,
         )
     )
-    agree(texts_table(spark, mapping, rows), mapping, rows)
+    assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
 
 @given(lists_of(st.one_of(IRIS, TEXTS), 200))
-@FEW
+@ONE_LARGE_EXAMPLE
 @pytest.mark.usefixtures("large_input_settings")
-def test_iris_of_columns(spark, values):
-    """Absolute and relative, and those that are none."""
-    rows = with_numbers(values)
-    found = rules(TermMap(Reference("x"), TermType.IRI), subject=SUBJECT)
-    mapping = texts_mapping(found)
-    agree(texts_table(spark, mapping, rows), mapping, rows)
+def test_iri_resolution_and_validation_match_reference(spark, values):
+    rows = numbered_rows(values)
+    result = rules_for_objects(TermMap(Reference("x"), TermType.IRI), subject=SUBJECT)
+    mapping = csv_mapping(result)
+    assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
 
 @given(lists_of(st.one_of(st.none(), NUMBERS), 300))
-@FEW
+@ONE_LARGE_EXAMPLE
 @pytest.mark.usefixtures("large_input_settings")
-def test_numbers(spark, values):
-    """Each datatype by itself, as what is none for one may be one for another."""
-    rows = with_numbers(values)
+def test_number_parsing_matches_reference_for_each_datatype(spark, values):
+    rows = numbered_rows(values)
     for datatype in ("integer", "decimal", "double", None):
-        told = f"{XSD}{datatype}" if datatype else None
-        mapping = texts_mapping(rules(of_column(datatype=told, reading=Number()), subject=SUBJECT))
-        agree(texts_table(spark, mapping, rows), mapping, rows)
+        datatype_iri = f"{XSD}{datatype}" if datatype else None
+        mapping = csv_mapping(
+            rules_for_objects(column_literal(datatype=datatype_iri, reading=Number()), subject=SUBJECT)
+        )
+        assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
 
 @given(lists_of(st.text("0123456789.,-+e", max_size=9), 200))
-@FEW
+@ONE_LARGE_EXAMPLE
 @pytest.mark.usefixtures("large_input_settings")
-def test_numbers_of_other_countries(spark, values):
-    """Points and commas change places; a group of another size is a slip."""
-    rows = with_numbers([*values, "1.234,5", "1,5", "12.34", "-1.234.567,89", "1.234e3"])
+def test_decimal_and_grouping_separators_match_reference(spark, values):
+    rows = numbered_rows([*values, "1.234,5", "1,5", "12.34", "-1.234.567,89", "1.234e3"])
     for reading in (Number(",", "."), Number(".", ","), Number(",")):
-        mapping = texts_mapping(rules(of_column(datatype=f"{XSD}decimal", reading=reading), subject=SUBJECT))
-        agree(texts_table(spark, mapping, rows), mapping, rows)
+        mapping = csv_mapping(
+            rules_for_objects(column_literal(datatype=f"{XSD}decimal", reading=reading), subject=SUBJECT)
+        )
+        assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
 
-@given(lists_of(st.one_of(st.none(), MOMENTS), 200))
-@FEW
+@given(lists_of(st.one_of(st.none(), TIME_TEXTS), 200))
+@ONE_LARGE_EXAMPLE
 @pytest.mark.usefixtures("large_input_settings")
-def test_moments(spark, values):
-    """ISO 8601 in zones with and without summer time; in templates, too."""
-    rows = with_numbers(values)
+def test_iso_times_match_reference_in_zones_with_and_without_daylight_saving(spark, values):
+    rows = numbered_rows(values)
     for zone in ZONES:
         reading = Moment(zone=zone)
         subject = TermMap(
             Template(("http://s/", Reference("n"), "/", Reference("x", reading=reading))), TermType.IRI
         )
-        mapping = texts_mapping(rules(of_column(reading=reading), subject=subject))
-        agree(texts_table(spark, mapping, rows), mapping, rows)
+        mapping = csv_mapping(rules_for_objects(column_literal(reading=reading), subject=subject))
+        assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
 
 EPOCHS = st.one_of(
@@ -271,19 +272,17 @@ EPOCHS = st.one_of(
 
 
 @given(lists_of(EPOCHS, 200))
-@FEW
+@ONE_LARGE_EXAMPLE
 @pytest.mark.usefixtures("large_input_settings")
-def test_moments_as_numbers(spark, values):
-    """Seconds and milliseconds since 1970."""
-    rows = with_numbers(values)
+def test_epoch_seconds_and_milliseconds_match_reference(spark, values):
+    rows = numbered_rows(values)
     for format_ in ("epoch_s", "epoch_ms"):
-        mapping = texts_mapping(rules(of_column(reading=Moment((format_,))), subject=SUBJECT))
-        agree(texts_table(spark, mapping, rows), mapping, rows)
+        mapping = csv_mapping(rules_for_objects(column_literal(reading=Moment((format_,))), subject=SUBJECT))
+        assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
 
 @pytest.mark.usefixtures("large_input_settings")
-def test_moments_by_patterns_tried_in_turn(spark):
-    """The first pattern that fits; a day and an hour from two columns."""
+def test_first_matching_time_pattern_is_used_also_for_joined_columns(spark):
     values = [
         "29.03.2020 02:30",
         "28.03.2020 14:05",
@@ -302,8 +301,8 @@ def test_moments_by_patterns_tried_in_turn(spark):
     )
     joined = Reference("{y} {z}", joined=(Reference("y"), " ", Reference("z")))
     other = TermMap(joined, TermType.LITERAL, reading=reading)
-    mapping = texts_mapping(rules(of_column(reading=reading), other, subject=SUBJECT))
-    agree(texts_table(spark, mapping, rows), mapping, rows)
+    mapping = csv_mapping(rules_for_objects(column_literal(reading=reading), other, subject=SUBJECT))
+    assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
 
 SCALARS = st.one_of(
@@ -326,7 +325,7 @@ JSON_ROWS = st.fixed_dictionaries(
 def json_mapping(path):
     subject = TermMap(Template(("http://s/", Reference("n", ("n",)))), TermType.IRI)
     x, y, tag = (Reference(name, (name,)) for name in ("x", "y", "tag"))
-    made = rules(
+    produced = rules_for_objects(
         TermMap(y, TermType.LITERAL),
         TermMap(Reference("deep", ("deep", "x y")), TermType.LITERAL, language=tag),
         TermMap(Reference("all", ("x", None)), TermType.LITERAL),
@@ -336,21 +335,20 @@ def json_mapping(path):
         subject=subject,
     )
     needed = Rule(
-        "s", subject, constant("http://p/x"), TermMap(x, TermType.LITERAL), required=True, given=(y,)
+        "s", subject, constant_iri("http://p/x"), TermMap(x, TermType.LITERAL), required=True, given=(y,)
     )
-    return Mapping((Source("s", str(path), "jsonl"),), (*made, needed), "http://base/")
+    return Mapping((Source("s", str(path), "jsonl"),), (*produced, needed), "http://base/")
 
 
 # With the optimizations for large inputs, Spark takes a minute to plan this mapping.
 @pytest.mark.parametrize("is_optimized", [False, pytest.param(True, marks=pytest.mark.soak)])
 @given(values=lists_of(JSON_ROWS, 100))
-@FEW
-def test_json_values_keep_their_types(spark, tmp_path_factory, request, is_optimized, values):
-    """Numbers, truth values, members, elements, and what is none of them."""
+@ONE_LARGE_EXAMPLE
+def test_json_values_and_paths_match_reference(spark, tmp_path_factory, request, is_optimized, values):
     if is_optimized:
         request.getfixturevalue("large_input_settings")
     rows = [{"n": number, **row} for number, row in enumerate(values)]
     path = tmp_path_factory.mktemp("json") / "rows.jsonl"
     path.write_text("".join(f"{json.dumps(row)}\n" for row in rows))
     mapping = json_mapping(path)
-    agree(table_of(spark, mapping.sources[0]), mapping, rows)
+    assert_matches_reference(table_of(spark, mapping.sources[0]), mapping, rows)

@@ -1,8 +1,8 @@
-"""RML's test cases carried out by Spark: what plain Python makes of them, Spark must make too.
+"""Runs RML's test cases on Spark.
 
-Spark needs over a second to plan each case. So `make test-all` has the first case of each numbered family, and `make soak` the
-further variants (b, c, ...) and the older RML's cases, which repeat those of RML-Core in a vocabulary that Spark never sees.
-`rml/test_mapping_cases.py` runs all cases without Spark.
+Spark needs over a second to plan each case. So `make test-all` has the first case of each numbered family.
+`make soak` adds the variants (b, c, ...) and the older RML's cases, which repeat those of RML-Core in a
+vocabulary that Spark never sees. `rml/test_mapping_cases.py` runs all cases without Spark.
 """
 
 from __future__ import annotations
@@ -42,8 +42,8 @@ def as_parameter(case):
 
 
 @pytest.mark.parametrize("case", [as_parameter(case) for case in cases()])
-def test_spark_makes_what_the_case_expects(spark, case, tmp_path):
-    """Quads compared as RDF, errors as errors; what can't pass must fail."""
+def test_spark_output_matches_rml_test_case(spark, case, tmp_path):
+    """A case that is listed as unsupported must fail."""
 
     def evaluate(mapping):
         outcome = lines_from_spark(spark, mapping)

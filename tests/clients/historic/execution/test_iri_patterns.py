@@ -1,4 +1,4 @@
-"""What Java's expressions take for an IRI, by Python's, which read them alike."""
+"""Tests of the IRI patterns for Java, run with Python's `re`, which interprets them in the same way."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from triplewire.clients.historic.execution.terms import (
 )
 from triplewire.clients.historic.lexical import IRI
 
-SHAPED = re.compile(SHAPE.replace(r"\z", r"\Z"))
-ABSOLUTE = (
+IRI_SHAPE_REGEX = re.compile(SHAPE.replace(r"\z", r"\Z"))
+VALID_IRIS = (
     "http://e/x",
     "http://user:pw@e:80/a?b#c",
     "urn:x",
@@ -27,7 +27,7 @@ ABSOLUTE = (
     "x:?q#f",
     "http://e?\ue000",
 )
-NONE = (
+INVALID_IRIS = (
     "",
     "x",
     "1x:y",
@@ -47,14 +47,15 @@ NONE = (
 )
 
 
-@pytest.mark.parametrize("text", [*ABSOLUTE, *NONE])
-def test_the_patterns_together_are_the_one_of_the_rules(text):
-    """A shape, without stray percent signs and addresses that are none."""
-    found = (
-        bool(SHAPED.search(text)) and not re.search(STRAY_PERCENT, text) and not re.search(BAD_BRACKETS, text)
+@pytest.mark.parametrize("text", [*VALID_IRIS, *INVALID_IRIS])
+def test_java_iri_patterns_agree_with_the_python_pattern(text):
+    result = (
+        bool(IRI_SHAPE_REGEX.search(text))
+        and not re.search(STRAY_PERCENT, text)
+        and not re.search(BAD_BRACKETS, text)
     )
-    assert found == (text in ABSOLUTE)
-    assert found == (re.fullmatch(IRI, text) is not None)
+    assert result == (text in VALID_IRIS)
+    assert result == (re.fullmatch(IRI, text) is not None)
 
 
 @pytest.mark.parametrize(
@@ -73,6 +74,5 @@ def test_the_patterns_together_are_the_one_of_the_rules(text):
         ("a", False),
     ],
 )
-def test_beginnings_that_nothing_can_break(text, is_safe):
-    """The authority has ended before the first value."""
+def test_iri_prefix_is_safe_only_after_the_authority_has_ended(text, is_safe):
     assert is_safe_start(text) == is_safe

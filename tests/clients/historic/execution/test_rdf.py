@@ -1,4 +1,4 @@
-"""N-Triples and N-Quads: each line is a quad in its canonical form, or broken."""
+"""Tests of N-Triples and N-Quads files as sources."""
 
 from __future__ import annotations
 
@@ -29,21 +29,20 @@ LINES = (
 GENID = "<http://base/.well-known/genid/a%20b.nq-"
 
 
-def test_lines_are_read_judged_and_written_anew(spark, tmp_path):
-    """Comments and empty lines are no rows; blank nodes are named by their file and label."""
+def test_valid_lines_are_canonicalized_and_invalid_lines_are_rejected(spark, tmp_path):
     (tmp_path / "a b.nq").write_text("\n".join(LINES))
     table = rdf_table(spark, Source("s", str(tmp_path), "nquads"))
-    made = rdf_records(table, "http://base/")
-    found = lines_in(made)
-    quads = [line for line in found if line.startswith("<")]
+    produced = rdf_records(table, "http://base/")
+    result = lines_in(produced)
+    quads = [line for line in result if line.startswith("<")]
     assert quads == [
         "<http://e/s> <http://e/p> <http://e/o> .",
         '<http://e/s> <http://e/p> "caf\u00e9" .',
         f'{GENID}b> <http://e/p> "x"@en <http://e/g> .',
         f"<http://e/s> <http://e/p> {GENID}b> {GENID}c> .",
     ]
-    assert sum(row.rows for row in made.collect()) == 8
-    broken = [json.loads(line) for line in found if not line.startswith("<")]
+    assert sum(row.rows for row in produced.collect()) == 8
+    broken = [json.loads(line) for line in result if not line.startswith("<")]
     assert {row["raw"]: row["reasons"] for row in broken} == {
         LINES[number]: ["bad line"] for number in (4, 7, 8, 9)
     }
@@ -53,8 +52,7 @@ def test_lines_are_read_judged_and_written_anew(spark, tmp_path):
     }
 
 
-def test_files_of_one_name_in_two_directories(spark, tmp_path):
-    """Their blank nodes are others; where a file is alone is not in its name."""
+def test_equally_named_files_in_two_directories_get_distinct_blank_node_iris(spark, tmp_path):
     for place in ("a", "b"):
         (tmp_path / place).mkdir()
         (tmp_path / place / "x.nt").write_text("_:n <http://e/p> 1 .\n".replace(" 1 ", " <http://e/o> "))
@@ -62,7 +60,7 @@ def test_files_of_one_name_in_two_directories(spark, tmp_path):
     for path in (str(tmp_path), f"{tmp_path}/*/x.nt", f"{tmp_path}/a", f"{tmp_path}/a/x.nt"):
         lines = lines_in(rdf_records(rdf_table(spark, Source("s", path, "ntriples")), "http://base/"))
         names[path.removeprefix(str(tmp_path))] = [line.split("genid/")[1].split(">")[0] for line in lines]
-    assert {path: sorted(found) for path, found in names.items()} == {
+    assert {path: sorted(result) for path, result in names.items()} == {
         "": ["a%2Fx.nt-n", "b%2Fx.nt-n"],
         "/*/x.nt": ["a%2Fx.nt-n", "b%2Fx.nt-n"],
         "/a": ["x.nt-n"],
@@ -70,8 +68,7 @@ def test_files_of_one_name_in_two_directories(spark, tmp_path):
     }
 
 
-def test_a_run_of_rdf_alone(spark, tmp_path):
-    """No rule is needed; a file compressed is read, too, and the same quad in both stands once."""
+def test_rdf_source_needs_no_rules_and_duplicates_are_removed(spark, tmp_path):
     (tmp_path / "in").mkdir()
     (tmp_path / "in" / "a.nt").write_text(f"{LINES[1]}\n{LINES[4]}\n")
     (tmp_path / "in" / "b.nt.gz").write_bytes(
@@ -83,7 +80,6 @@ def test_a_run_of_rdf_alone(spark, tmp_path):
     assert report.reasons == {"bad line": 1, "bad encoding": 1}
 
 
-def test_nothing_there_is_said(spark, tmp_path):
-    """With the path."""
+def test_missing_rdf_file_raises_source_error(spark, tmp_path):
     with pytest.raises(SourceError, match="none"):
         rdf_table(spark, Source("s", str(tmp_path / "none.nt"), "ntriples"))

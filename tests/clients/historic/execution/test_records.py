@@ -1,4 +1,4 @@
-"""One line of N-Quads, or what is told of a rejected row, as a record."""
+"""Tests of converting N-Quads lines and JSON rejections to records."""
 
 from __future__ import annotations
 
@@ -32,12 +32,11 @@ RECORDS = {
 }
 
 
-def test_each_line_is_a_record(spark):
-    """With what it tells; a rejected row says nothing."""
+def test_record_has_subject_type_sensor_and_time_of_its_line(spark):
     frame = spark.createDataFrame([(line,) for line in RECORDS], "line string")
-    found = records_of(frame, rows=3).collect()
-    assert [row.quads for row in found] == [line if line.startswith("<") else None for line in RECORDS]
-    assert [(row.subject, row.made, row.typed, row.sensor, row.time) for row in found] == list(
+    result = records_of(frame, rows=3).collect()
+    assert [row.quads for row in result] == [line if line.startswith("<") else None for line in RECORDS]
+    assert [(row.subject, row.made, row.typed, row.sensor, row.time) for row in result] == list(
         RECORDS.values()
     )
-    assert {row.rows for row in found} == {3}
+    assert {row.rows for row in result} == {3}

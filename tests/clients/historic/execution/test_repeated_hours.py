@@ -1,4 +1,4 @@
-"""The hour that clocks show twice: which rows are in the second one."""
+"""Tests of resolving the hour that repeats when daylight saving time ends."""
 
 from __future__ import annotations
 
@@ -8,18 +8,18 @@ from triplewire.clients.historic.execution.repeated_hours import Row, may_repeat
 from triplewire.clients.historic.plan import Moment
 
 
-def night(*clocks, file="a", series="", first=0):
-    """Rows at these times (h.mm); from 2 to 3 o'clock clocks showed everything twice."""
+def rows_at_times(*clocks, file="a", series="", first=0):
+    """Return rows at these wall-clock times, written as h.mm. The hour from 2 to 3 o'clock repeats."""
     return [
         Row(
             file,
             0,
-            first + place,
+            first + index,
             (int(clock) * 60 + round(clock % 1 * 100)) * 60_000_000,
             2 <= clock < 3,
             series,
         )
-        for place, clock in enumerate(clocks)
+        for index, clock in enumerate(clocks)
     ]
 
 
@@ -37,25 +37,24 @@ def night(*clocks, file="a", series="", first=0):
         ((2.00, 2.00, 2.15, 2.30, 2.30), {1, 4}, 1),
     ],
 )
-def test_a_time_that_is_not_later_than_the_one_before_is_in_the_second_hour(clocks, second, unclear):
-    """Whatever the distance of rows, oldest or newest first, or sorted by the clock; one pass alone does not tell."""
-    found, left = second_hours(night(*clocks))
-    assert {row.place for row in found} == second
+def test_row_order_identifies_rows_in_the_second_hour(clocks, second, unclear):
+    """Rows may be oldest first, newest first or sorted by time. A single pass through the hour is ambiguous."""
+    result, left = second_hours(rows_at_times(*clocks))
+    assert {row.place for row in result} == second
     assert len(left) == unclear
 
 
-def test_series_are_told_apart():
-    """Rows of several sensors may take turns, or stand one behind the other; so may files."""
-    one, other = night(1, 2, 2, 3, series="one"), night(1, 2, 2, 3, series="other", first=4)
-    found, _ = second_hours([*one, *other, *night(1, 2, 2, 3, file="b")])
-    assert {(row.file, row.place) for row in found} == {("a", 2), ("a", 6), ("b", 2)}
+def test_interleaved_series_and_separate_files_are_resolved_independently():
+    one, other = rows_at_times(1, 2, 2, 3, series="one"), rows_at_times(1, 2, 2, 3, series="other", first=4)
+    result, _ = second_hours([*one, *other, *rows_at_times(1, 2, 2, 3, file="b")])
+    assert {(row.file, row.place) for row in result} == {("a", 2), ("a", 6), ("b", 2)}
     turns = [
         Row("a", 0, 2 * row.place + (row.series == "other"), row.shown, row.is_repeated, row.series)
         for row in one
     ]
     turns += [Row("a", 0, 2 * (row.place - 4) + 1, row.shown, row.is_repeated, row.series) for row in other]
-    found, _ = second_hours(turns)
-    assert spans(turns, found) == {"a": [(0, 4, 5)]}
+    result, _ = second_hours(turns)
+    assert spans(turns, result) == {"a": [(0, 4, 5)]}
 
 
 @pytest.mark.parametrize(
@@ -70,6 +69,6 @@ def test_series_are_told_apart():
         ((), "", False),
     ],
 )
-def test_only_clocks_show_a_time_twice(formats, zone, expected):
-    """A day is a midnight, which comes twice in few places; the rows need no look then."""
+def test_only_wall_clock_formats_in_daylight_saving_zones_can_repeat(formats, zone, expected):
+    """A date means midnight, which repeats in only a few zones."""
     assert may_repeat(Moment(formats, zone)) is expected

@@ -1,4 +1,4 @@
-"""What one row says of one subject, in order whether or not the mapping tells it beforehand."""
+"""Tests of building the sorted record of one subject from the quads of a row."""
 
 from __future__ import annotations
 
@@ -16,99 +16,101 @@ ROW = ("<urn:s>", "<urn:o>", "<urn:p9>", ["<urn:o2>", "<urn:o1>", "<urn:o2>"], N
 COLUMNS = "s string, o string, p string, many array<string>, n string, yes boolean, no boolean"
 
 
-def constant(text):
+def constant_term(text):
     return lambda: Made(F.lit(text), constant=text)
 
 
-def column(name, *, many=False):
+def column_term(name, *, many=False):
     return lambda: Made(F.col(name), many=many)
 
 
-def said(*terms, given=None):
-    """Made when there is a session, without which there are no columns."""
-    made = [column("s"), *terms]
-    return lambda: Said(tuple(term() for term in made), None if given is None else F.col(given))
+def quad_factory(*terms, given=None):
+    """Return a function that builds the quad's columns later, because columns need a Spark session."""
+    factories = [column_term("s"), *terms]
+    return lambda: Said(tuple(term() for term in factories), None if given is None else F.col(given))
 
 
-def made(spark, row, *each):
+def build_record(spark, row, *factories):
     steps = Steps()
-    record = statements(F.col("s"), [one() for one in each], steps, "key")
+    record = statements(F.col("s"), [factory() for factory in factories], steps, "key")
     frame = steps.on(spark.createDataFrame([row], COLUMNS)).select(*record.columns(F.lit(1)))
-    (found,) = frame.collect()
-    return found
+    (result,) = frame.collect()
+    return result
 
 
 @pytest.mark.parametrize(
     ("each", "expected"),
     [
-        # By predicates: `>` comes before `a`.
+        # Sorted by predicate, where `>` precedes `a`.
         (
             [
-                said(constant("<urn:pa>"), column("o")),
-                said(constant("<urn:p>"), column("o")),
+                quad_factory(constant_term("<urn:pa>"), column_term("o")),
+                quad_factory(constant_term("<urn:p>"), column_term("o")),
             ],
             ["<urn:p> <urn:o>", "<urn:pa> <urn:o>"],
         ),
-        # By constant objects, in a graph.
+        # Sorted by constant object, with a graph.
         (
             [
-                said(constant("<urn:p>"), constant("<urn:b>"), column("o")),
-                said(constant("<urn:p>"), constant("<urn:a>")),
+                quad_factory(constant_term("<urn:p>"), constant_term("<urn:b>"), column_term("o")),
+                quad_factory(constant_term("<urn:p>"), constant_term("<urn:a>")),
             ],
             ["<urn:p> <urn:a>", "<urn:p> <urn:b> <urn:o>"],
         ),
-        # One predicate and two columns: only the row can tell; what is said twice stands once.
+        # One predicate with two columns must be sorted per row, and duplicates are removed.
         (
             [
-                said(constant("<urn:p>"), column("s")),
-                said(constant("<urn:p>"), column("o")),
-                said(constant("<urn:p>"), column("o")),
+                quad_factory(constant_term("<urn:p>"), column_term("s")),
+                quad_factory(constant_term("<urn:p>"), column_term("o")),
+                quad_factory(constant_term("<urn:p>"), column_term("o")),
             ],
             ["<urn:p> <urn:o>", "<urn:p> <urn:s>"],
         ),
-        # Predicates of the row, and many objects.
-        (
-            [said(column("p"), column("o")), said(constant("<urn:p>"), column("many", many=True))],
-            ["<urn:p9> <urn:o>", "<urn:p> <urn:o1>", "<urn:p> <urn:o2>"],
-        ),
-        # Nulls, and what is not given.
+        # A predicate from the row, and an array of objects.
         (
             [
-                said(constant("<urn:p1>"), column("n")),
-                said(constant("<urn:p2>"), column("o"), given="yes"),
-                said(constant("<urn:p3>"), column("o"), given="no"),
+                quad_factory(column_term("p"), column_term("o")),
+                quad_factory(constant_term("<urn:p>"), column_term("many", many=True)),
+            ],
+            ["<urn:p9> <urn:o>", "<urn:p> <urn:o1>", "<urn:p> <urn:o2>"],
+        ),
+        # Nulls and failed conditions produce no quad.
+        (
+            [
+                quad_factory(constant_term("<urn:p1>"), column_term("n")),
+                quad_factory(constant_term("<urn:p2>"), column_term("o"), given="yes"),
+                quad_factory(constant_term("<urn:p3>"), column_term("o"), given="no"),
             ],
             ["<urn:p2> <urn:o>"],
         ),
     ],
 )
-def test_in_order_each_once(spark, each, expected):
-    """And counted."""
-    assert lines_of(made(spark, ROW, *each)) == [f"<urn:s> {line} ." for line in expected]
+def test_record_has_sorted_distinct_quads(spark, each, expected):
+    assert lines_of(build_record(spark, ROW, *each)) == [f"<urn:s> {line} ." for line in expected]
 
 
 @pytest.mark.parametrize(
     "each",
     [
-        [said(constant("<urn:p>"), column("n"))],
-        [said(constant("<urn:p>"), column("n")), said(constant("<urn:p>"), column("n"))],
+        [quad_factory(constant_term("<urn:p>"), column_term("n"))],
+        [
+            quad_factory(constant_term("<urn:p>"), column_term("n")),
+            quad_factory(constant_term("<urn:p>"), column_term("n")),
+        ],
     ],
 )
-def test_nothing_is_said(spark, each):
-    """Then there is no record of the subject."""
-    found = made(spark, ROW, *each)
-    assert (found.subject, found.made, found.rows) == (None, 0, 1)
+def test_record_without_quads_has_no_subject_but_counts_its_row(spark, each):
+    result = build_record(spark, ROW, *each)
+    assert (result.subject, result.made, result.rows) == (None, 0, 1)
 
 
-def test_without_a_subject(spark):
-    """Nothing is said of it, whatever else the row has."""
-    found = made(spark, (None, *ROW[1:]), said(constant("<urn:p>"), column("o")))
-    assert found.subject is None
+def test_null_subject_gives_record_without_subject(spark):
+    result = build_record(spark, (None, *ROW[1:]), quad_factory(constant_term("<urn:p>"), column_term("o")))
+    assert result.subject is None
 
 
 @pytest.mark.parametrize("sorted_", [False, True])
-def test_what_it_tells_of_an_observation(spark, sorted_):
-    """By constant predicates and by those of the row; the later of two times."""
+def test_record_has_observation_type_sensor_and_latest_time(spark, sorted_):
     row = (
         "<urn:s>",
         "<urn:sensor>",
@@ -119,14 +121,19 @@ def test_what_it_tells_of_an_observation(spark, sorted_):
         False,
     )
     each = [
-        said(constant(TYPE), constant(f"<{SOSA}Observation>")),
-        said(constant(f"<{SOSA}madeBySensor>"), column("o")),
-        said(constant(f"<{SOSA}resultTime>"), column("n")),
-        said(constant("<urn:not>"), column("o"), given="no"),
+        quad_factory(constant_term(TYPE), constant_term(f"<{SOSA}Observation>")),
+        quad_factory(constant_term(f"<{SOSA}madeBySensor>"), column_term("o")),
+        quad_factory(constant_term(f"<{SOSA}resultTime>"), column_term("n")),
+        quad_factory(constant_term("<urn:not>"), column_term("o"), given="no"),
     ]
     if sorted_:
-        each.append(said(column("p"), constant('"1970-01-01T00:00:01Z"^^<urn:t>')))
-    found = made(spark, row, *each)
-    assert (found.typed, found.sensor, found.time) == (True, "urn:sensor", 2_000_000)
-    none = made(spark, row, said(constant(TYPE), constant("<urn:x>")), said(constant("<urn:p>"), column("o")))
+        each.append(quad_factory(column_term("p"), constant_term('"1970-01-01T00:00:01Z"^^<urn:t>')))
+    result = build_record(spark, row, *each)
+    assert (result.typed, result.sensor, result.time) == (True, "urn:sensor", 2_000_000)
+    none = made(
+        spark,
+        row,
+        quad_factory(constant_term(TYPE), constant_term("<urn:x>")),
+        quad_factory(constant_term("<urn:p>"), column_term("o")),
+    )
     assert (none.typed, none.sensor, none.time) == (None, None, None)

@@ -1,4 +1,4 @@
-"""Constant terms, as plain Python's reference makes them."""
+"""Tests of constant term maps against the reference evaluator."""
 
 from __future__ import annotations
 
@@ -29,10 +29,9 @@ TERMS = (
 
 
 @pytest.mark.parametrize("term", TERMS)
-def test_a_constant_is_what_the_reference_makes_of_it(term):
-    """None is what breaks each row."""
+def test_constant_term_matches_reference_or_is_none_if_invalid(term):
     subject = TermMap(Constant("urn:s"), TermType.IRI)
-    lines, broken = plain_mapping([{}], mapping_of("x", "csv", Rule("s", subject, subject, term)))
-    made = constant_term(term, BASE)
-    assert (made is None) == bool(broken)
-    assert {f"<urn:s> <urn:s> {made} ."} == lines or (made is None and not lines)
+    lines, rejections = plain_mapping([{}], mapping_of("x", "csv", Rule("s", subject, subject, term)))
+    produced = constant_term(term, BASE)
+    assert (produced is None) == bool(rejections)
+    assert {f"<urn:s> <urn:s> {produced} ."} == lines or (produced is None and not lines)

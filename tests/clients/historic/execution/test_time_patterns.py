@@ -1,4 +1,4 @@
-"""Patterns and spellings of times, as regular expressions that Java and Python read alike."""
+"""Tests of the lenient time patterns, run with Python's `re`, which interprets them as Java does."""
 
 from __future__ import annotations
 
@@ -26,8 +26,7 @@ from triplewire.clients.historic.execution.time_patterns import (
         ("dd MMM yyyy hh:mm a", "d MMM yyyy h:mm a"),
     ],
 )
-def test_a_number_may_have_a_zero_before_it_or_not(pattern, read):
-    """But where digits follow at once."""
+def test_relaxed_pattern_makes_leading_zeros_optional_in_delimited_fields(pattern, read):
     assert relaxed(pattern) == read
 
 
@@ -43,15 +42,13 @@ def test_a_number_may_have_a_zero_before_it_or_not(pattern, read):
         ("dd.MM.yyyy HH:mm", "31.12.2023 24:15", None),
     ],
 )
-def test_24_00_is_found(pattern, text, instead):
-    """Where the hour stands, and nothing but zeros behind it."""
+def test_end_of_day_regex_matches_only_24_00(pattern, text, instead):
     expression = end_of_day(pattern)
-    found = re.sub(expression, r"\g<1>00\g<2>", text) if re.search(expression, text) else None
-    assert found == instead
+    result = re.sub(expression, r"\g<1>00\g<2>", text) if re.search(expression, text) else None
+    assert result == instead
 
 
-def test_hours_of_twelve_have_no_24():
-    """Nor has a date."""
+def test_patterns_without_24_hour_field_have_no_end_of_day_regex():
     assert end_of_day("dd.MM.yyyy hh:mm a") is None
     assert end_of_day("yyyyMMdd") is None
 
@@ -81,14 +78,12 @@ def test_hours_of_twelve_have_no_24():
         ("2024-03-31 02:30.5", None),
     ],
 )
-def test_iso_8601_as_people_write_it(text, written):
-    """All come to one spelling; what can mean something else does not."""
+def test_iso_8601_variants_are_normalized_and_ambiguous_texts_are_not(text, written):
     for pattern, instead in ISO_SPELLINGS:
         text = re.sub(pattern, re.sub(r"\$(\d)", r"\\g<\1>", instead), text)
     assert (text if re.search(ISO, text) else None) == written
 
 
-def test_the_end_of_a_day():
-    """ISO 8601 has it, too."""
+def test_iso_end_of_day_matches_only_exact_midnight():
     assert re.search(ISO_END_OF_DAY, "2024-03-31T24:00:00Z")
     assert not re.search(ISO_END_OF_DAY, "2024-03-31T24:00:01Z")

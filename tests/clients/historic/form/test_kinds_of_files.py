@@ -1,6 +1,6 @@
-"""Files of weather services, meters, stations, loggers and databases, in the form that their makers write: a draft reads each as it is.
+"""Tests that drafted mappings read the file formats of weather services, meters, loggers and databases.
 
-The values are made up.  What a draft makes of them is carried out in plain Python, as Spark would.
+The values are invented. The reference evaluator executes each drafted mapping in place of Spark.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from triplewire.clients.historic.sources.csv_layout import layout_of, reader_of,
 
 NEW_YEAR = "2024-01-01T00:00:00Z"
 
-# Text, and of each observation its sensor, property, time, value and unit.
-KINDS = {
+# Each entry has a file's text, and the sensor, property, time, value and unit of each observation.
+FILES_BY_PRODUCER = {
     "DWD, hourly": (
         "STATIONS_ID;MESS_DATUM;QN_9;TT_TU;RF_TU;eor\n"
         "         44;2024010100;    3;   7.6;  91.0;eor\n         44;2024010101;    3;-999.0;  92.0;eor\n",
@@ -335,11 +335,11 @@ KINDS = {
 }
 
 
-def readings(path):
-    """What a file's draft makes of it: (sensor, property, time, value, unit), and how many rows are rejected."""
-    form = path.with_suffix(".toml")
-    form.write_text(draft(path), encoding="utf-8")
-    mapping = read_mapping(form)
+def map_with_draft(path):
+    """Map a file with its drafted mapping. Return (sensor, property, time, value, unit) tuples and the rejected rows."""
+    mapping_file = path.with_suffix(".toml")
+    mapping_file.write_text(draft(path), encoding="utf-8")
+    mapping = read_mapping(mapping_file)
     (source,) = mapping.sources
     text = path.read_text(encoding="utf-8")
     layout = layout_of(text, source, wanted_of(mapping, source.name)) if source.header else None
@@ -350,27 +350,28 @@ def readings(path):
     rows = [[cell.strip() for cell in row] for row in reader_of(lines, delimiter)]
     assert all(len(row) == len(columns) for row in rows)
     cells = [dict(zip(columns, (cell or None for cell in row), strict=True)) for row in rows]
-    made, broken = plain_mapping(cells, mapping)
-    said: dict[str, dict[str, str]] = {}
-    for line in made:
+    quad_lines, rejections = plain_mapping(cells, mapping)
+    properties_by_key: dict[str, dict[str, str]] = {}
+    for line in quad_lines:
         subject, predicate, value = line.removesuffix(" .").split(" ", 2)
         key = subject.partition("/observation/")[2] or subject.partition("/result/")[2]
-        said.setdefault(key, {})[predicate.strip("<>").replace("#", "/").rpartition("/")[2]] = value
-    found = []
-    for key, one in said.items():
+        properties_by_key.setdefault(key, {})[predicate.strip("<>").replace("#", "/").rpartition("/")[2]] = (
+            value
+        )
+    result = []
+    for key, properties in properties_by_key.items():
         sensor, kind, _ = key.rsplit("/", 2)
-        unit = one.get("unit", "").strip("<>").rpartition("/")[2]
-        value = float(one["hasSimpleResult"].split('"')[1])
-        found.append((sensor, kind, one["resultTime"].split('"')[1], value, unit))
-    return sorted(found), broken
+        unit = properties.get("unit", "").strip("<>").rpartition("/")[2]
+        value = float(properties["hasSimpleResult"].split('"')[1])
+        result.append((sensor, kind, properties["resultTime"].split('"')[1], value, unit))
+    return sorted(result), rejections
 
 
-@pytest.mark.parametrize("kind", KINDS)
-def test_a_draft_reads_the_file_as_it_is(tmp_path, kind):
-    """Each reading with its time and unit, nothing else, and no row rejected."""
-    text, expected = KINDS[kind]
+@pytest.mark.parametrize("kind", FILES_BY_PRODUCER)
+def test_drafted_mapping_yields_every_reading_without_rejections(tmp_path, kind):
+    text, expected = FILES_BY_PRODUCER[kind]
     (tmp_path / "data.csv").write_text(text, encoding="utf-8", newline="")
-    assert readings(tmp_path / "data.csv") == (expected, [])
+    assert map_with_draft(tmp_path / "data.csv") == (expected, [])
 
 
 @pytest.mark.parametrize(
@@ -385,15 +386,14 @@ def test_a_draft_reads_the_file_as_it_is(tmp_path, kind):
         ("t;v;w\n2024-01-01;1.013;0,5\n", 1013),
     ],
 )
-def test_thousands_are_told_from_fractions(tmp_path, text, value):
-    """By the other marks in the file."""
+def test_draft_distinguishes_grouping_from_decimal_separators(tmp_path, text, value):
     (tmp_path / "data.csv").write_text(text)
-    found, rejected = readings(tmp_path / "data.csv")
-    assert (found[0], rejected) == (("data", "v", NEW_YEAR, value, ""), [])
+    result, rejected = map_with_draft(tmp_path / "data.csv")
+    assert (result[0], rejected) == (("data", "v", NEW_YEAR, value, ""), [])
 
 
-def test_numbers_with_codes_behind_them_are_none(tmp_path):
-    """NOAA's hourly files have +0093,1 for 9.3 degrees: as 93.1 it would be wrong."""
+def test_noaa_values_with_quality_codes_are_not_read_as_numbers(tmp_path):
+    """NOAA writes +0093,1 for 9.3 degrees, which must not become 93.1."""
     (tmp_path / "data.csv").write_text(
         '"STATION","DATE","SOURCE","CALL_SIGN","TMP","DEW"\n'
         '"037","2024-01-01T00:20:00","4","99999","+0093,1","+0054,1"\n'

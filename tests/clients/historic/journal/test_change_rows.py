@@ -1,4 +1,4 @@
-"""Lines of N-Quads fall into the terms that Oxigraph sees in them."""
+"""Tests of converting journal records to change rows."""
 
 from __future__ import annotations
 
@@ -34,38 +34,34 @@ QUADS = st.builds(
 )
 
 
-def texts(quad):
+def expected_texts(quad):
     graph = None if isinstance(quad.graph_name, DefaultGraph) else str(quad.graph_name)
     object_ = f"<<( {quad.object} )>>" if isinstance(quad.object, Triple) else str(quad.object)
     return QuadTexts(graph, str(quad.subject), str(quad.predicate), object_)
 
 
 @given(st.sets(QUADS, max_size=20))
-def test_any_quads(quads):
-    """Whatever characters are in them; a triple as an object goes through the parser."""
-    assert sorted(quads_of(lines(quads)), key=str) == sorted(map(texts, quads), key=str)
+def test_quad_lines_split_into_the_same_terms_as_oxigraph(quads):
+    assert sorted(quads_of(lines(quads)), key=str) == sorted(map(expected_texts, quads), key=str)
 
 
-def test_what_is_no_line():
-    """The parser has the last word."""
+def test_invalid_quad_line_raises_syntax_error():
     with pytest.raises(SyntaxError):
         list(quads_of(b"<http://a> <http://b>\n"))
 
 
-def test_what_went_comes_before_what_came():
-    """One row for each quad; a change of empty graphs only has none."""
+def test_record_rows_list_removals_before_additions():
     p = NamedNode("http://example.org/p")
     old, new = Quad(p, p, Literal(1)), Quad(p, p, Literal(2), p)
     record = Record.of(QuadDelta(frozenset({new}), frozenset({old})), 7, 1_000, "who")
     assert list(rows_of(record)) == [
-        ChangeRow(7, 1_000, "who", False, texts(old)),
-        ChangeRow(7, 1_000, "who", True, texts(new)),
+        ChangeRow(7, 1_000, "who", False, expected_texts(old)),
+        ChangeRow(7, 1_000, "who", True, expected_texts(new)),
     ]
     assert list(rows_of(Record.of(QuadDelta(frozenset(), frozenset(), frozenset({p})), 8, 1, ""))) == []
 
 
-def test_batches_are_bounded_by_rows_and_by_bytes():
-    """Of 25,000 small rows, and of rows with large values."""
+def test_arrow_batches_are_limited_by_rows_and_bytes():
     small = ChangeRow(1, 1, "", True, QuadTexts(None, "<a:a>", "<a:a>", "<a:a>"))
     assert [batch.num_rows for batch in arrow_batches([small] * 25_000)] == [10_000, 10_000, 5_000]
     large = small._replace(quad=small.quad._replace(object="x" * 1024 * 1024))

@@ -1,4 +1,4 @@
-"""The journal as a table of Spark's."""
+"""Tests of the journal and snapshot data sources in Spark."""
 
 from __future__ import annotations
 
@@ -17,33 +17,32 @@ from triplewire.clients.historic.journal.source import JOURNAL, SNAPSHOT, regist
 from ..histories import append
 
 PAST = datetime.now(UTC) - timedelta(hours=1)
-SMALL = JournalConfig(segment_bytes=1_000)
+SMALL_JOURNAL = JournalConfig(segment_bytes=1_000)
 
 
-def test_records_and_a_snapshot_as_rows(spark, tmp_path):
-    """In pieces by segment; between two records; and the quads of a snapshot."""
+def test_batch_sources_read_record_ranges_and_snapshots(spark, tmp_path):
     register(spark)
-    append(tmp_path, PAST, 30, SMALL)
+    append(tmp_path, PAST, 30, SMALL_JOURNAL)
     read = spark.read.format(JOURNAL).option("data", str(tmp_path))
     everything = read.load()
     assert everything.rdd.getNumPartitions() > 3
     assert archived(everything) == told(tmp_path)
     some = read.option("after", "10").option("upto", "12").load()
     assert archived(some) == [row for row in told(tmp_path) if 10 < row[0] <= 12]
-    journal = Journal.open(tmp_path, SMALL)
+    journal = Journal.open(tmp_path, SMALL_JOURNAL)
     store = Store()
     store.update("INSERT DATA { <a:a> <a:b> 'x' }")
-    checkpoint(journal, store, SMALL, PAST.timestamp())
+    checkpoint(journal, store, SMALL_JOURNAL, PAST.timestamp())
     journal.close()
     read = spark.read.format(SNAPSHOT).option("data", str(tmp_path))
     (row,) = read.option("snapshot", "30").load().collect()
     assert (row.sequence, row.added, row.graph, row.subject, row.object) == (30, True, None, "<a:a>", '"x"')
-    with pytest.raises(PySparkException, match="snapshot 4 is not there any more"):
+    with pytest.raises(PySparkException, match="snapshot 4 no longer exists"):
         read.option("snapshot", "4").load().collect()
 
 
-def test_no_token_in_a_plan(spark, tmp_path):
-    """Plans are shown and logged."""
+def test_token_does_not_appear_in_query_plan(spark, tmp_path):
+    """Spark shows and logs query plans."""
     register(spark)
     append(tmp_path, PAST, 1)
     frame = spark.read.format(JOURNAL).option("data", str(tmp_path)).option("token", "very-secret").load()

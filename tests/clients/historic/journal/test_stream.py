@@ -1,4 +1,4 @@
-"""Offsets of the stream: places in the journal, bounded batches, and an end where only what is there is wanted."""
+"""Tests of the offsets and partitions of the streaming journal reader."""
 
 from __future__ import annotations
 
@@ -17,65 +17,60 @@ from ..histories import append
 PAST = datetime.now(UTC) - timedelta(hours=1)
 
 
-def stream(directory, **options):
+def create_reader(directory, **options):
     return JournalStream({"data": str(directory), **options})
 
 
-def test_offsets(tmp_path):
-    """They begin where the journal does, rise with it, and stay where nothing came."""
+def test_offsets_advance_only_when_records_are_appended(tmp_path):
     append(tmp_path, PAST, 10)
-    one = stream(tmp_path)
-    start = one.initialOffset()
+    reader = create_reader(tmp_path)
+    start = reader.initialOffset()
     assert start["sequence"] == 0
-    end = one.latestOffset(start, ReadAllAvailable())
+    end = reader.latestOffset(start, ReadAllAvailable())
     assert end["sequence"] == 10
-    assert one.latestOffset(end, ReadAllAvailable()) is end
-    assert one.partitions(end, end) == []
+    assert reader.latestOffset(end, ReadAllAvailable()) is end
+    assert reader.partitions(end, end) == []
     append(tmp_path, PAST, 3)
-    later = one.latestOffset(end, ReadAllAvailable())
+    later = reader.latestOffset(end, ReadAllAvailable())
     assert later["sequence"] == 13
     assert later["epoch"] != end["epoch"]
-    assert stream(tmp_path, after="5", epoch="e").initialOffset() == {"sequence": 5, "epoch": "e"}
+    assert create_reader(tmp_path, after="5", epoch="e").initialOffset() == {"sequence": 5, "epoch": "e"}
 
 
-def test_batches_are_bounded(tmp_path):
-    """By the limit that Spark is told by default."""
+def test_default_read_limit_bounds_the_batch(tmp_path):
     append(tmp_path, PAST, 10)
-    one = stream(tmp_path, batch_bytes="300")
-    assert one.getDefaultReadLimit() == ReadMaxBytes(300)
-    end = one.latestOffset(one.initialOffset(), one.getDefaultReadLimit())
+    reader = create_reader(tmp_path, batch_bytes="300")
+    assert reader.getDefaultReadLimit() == ReadMaxBytes(300)
+    end = reader.latestOffset(reader.initialOffset(), reader.getDefaultReadLimit())
     assert 0 < end["sequence"] < 5
 
 
-def test_only_what_is_there(tmp_path):
-    """With the trigger `availableNow` it ends, however much comes meanwhile."""
+def test_available_now_trigger_ignores_later_records(tmp_path):
     append(tmp_path, PAST, 4)
-    one = stream(tmp_path)
-    one.prepareForTriggerAvailableNow()
-    start = one.initialOffset()
-    half = one.latestOffset(start, ReadMaxBytes(1))
+    reader = create_reader(tmp_path)
+    reader.prepareForTriggerAvailableNow()
+    start = reader.initialOffset()
+    half = reader.latestOffset(start, ReadMaxBytes(1))
     append(tmp_path, PAST, 4)
-    end = one.latestOffset(half, ReadAllAvailable())
+    end = reader.latestOffset(half, ReadAllAvailable())
     assert (half["sequence"], end["sequence"]) == (1, 4)
-    assert one.latestOffset(end, ReadAllAvailable()) is end
+    assert reader.latestOffset(end, ReadAllAvailable()) is end
 
 
-def test_the_rows_of_pieces(tmp_path):
-    """On an executor, whither reader and pieces are sent."""
+def test_pickled_reader_and_partitions_read_the_requested_records(tmp_path):
     append(tmp_path, PAST, 6)
-    one = pickle.loads(pickle.dumps(stream(tmp_path)))
+    reader = pickle.loads(pickle.dumps(create_reader(tmp_path)))
     pieces = pickle.loads(
-        pickle.dumps(one.partitions({"sequence": 1, "epoch": ""}, {"sequence": 5, "epoch": ""}))
+        pickle.dumps(reader.partitions({"sequence": 1, "epoch": ""}, {"sequence": 5, "epoch": ""}))
     )
-    rows = [row for piece in pieces for batch in one.read(piece) for row in batch.to_pylist()]
+    rows = [row for piece in pieces for batch in reader.read(piece) for row in batch.to_pylist()]
     assert sorted({row["sequence"] for row in rows}) == [2, 3, 4, 5]
     assert len(rows) == 8
     again = rows_between(JournalOptions(data=str(tmp_path)), Piece(Place(1, ""), 5))
     assert [row for batch in again for row in batch.to_pylist()] == rows
 
 
-def test_options():
-    """Numbers, and one that must be there."""
+def test_integer_options_are_parsed_and_invalid_values_rejected():
     assert first_place({}) is None
     assert first_place({"after": "3", "epoch": "e"}) == Place(3, "e")
     assert number({}, "snapshot", 4) == 4

@@ -1,4 +1,4 @@
-"""The journal's topic, read with Spark's own Kafka source."""
+"""Tests of reading the journal's topic with Spark's own Kafka source."""
 
 from __future__ import annotations
 
@@ -43,10 +43,10 @@ for found in (rows, streamed):
 """
 
 
-def source_jars():
-    """Spark's source and what it needs besides Spark."""
+def install_kafka_source_jars():
+    """Install Spark's Kafka source and its dependencies, and return their paths."""
 
-    def make(place):
+    def download(place):
         group, name, version = SOURCE.split(":")
         (place / "pom.xml").write_text(
             '<project xmlns="http://maven.apache.org/POM/4.0.0"><modelVersion>4.0.0</modelVersion><groupId>t</groupId>'
@@ -64,13 +64,13 @@ def source_jars():
             place,
         )
 
-    folder = install("spark-kafka", SOURCE, make) / "jars"
+    folder = install("spark-kafka", SOURCE, download) / "jars"
     needed = ("spark-sql-kafka", "spark-token-provider-kafka", "kafka-clients", "commons-pool2")
     return ",".join(str(path) for path in sorted(folder.iterdir()) if path.name.startswith(needed))
 
 
-def records():
-    """Two changes that were made, and the second time what the first brought is gone."""
+def two_records():
+    """Yield a record that adds a quad, and a record that replaces that quad."""
     old, new = (
         Quad(NamedNode("urn:a"), NamedNode("urn:t"), Literal(text), NamedNode("urn:g"))
         for text in ("é\n1", "2")
@@ -79,31 +79,32 @@ def records():
     yield Record.of(QuadDelta(frozenset([new]), frozenset([old])), 2, 1_700_000_000_500, "")
 
 
-async def test_spark_reads_what_brokers_wrote(tmp_path, monkeypatch):
-    """At once and as a stream, the rows are those of the journal's own source; what was given up is not there."""
+async def test_kafka_source_yields_committed_changes_in_batch_and_streaming_mode(tmp_path, monkeypatch):
     monkeypatch.setenv("PYSPARK_PYTHON", write_worker_launcher(tmp_path))
-    jars = source_jars()
+    jars = install_kafka_source_jars()
     kafka = RunningKafka.start(tmp_path / "kafka")
     try:
         producer = AIOKafkaProducer(bootstrap_servers=kafka.address, transactional_id="dataset")
         await producer.start()
-        first, second = records()
-        for record, is_made in ((first, True), (second, False), (second, True)):
+        first, second = two_records()
+        for record, is_committed in ((first, True), (second, False), (second, True)):
             await producer.begin_transaction()
             headers = [("writer", WRITER.encode())]
             await producer.send_and_wait("dataset", encode(record), headers=headers)
-            await (producer.commit_transaction() if is_made else producer.abort_transaction())
+            await (producer.commit_transaction() if is_committed else producer.abort_transaction())
         await producer.stop()
         arguments = [kafka.address, "dataset", jars, str(tmp_path)]
         command = [sys.executable, "-P", "-c", PROGRAM, *arguments]
-        done = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, check=False)
+        process = await asyncio.to_thread(
+            subprocess.run, command, capture_output=True, text=True, check=False
+        )
     finally:
         kafka.stop()
-    assert done.returncode == 0, done.stderr[-3000:]
+    assert process.returncode == 0, process.stderr[-3000:]
     expected = [
         [row.sequence, row.time_ms, row.client, row.added, *row.quad]
         for record in (first, second)
         for row in rows_of(record)
     ]
-    at_once, streamed = map(json.loads, done.stdout.splitlines()[-2:])
-    assert at_once == streamed == sorted(expected, key=str)
+    batch_rows, streamed = map(json.loads, process.stdout.splitlines()[-2:])
+    assert batch_rows == streamed == sorted(expected, key=str)

@@ -1,3 +1,5 @@
+"""Tests of adapting the chunk size to the broker's response times."""
+
 import pytest
 
 from triplewire.clients.historic.loading.online import ChunkSettings, ChunkSize
@@ -5,8 +7,8 @@ from triplewire.clients.historic.loading.online import ChunkSettings, ChunkSize
 SETTINGS = ChunkSettings(target_s=0.02, least_lines=50, most_lines=10_000, first_lines=500)
 
 
-def settled(line_s, overhead_s=0.0):
-    """The size after a while, where each line takes the broker so long."""
+def converged_size(line_s, overhead_s=0.0):
+    """Return the chunk size after 50 responses, if each line takes the broker `line_s` seconds."""
     size = ChunkSize(SETTINGS, overhead_s)
     for _ in range(50):
         size.took(size.lines, overhead_s + size.lines * line_s)
@@ -14,24 +16,21 @@ def settled(line_s, overhead_s=0.0):
 
 
 @pytest.mark.parametrize("line_s", [10e-6, 40e-6, 200e-6])
-def test_a_chunk_takes_the_target(line_s):
-    """Whatever a line costs."""
-    assert settled(line_s) * line_s == pytest.approx(SETTINGS.target_s, rel=0.05)
+def test_chunk_size_converges_to_target_duration(line_s):
+    assert converged_size(line_s) * line_s == pytest.approx(SETTINGS.target_s, rel=0.05)
 
 
 @pytest.mark.parametrize(("line_s", "lines"), [(1e-7, 10_000), (1.0, 50), (0.0, 10_000)])
-def test_the_size_is_bounded(line_s, lines):
-    """By the settings."""
-    assert settled(line_s) == lines
+def test_chunk_size_stays_within_configured_limits(line_s, lines):
+    assert converged_size(line_s) == lines
 
 
-def test_a_far_broker_gets_no_smaller_chunks():
-    """What the way costs is no work of the broker's."""
-    assert settled(10e-6, overhead_s=0.2) == pytest.approx(2000, rel=0.05)
+def test_network_latency_does_not_shrink_chunks():
+    assert converged_size(10e-6, overhead_s=0.2) == pytest.approx(2000, rel=0.05)
 
 
-def test_one_slow_answer_does_not_shrink_it_to_nothing():
-    """A snapshot may have been under way."""
+def test_one_slow_response_at_most_halves_the_chunk_size():
+    """A snapshot can delay a single response."""
     size = ChunkSize(SETTINGS)
     for _ in range(20):
         size.took(size.lines, size.lines * 10e-6)
@@ -44,8 +43,7 @@ def test_one_slow_answer_does_not_shrink_it_to_nothing():
     assert size.lines == pytest.approx(before, rel=0.1)
 
 
-def test_what_was_too_large_does_not_come_again():
-    """Not even below the least size."""
+def test_too_large_response_caps_size_even_below_the_minimum():
     size = ChunkSize(SETTINGS)
     size.too_large(60)
     for _ in range(20):

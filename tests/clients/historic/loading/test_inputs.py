@@ -1,3 +1,5 @@
+"""Tests of the fingerprint that tells whether existing parts came from the same inputs."""
+
 import os
 
 import pytest
@@ -14,14 +16,13 @@ def files(tmp_path):
     return tmp_path
 
 
-def taken(files, *sources, more=()):
+def fingerprint_of(files, *sources, more=()):
     return fingerprint(files / "mapping.toml", [str(files / source) for source in sources], *more)
 
 
 @pytest.mark.parametrize("source", ["one.csv", "*.csv", "folder", "f*/deep"])
-def test_the_same_files_are_the_same_inputs(files, source):
-    """However they are named."""
-    assert taken(files, source) == taken(files, source)
+def test_unchanged_files_have_the_same_fingerprint(files, source):
+    assert fingerprint_of(files, source) == fingerprint_of(files, source)
 
 
 @pytest.mark.parametrize(
@@ -34,47 +35,41 @@ def test_the_same_files_are_the_same_inputs(files, source):
         ("one.csv", "mapping.toml"),
     ],
 )
-def test_a_change_makes_other_inputs(files, source, changed):
-    """Of a file's content or time, of which files there are, or of the mapping."""
-    before = taken(files, source)
+def test_changed_or_new_file_changes_the_fingerprint(files, source, changed):
+    before = fingerprint_of(files, source)
     with (files / changed).open("a") as file:
         file.write("more")
 
-    assert taken(files, source) != before
+    assert fingerprint_of(files, source) != before
 
 
-def test_the_size_of_inputs(files):
-    """Of all files that are named, in each way; elsewhere it is not known."""
+def test_total_bytes_covers_all_path_forms_and_is_infinite_if_remote(files):
     (files / "a [1].csv").write_text("12345")
     assert bytes_of([str(files / "a [1].csv")]) == 5
     assert bytes_of([f"{{{files}/one.csv,{files}/two.csv}}", str(files / "folder")]) == 50
     assert bytes_of(["hdfs://host/a.csv"]) == float("inf")
 
 
-def test_a_file_that_was_written_again_is_another(files):
-    """By its time."""
-    before = taken(files, "one.csv")
+def test_modification_time_changes_the_fingerprint(files):
+    before = fingerprint_of(files, "one.csv")
     os.utime(files / "one.csv", (1, 1))
-    assert taken(files, "one.csv") != before
+    assert fingerprint_of(files, "one.csv") != before
 
 
-def test_what_else_matters_is_part_of_it(files):
-    """As the options of a command."""
+def test_extra_options_change_the_fingerprint(files):
     assert (
-        taken(files, "one.csv")
-        != taken(files, "one.csv", more=("x",))
-        != taken(files, "one.csv", more=("y",))
+        fingerprint_of(files, "one.csv")
+        != fingerprint_of(files, "one.csv", more=("x",))
+        != fingerprint_of(files, "one.csv", more=("y",))
     )
 
 
-def test_sources_elsewhere_are_their_paths(files):
-    """Nobody asks for their files."""
+def test_remote_sources_are_fingerprinted_by_path(files):
     one, same, other = (fingerprint(files / "mapping.toml", [f"hdfs://a/{name}"]) for name in "bbc")
     assert one == same != other
 
 
-def test_the_inputs_of_a_directory_are_kept(tmp_path):
-    """And forgotten."""
+def test_inputs_file_matches_saved_values_until_removed(tmp_path):
     environment = {"XDG_STATE_HOME": str(tmp_path)}
     inputs = Inputs("hdfs://a/parts", environment)
     assert not inputs.made("f", "m")
@@ -89,8 +84,7 @@ def test_the_inputs_of_a_directory_are_kept(tmp_path):
     assert not inputs.made("f", "m")
 
 
-def test_what_is_no_record_is_none(tmp_path):
-    """Then the parts are made again."""
+def test_corrupt_inputs_file_does_not_match(tmp_path):
     inputs = Inputs("parts", {"XDG_STATE_HOME": str(tmp_path)})
     inputs.keep("f", "m")
     (path,) = (tmp_path / "triplewire").iterdir()

@@ -1,3 +1,5 @@
+"""Tests of converting N-Quads lines to INSERT DATA updates."""
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -26,40 +28,39 @@ QUADS = st.builds(
 )
 
 
-def line_of(quad):
+def serialize_quad(quad):
     return serialize([quad], format=RdfFormat.N_QUADS)
 
 
 @given(st.lists(QUADS, max_size=20))
-def test_the_updates_add_the_quads_and_nothing_else(quads):
-    """Whatever characters they have."""
+def test_updates_insert_exactly_the_given_quads(quads):
     store = Store()
-    for update in insert_data([line_of(quad) for quad in quads]):
+    for update in insert_data([serialize_quad(quad) for quad in quads]):
         store.update(update.decode())
 
     assert set(store) == set(quads)
 
 
 @given(st.lists(QUADS, min_size=60, max_size=60))
-def test_a_broker_reads_them_the_fast_way(quads):
-    """Braces and words that could be its syntax are escaped; but behind an @ they may be a language."""
+def test_updates_take_the_brokers_fast_path(quads):
+    """Braces and keywords are escaped, except after @, where a keyword may be a language tag."""
     quads = [quad for quad in quads if "@base" not in str(quad)]
-    lines = [line_of(Quad(quad.subject, quad.predicate, quad.object, NamedNode("g:1"))) for quad in quads]
+    lines = [
+        serialize_quad(Quad(quad.subject, quad.predicate, quad.object, NamedNode("g:1"))) for quad in quads
+    ]
     (update,) = insert_data(lines)
-    found = plain_data_quads(update.decode(), "", "http://localhost/")
+    result = plain_data_quads(update.decode(), "", "http://localhost/")
 
-    assert found is not None
-    assert {line_of(quad) for quad in found[1]} == set(lines)
+    assert result is not None
+    assert {serialize_quad(quad) for quad in result[1]} == set(lines)
 
 
-def test_small_graphs_go_together():
-    """One request costs more than looking at a few lines."""
+def test_small_graphs_share_one_update():
     assert len(insert_data([b"<a:s> <a:p> <a:o> <g:%d> .\n" % n for n in range(100)])) == 1
     assert len(insert_data([b"<a:s> <a:p> <a:%d> <g:%d> .\n" % (n, n % 2) for n in range(100)])) == 2
 
 
-def test_triples_go_into_the_graph_that_is_given():
-    """And quads where they belong."""
+def test_triples_go_into_the_default_graph_argument():
     store = Store()
     for update in insert_data(
         [b"<a:s> <a:p> 'x' .\n".replace(b"'", b'"'), b"<a:s> <a:p> <a:o> <g:1> .\n"], "g:2"
@@ -69,8 +70,7 @@ def test_triples_go_into_the_graph_that_is_given():
     assert {quad.graph_name.value for quad in store} == {"g:1", "g:2"}
 
 
-def test_empty_lines_and_comments_are_none():
-    """As N-Quads has them."""
+def test_blank_lines_and_comments_are_skipped():
     assert insert_data([b"\n", b"# a comment\n", b" \t\r\n"]) == []
     assert insert_data([b'<a:s>\t<a:p> "x"<g:1>. # why\r\n']) == [
         b'INSERT DATA {\nGRAPH <g:1> {\n<a:s>\t<a:p> "x" .\n}\n}'
@@ -83,15 +83,14 @@ def test_empty_lines_and_comments_are_none():
         (b'_:b <a:p> "x" .\n', "blank node"),
         (b"<a:s> <a:p> _:b .\n", "blank node"),
         (b'<a:s> <a:p> "x" _:g .\n', "blank node"),
-        (b'<a:s> <a:p> "x"\n', "no quad"),
-        (b'<a:s> "p" "x" .\n', "no quad"),
-        (b'<a:s> <a:p> "x" . } ; DROP ALL ; INSERT DATA {\n', "no quad"),
-        (b'<a:s> <a:p> "x" . <a:s> <a:p> "y" .\n', "no quad"),
-        (b'<a:s> <a:p> "\xff" \n', "no quad"),
+        (b'<a:s> <a:p> "x"\n', "N-Quads"),
+        (b'<a:s> "p" "x" .\n', "N-Quads"),
+        (b'<a:s> <a:p> "x" . } ; DROP ALL ; INSERT DATA {\n', "N-Quads"),
+        (b'<a:s> <a:p> "x" . <a:s> <a:p> "y" .\n', "N-Quads"),
+        (b'<a:s> <a:p> "\xff" \n', "N-Quads"),
     ],
 )
-def test_what_can_not_be_sent_is_named(line, reason):
-    """By its place."""
+def test_invalid_line_or_blank_node_is_rejected_with_its_index(line, reason):
     with pytest.raises(UnloadableLine, match=reason) as caught:
         insert_data([b"<a:s> <a:p> <a:o> .\n", line])
 

@@ -1,3 +1,5 @@
+"""Tests of opening parts and of resuming a load."""
+
 import pytest
 from support.hand_made_parts import observations, write_parts
 
@@ -9,12 +11,11 @@ from triplewire.clients.sparql import SparqlClient
 LINES = observations(50)
 
 
-def test_the_same_again_goes_on_unless_it_is_asked_to_begin_anew(fake, tmp_path):
-    """Another graph is another destination."""
+def test_repeated_load_sends_nothing_unless_restarted_or_graph_differs(fake, tmp_path):
     write_parts(tmp_path, LINES)
     files = open_parts(str(tmp_path))
     with SparqlClient(fake.http) as client:
-        came = [
+        line_counts = [
             load_into_broker(files, client, fake.http, settings, anew=anew).lines
             for settings, anew in [
                 (None, False),
@@ -23,12 +24,11 @@ def test_the_same_again_goes_on_unless_it_is_asked_to_begin_anew(fake, tmp_path)
                 (OnlineSettings(graph="g:1"), False),
             ]
         ]
-    assert came == [len(LINES), 0, len(LINES), len(LINES)]
+    assert line_counts == [len(LINES), 0, len(LINES), len(LINES)]
     assert len(fake.store) == 2 * len(LINES)
 
 
-def test_a_folder_needs_no_spark(tmp_path):
-    """Nobody is asked for it."""
+def test_local_parts_are_opened_without_spark(tmp_path):
     write_parts(tmp_path, LINES)
 
     def never():
@@ -38,7 +38,6 @@ def test_a_folder_needs_no_spark(tmp_path):
     assert files.lines == len(LINES)
 
 
-def test_a_directory_without_parts_is_an_error(tmp_path):
-    """Which says what is missing."""
+def test_directory_without_manifest_raises_parts_error(tmp_path):
     with pytest.raises(PartsError, match=r"manifest\.json"):
         open_parts(str(tmp_path / "none"))

@@ -1,3 +1,5 @@
+"""Tests of loading parts into the data directory of a stopped broker."""
+
 import pytest
 from pyoxigraph import RdfFormat, parse
 from support.hand_made_parts import observations, write_parts
@@ -12,8 +14,8 @@ from triplewire.clients.historic.part_files import PartsError
 LINES = observations(200)
 
 
-def found(data, engine="memory"):
-    """What a broker finds in the directory."""
+def read_stored_quads(data, engine="memory"):
+    """Return the quads that a broker would find in the data directory."""
     dataset = open_dataset(StoreConfig(data=str(data), engine=engine), JournalConfig())
     try:
         return set(dataset.store)
@@ -21,43 +23,39 @@ def found(data, engine="memory"):
         dataset.close()
 
 
-def quads(lines):
+def parse_quads(lines):
     return set(parse(b"".join(lines), RdfFormat.N_QUADS))
 
 
 @pytest.mark.parametrize("engine", ["memory", "disk"])
-def test_a_new_directory_has_the_parts_as_its_snapshot(tmp_path, engine):
-    """Nothing is in the journal."""
-    told = []
+def test_new_directory_gets_a_snapshot_and_no_journal_records(tmp_path, engine):
+    progress = []
     files = write_parts(tmp_path / "parts", LINES, 3, gzipped=True)
-    load_offline(files, tmp_path / "data", engine=engine, told=told.append)
+    load_offline(files, tmp_path / "data", engine=engine, told=progress.append)
 
-    assert found(tmp_path / "data", engine) == quads(LINES)
+    assert read_stored_quads(tmp_path / "data", engine) == parse_quads(LINES)
     assert list(dump(tmp_path / "data")) == []
-    assert told[-1] == files.size
+    assert progress[-1] == files.size
 
 
-def test_what_is_there_already_is_no_change(tmp_path):
-    """A load that is repeated changes nothing; one that has more adds that."""
+def test_existing_directory_journals_only_new_quads(tmp_path):
     load_offline(write_parts(tmp_path / "a", LINES[:300]), tmp_path / "data")
     load_offline(write_parts(tmp_path / "a", LINES[:300]), tmp_path / "data")
     assert list(dump(tmp_path / "data")) == []
 
     load_offline(write_parts(tmp_path / "b", LINES), tmp_path / "data")
-    assert quads([record.inserted for record in dump(tmp_path / "data")]) == quads(LINES[300:])
-    assert found(tmp_path / "data") == quads(LINES)
+    assert parse_quads([record.inserted for record in dump(tmp_path / "data")]) == parse_quads(LINES[300:])
+    assert read_stored_quads(tmp_path / "data") == parse_quads(LINES)
 
 
-def test_triples_go_into_a_graph(tmp_path):
-    """As online."""
+def test_offline_load_puts_triples_into_the_given_graph(tmp_path):
     load_offline(write_parts(tmp_path / "a", LINES), tmp_path / "data", graph="g:1")
-    assert {quad.graph_name.value for quad in found(tmp_path / "data")} == {"g:1"}
+    assert {quad.graph_name.value for quad in read_stored_quads(tmp_path / "data")} == {"g:1"}
 
 
 @pytest.mark.parametrize("there", [0, 30])
 @pytest.mark.parametrize("damage", ["no quad", "no part"])
-def test_parts_that_can_not_be_read_leave_nothing(tmp_path, damage, there):
-    """Of themselves."""
+def test_unreadable_parts_leave_the_directory_unchanged(tmp_path, damage, there):
     if there:
         load_offline(write_parts(tmp_path / "a", LINES[:there]), tmp_path / "data")
     files = write_parts(tmp_path / "b", [*LINES, b"nonsense\n"] if damage == "no quad" else LINES)
@@ -66,11 +64,10 @@ def test_parts_that_can_not_be_read_leave_nothing(tmp_path, damage, there):
     with pytest.raises(PartsError, match="b"):
         load_offline(files, tmp_path / "data")
 
-    assert found(tmp_path / "data") == quads(LINES[:there])
+    assert read_stored_quads(tmp_path / "data") == parse_quads(LINES[:there])
 
 
-def test_a_running_broker_keeps_its_directory(tmp_path):
-    """It is in use."""
+def test_directory_of_running_broker_is_refused(tmp_path):
     dataset = open_dataset(StoreConfig(data=str(tmp_path / "data")), JournalConfig())
     try:
         with pytest.raises(StoreError):

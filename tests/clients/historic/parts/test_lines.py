@@ -1,4 +1,4 @@
-"""Line numbers from splits, without counting while files are read."""
+"""Tests of computing line numbers from split offsets and row indexes."""
 
 from __future__ import annotations
 
@@ -6,17 +6,16 @@ from triplewire.clients.historic.parts.quarantine import numbered
 from triplewire.clients.historic.plan import Source
 from triplewire.clients.historic.sources.table import Table
 
-PLACES = "file string, block bigint, place bigint"
+LOCATION_SCHEMA = "file string, block bigint, place bigint"
 SOURCE = Source("s", "", "csv")
 
 
-def lines_of(rows, table):
+def collect_line_numbers(rows, table):
     return sorted((row.file, row.place, row.line) for row in numbered(rows, table).collect())
 
 
-def test_lines_of_the_splits_before_are_added(spark):
-    """Places of a split need not begin at 0, and splits come in any order; other files do not count."""
-    places = [
+def test_line_number_adds_lines_of_preceding_splits_of_the_same_file(spark):
+    locations = [
         ("a", 100, 7),
         ("a", 100, 8),
         ("a", 0, 50),
@@ -25,17 +24,20 @@ def test_lines_of_the_splits_before_are_added(spark):
         ("b", 0, 0),
         ("c", 0, 0),
     ]
-    lines = spark.createDataFrame(places, PLACES)
-    asked = [("a", 100, 8), ("a", 0, 50), ("b", 0, 0)]
-    rows = spark.createDataFrame(asked, PLACES)
+    lines = spark.createDataFrame(locations, LOCATION_SCHEMA)
+    rejected = [("a", 100, 8), ("a", 0, 50), ("b", 0, 0)]
+    rows = spark.createDataFrame(rejected, LOCATION_SCHEMA)
     expected = [("a", 8, 5), ("a", 50, 1), ("b", 0, 1)]
-    assert lines_of(rows, Table(SOURCE, rows, lines)) == expected
+    assert collect_line_numbers(rows, Table(SOURCE, rows, lines)) == expected
 
 
-def test_rows_of_several_lines(spark):
-    """Their heights are added up; a row that is not there any more has no line."""
+def test_multiline_rows_are_numbered_by_summed_heights(spark):
     lines = spark.createDataFrame(
-        [("a", 0, 0, 1), ("a", 0, 1, 3), ("a", 0, 2, 1), ("b", 0, 0, 9)], f"{PLACES}, height int"
+        [("a", 0, 0, 1), ("a", 0, 1, 3), ("a", 0, 2, 1), ("b", 0, 0, 9)], f"{LOCATION_SCHEMA}, height int"
     )
-    rows = spark.createDataFrame([("a", 0, 2), ("a", 0, 1), ("a", 0, 9)], PLACES)
-    assert lines_of(rows, Table(SOURCE, rows, lines)) == [("a", 1, 2), ("a", 2, 5), ("a", 9, None)]
+    rows = spark.createDataFrame([("a", 0, 2), ("a", 0, 1), ("a", 0, 9)], LOCATION_SCHEMA)
+    assert collect_line_numbers(rows, Table(SOURCE, rows, lines)) == [
+        ("a", 1, 2),
+        ("a", 2, 5),
+        ("a", 9, None),
+    ]

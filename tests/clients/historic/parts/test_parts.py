@@ -1,4 +1,4 @@
-"""Parts: sorted from one to the next, each line once, and a manifest that is written last."""
+"""Tests of writing sorted parts and their manifest."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ LINES = [
     for number in range(100)
     for text in ("a", "\u00e4", "\U0001f600")
 ]
-BROKEN = ['{"raw":"x"}', '{"raw":"y"}']
+REJECTION_LINES = ['{"raw":"x"}', '{"raw":"y"}']
 
 
-def frame_of(spark, lines):
+def lines_frame(spark, lines):
     return spark.createDataFrame([(line,) for line in lines], "line string").repartition(3)
 
 
@@ -39,105 +39,99 @@ def shuffled(lines):
     return random.Random(7).sample(lines, len(lines))
 
 
-def read(out):
-    """The lines of each part, as a load reads them."""
+def read_parts(out):
+    """Return the lines of each part, and check them against the manifest."""
     files = PartFiles(str(out))
-    found = []
+    result = []
     for part in files.parts:
         with files.open(part) as lines:
-            found.append(lines.read().decode().splitlines())
-        assert len(found[-1]) == part.lines
-        assert sum(len(line.encode()) + 1 for line in found[-1]) == part.bytes
-    return found
+            result.append(lines.read().decode().splitlines())
+        assert len(result[-1]) == part.lines
+        assert sum(len(line.encode()) + 1 for line in result[-1]) == part.bytes
+    return result
 
 
 @pytest.mark.parametrize("compression", [pytest.param("gzip", marks=pytest.mark.spark_smoke_test), "none"])
-def test_sorted_globally_each_line_once(spark, tmp_path, compression, monkeypatch):
-    """In the order of their bytes, all lines of a subject in one part, and rejected rows beside them."""
+def test_parts_are_globally_sorted_and_distinct_and_keep_subjects_together(
+    spark, tmp_path, compression, monkeypatch
+):
     monkeypatch.setattr(sorting, "_SMALL", 1)
-    frame = records_of(frame_of(spark, shuffled(LINES + LINES[:50] + BROKEN)), rows=1)
+    frame = records_of(lines_frame(spark, shuffled(LINES + LINES[:50] + REJECTION_LINES)), rows=1)
     settings = PartSettings(compression, part_bytes=2000)
     written = write_records(frame, str(tmp_path), settings, Sample(frame, 1.0))
-    parts, told = summary(spark, written)
+    parts, report = summary(spark, written)
     assert len(parts) > 3
-    found = []
+    result = []
     for part in parts:
         data = (tmp_path / part.name).read_bytes()
         lines = (gzip.decompress(data) if compression == "gzip" else data).decode().splitlines()
         assert (part.lines, part.bytes) == (len(lines), sum(len(line.encode()) + 1 for line in lines))
-        assert not {line.split()[0] for line in found} & {line.split()[0] for line in lines}
-        found += lines
-    assert found == sorted(LINES, key=str.encode)
-    assert (told.rows, told.duplicates) == (350, 50)
-    assert [row.value for row in spark.read.text(written.of(REJECTED)).collect()] == BROKEN
+        assert not {line.split()[0] for line in result} & {line.split()[0] for line in lines}
+        result += lines
+    assert result == sorted(LINES, key=str.encode)
+    assert (report.rows, report.duplicates) == (350, 50)
+    assert [row.value for row in spark.read.text(written.of(REJECTED)).collect()] == REJECTION_LINES
     assert not written.has(TOLD)
     assert not (tmp_path / "manifest.json").exists()
 
 
-def test_the_manifest_names_them_in_order(spark, tmp_path):
-    """With what they were made by and of; the reader of parts takes it."""
-    manifest = write_parts(frame_of(spark, LINES), str(tmp_path / "out"), mapping="m", sources=("a", "b"))
+def test_manifest_lists_parts_mapping_and_sources(spark, tmp_path):
+    manifest = write_parts(lines_frame(spark, LINES), str(tmp_path / "out"), mapping="m", sources=("a", "b"))
     document = json.loads((tmp_path / "out" / "manifest.json").read_text())
     assert document == json.loads(manifest.document())
     assert (document["mapping"], document["sources"], document["version"]) == ("m", ["a", "b"], 1)
-    assert read(tmp_path / "out") == [sorted(LINES, key=str.encode)]
+    assert read_parts(tmp_path / "out") == [sorted(LINES, key=str.encode)]
     assert manifest.lines == len(LINES)
 
 
 @pytest.mark.slow
-def test_a_run_that_was_cut_off_leaves_nothing_that_can_be_loaded(spark, tmp_path):
-    """What it has written is in nobody's way: the next run has files of its own."""
-    write_records(records_of(frame_of(spark, LINES[:9])), str(tmp_path), PartSettings(), None)
+def test_interrupted_run_cannot_be_loaded_and_does_not_affect_next_run(spark, tmp_path):
+    write_records(records_of(lines_frame(spark, LINES[:9])), str(tmp_path), PartSettings(), None)
     with pytest.raises(HistoryError, match="never finished"):
         PartFiles(str(tmp_path))
-    write_parts(frame_of(spark, LINES[9:12]), str(tmp_path))
-    assert read(tmp_path) == [sorted(LINES[9:12], key=str.encode)]
+    write_parts(lines_frame(spark, LINES[9:12]), str(tmp_path))
+    assert read_parts(tmp_path) == [sorted(LINES[9:12], key=str.encode)]
 
 
 @pytest.mark.slow
-def test_parts_that_are_there_are_not_overwritten_unasked(spark, tmp_path):
-    """Asked for, the manifest goes first, so that half of the new is never taken for the old."""
-    write_parts(frame_of(spark, LINES[:3]), str(tmp_path))
+def test_existing_parts_are_replaced_only_with_overwrite(spark, tmp_path):
+    """The manifest is removed first, so that incomplete new parts are never loaded."""
+    write_parts(lines_frame(spark, LINES[:3]), str(tmp_path))
     with pytest.raises(HistoryError, match="has parts already"):
-        write_parts(frame_of(spark, LINES[3:5]), str(tmp_path))
-    assert read(tmp_path) == [sorted(LINES[:3], key=str.encode)]
-    broken = frame_of(spark, LINES).selectExpr("raise_error('no') AS line")
+        write_parts(lines_frame(spark, LINES[3:5]), str(tmp_path))
+    assert read_parts(tmp_path) == [sorted(LINES[:3], key=str.encode)]
+    broken = lines_frame(spark, LINES).selectExpr("raise_error('no') AS line")
     with pytest.raises(Exception, match="no"):
         write_parts(broken, str(tmp_path), PartSettings(overwrite=True))
     assert not (tmp_path / "manifest.json").exists()
-    write_parts(frame_of(spark, LINES[3:5]), str(tmp_path), PartSettings(overwrite=True))
-    assert read(tmp_path) == [sorted(LINES[3:5], key=str.encode)]
+    write_parts(lines_frame(spark, LINES[3:5]), str(tmp_path), PartSettings(overwrite=True))
+    assert read_parts(tmp_path) == [sorted(LINES[3:5], key=str.encode)]
 
 
-def test_no_quads_are_no_parts(spark, tmp_path):
-    """The manifest says so."""
-    assert write_parts(frame_of(spark, LINES).where("false"), str(tmp_path)).parts == ()
-    assert read(tmp_path) == []
+def test_empty_input_gives_manifest_without_parts(spark, tmp_path):
+    assert write_parts(lines_frame(spark, LINES).where("false"), str(tmp_path)).parts == ()
+    assert read_parts(tmp_path) == []
 
 
-def test_a_part_has_a_number():
-    """In Spark's names and paths."""
+def test_partition_number_is_parsed_from_spark_file_name():
     assert number_of("part-00012-3f-7.c000.txt.gz") == 12
     assert number_of("file:/part-1-x/kind=told/part-00003-3f-7.c000.txt") == 3
-    with pytest.raises(ValueError, match="_SUCCESS is no part"):
+    with pytest.raises(ValueError, match="_SUCCESS"):
         number_of("_SUCCESS")
 
 
-def test_settings_of_others_are_as_they_were(spark, tmp_path):
-    """Those that one query needs are not left behind."""
+def test_writing_parts_restores_spark_settings(spark, tmp_path):
     key = "spark.sql.maxConcurrentOutputFileWriters"
     before = spark.conf.get(key)
-    write_parts(frame_of(spark, LINES[:3]), str(tmp_path))
+    write_parts(lines_frame(spark, LINES[:3]), str(tmp_path))
     assert spark.conf.get(key) == before
 
 
-def test_a_compression_that_is_none():
-    """The message says which are."""
-    with pytest.raises(HistoryError, match="'lzma' is none of gzip, none"):
+def test_unknown_compression_is_rejected_with_valid_choices():
+    with pytest.raises(HistoryError, match="'lzma' is not one of gzip, none"):
         PartSettings("lzma")
 
 
-def test_a_manifest_adds_up():
-    """And tells its mapping from others."""
+def test_manifest_sums_lines_and_mapping_hash_depends_on_content():
     assert Manifest((Part("a", 2, 20), Part("b", 3, 30))).lines == 5
     assert mapping_hash(Part("a", 2, 20)) == mapping_hash(Part("a", 2, 20)) != mapping_hash(Part("a", 2, 21))

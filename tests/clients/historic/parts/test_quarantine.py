@@ -1,4 +1,4 @@
-"""Rejected rows of one run: counted, with their lines and what was expected of them."""
+"""Tests of counting and writing rejected rows."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ from triplewire.clients.historic.sources.sources import table_of
 
 SUBJECT = TermMap(Template(("http://e/", Reference("x"))), TermType.IRI)
 VALUE = TermMap(Reference("y"), TermType.LITERAL, reading=Number())
-LONG = "z" * (LONGEST_RAW + 5)
+LONG_CELL = "z" * (LONGEST_RAW + 5)
 
 
-def quarantine_of(spark, folder, out, *names):
-    """That of a mapping of the same two columns of each source."""
+def build_quarantine(spark, folder, out, *names):
+    """Map the same two columns of each named source, and return the run's quarantine."""
     sources = tuple(Source(name, str(folder / name), "csv") for name in names)
     rules = tuple(Rule(name, SUBJECT, SUBJECT, VALUE, required=True) for name in names)
     mapping = Mapping(sources, rules)
@@ -40,25 +40,23 @@ def quarantine_of(spark, folder, out, *names):
 
 @pytest.fixture(scope="module")
 def found(spark, tmp_path_factory):
-    """Two sources, one of two files; a header stands twice in one of them."""
+    """Return the quarantine of two sources and its folder. One source has two files, and one file repeats its header."""
     folder = tmp_path_factory.mktemp("quarantine")
     (folder / "one").mkdir()
-    (folder / "one" / "a.csv").write_text(f"x,y\n1,1\n2,bad\nx,y\n3,\n,bad\n4,{LONG}\n")
+    (folder / "one" / "a.csv").write_text(f"x,y\n1,1\n2,bad\nx,y\n3,\n,bad\n4,{LONG_CELL}\n")
     (folder / "one" / "b.csv").write_text("x,y\n5,5,5\n")
     (folder / "two").write_text("x,y\n6,also bad\n")
-    return quarantine_of(spark, folder, folder / "out", "one", "two"), folder
+    return build_quarantine(spark, folder, folder / "out", "one", "two"), folder
 
 
-def test_rows_and_reasons_are_counted(found):
-    """A row may have several; a header is no row, wherever it stands."""
+def test_rejections_are_counted_by_reason_and_repeated_header_is_ignored(found):
     quarantine, _ = found
     rows, reasons = quarantine.counts()
     assert rows == 6
     assert reasons == {"bad number": 4, "missing value": 1, "too many columns": 1}
 
 
-def test_they_are_written_in_order_with_their_lines(found):
-    """What was there is replaced; long texts are cut."""
+def test_quarantine_is_written_sorted_with_line_numbers_and_truncated_text(found):
     quarantine, folder = found
     (folder / "rejected").mkdir()
     (folder / "rejected" / "old.json").write_text("old")
@@ -77,16 +75,15 @@ def test_they_are_written_in_order_with_their_lines(found):
         ("two", 2, "two", ["bad number"], "6,also ba"),
     ]
     assert len(rows[3]["raw"]) == LONGEST_RAW
-    assert rows[0]["why"] == ["y: 'bad' is no number with a decimal point"]
+    assert rows[0]["why"] == ["y: 'bad' is not a number with a decimal point"]
     assert quarantine.examples(str(folder / "rejected"))["bad number"] == (
-        f"{folder}/one/a.csv:3: y: 'bad' is no number with a decimal point"
+        f"{folder}/one/a.csv:3: y: 'bad' is not a number with a decimal point"
     )
 
 
-def test_nothing_was_rejected(spark, tmp_path):
-    """Headers alone are no rows, and leave no directory."""
+def test_run_without_rejections_writes_no_quarantine(spark, tmp_path):
     (tmp_path / "one").write_text("x,y\n1,1\n")
-    quarantine = quarantine_of(spark, tmp_path, tmp_path / "out", "one")
+    quarantine = build_quarantine(spark, tmp_path, tmp_path / "out", "one")
     assert quarantine.counts() == (0, {})
     assert quarantine.frame() is None
     quarantine.write(str(tmp_path / "rejected"))

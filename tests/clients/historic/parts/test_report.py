@@ -1,4 +1,4 @@
-"""A run's numbers for people and for programs."""
+"""Tests of the text and JSON forms of a mapping report."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import json
 from triplewire.clients.historic.parts.report import Coverage, Report
 
 
-def coverage(number):
+def sensor_coverage(number):
     return Coverage(f"http://e/s{number}", 1000 - number, None if number else "2020-01-01T00:00:00Z", None)
 
 
-FULL = Report(
+FULL_REPORT = Report(
     rows=12_345,
     quads=60_000,
     observations=12_000,
@@ -21,16 +21,15 @@ FULL = Report(
     first="2020-01-01T00:00:00Z",
     last="2026-01-01T00:00:00.5Z",
     sensor_count=25,
-    sensors=tuple(coverage(number) for number in range(25)),
+    sensors=tuple(sensor_coverage(number) for number in range(25)),
     quarantine="out/quarantine",
     parts=3,
     bytes=1_000_000,
 )
 
 
-def test_for_people():
-    """All that there is, in columns; of many sensors the first twenty."""
-    lines = FULL.text().splitlines()
+def test_text_report_aligns_columns_and_lists_at_most_twenty_sensors():
+    lines = FULL_REPORT.text().splitlines()
     assert lines[:9] == [
         "rows in                12,345",
         "quads out              60,000",
@@ -51,8 +50,7 @@ def test_for_people():
     assert len(lines) == 10 + 20 + 1
 
 
-def test_what_there_is_not_is_not_told():
-    """No quarantine, no time, no sensors."""
+def test_text_report_omits_empty_sections():
     assert Report(1, 2, 0, 0, 0).text().splitlines() == [
         "rows in                     1",
         "quads out                   2",
@@ -62,10 +60,9 @@ def test_what_there_is_not_is_not_told():
     ]
 
 
-def test_for_programs():
-    """Each field by its name."""
-    document = json.loads(FULL.json())
-    assert document == FULL.document() | {"sensors": list(document["sensors"]), "notes": []}
+def test_json_report_has_every_field():
+    document = json.loads(FULL_REPORT.json())
+    assert document == FULL_REPORT.document() | {"sensors": list(document["sensors"]), "notes": []}
     assert document["reasons"] == {"bad number": 40, "impossible time": 6}
     assert document["sensors"][0] == {
         "sensor": "http://e/s0",

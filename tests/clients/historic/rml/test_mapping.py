@@ -1,3 +1,5 @@
+"""Tests of converting RML and R2RML documents to plans."""
+
 from __future__ import annotations
 
 import pytest
@@ -10,8 +12,7 @@ from triplewire.clients.historic.plan import Constant, Join, Reason, Reference, 
 TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
 
 
-def test_a_rule_for_each_shape_of_quad(tmp_path):
-    """Two predicates, two objects and two graphs are eight; a class is one in each graph of the subject."""
+def test_each_predicate_object_and_graph_combination_gives_one_rule(tmp_path):
     mapping = rml(
         tmp_path,
         f"""
@@ -23,17 +24,16 @@ def test_a_rule_for_each_shape_of_quad(tmp_path):
         """,
     )
     assert len(mapping.rules) == 9
-    lines, broken = plain_mapping([{"id": "1", "v": "y"}], mapping)
+    lines, rejections = plain_mapping([{"id": "1", "v": "y"}], mapping)
     expected = {f"<http://example.com/1> {TYPE} <http://example.com/A> <http://example.com/g> ."}
     for predicate in "pq":
         for text in "xy":
             for graph in ("", " <http://example.com/g>"):
                 expected.add(f'<http://example.com/1> <http://example.com/{predicate}> "{text}"{graph} .')
-    assert (lines, broken) == (expected, [])
+    assert (lines, rejections) == (expected, [])
 
 
-def test_the_three_namespaces_mean_the_same(tmp_path):
-    """RML, the older RML with R2RML's words, and a mixture give one plan."""
+def test_rml_old_rml_and_r2rml_namespaces_give_the_same_plan(tmp_path):
     texts = [
         '<#A> rml:logicalSource [ rml:source "a.csv" ; rml:referenceFormulation rml:CSV ] ; rml:subject ex:s ; '
         'rml:predicateObjectMap [ rml:predicate ex:p ; rml:objectMap [ rml:reference "v" ] ] .',
@@ -48,8 +48,7 @@ def test_the_three_namespaces_mean_the_same(tmp_path):
     assert all(other == first for other in others)
 
 
-def test_a_table_of_r2rml_is_a_file_beside_it(tmp_path):
-    """Names in SQL's quotes are meant without them."""
+def test_r2rml_table_is_a_csv_file_beside_the_mapping(tmp_path):
     mapping = rml(
         tmp_path,
         r"""
@@ -65,8 +64,7 @@ def test_a_table_of_r2rml_is_a_file_beside_it(tmp_path):
     assert rule.object.expression == Reference("Name")
 
 
-def test_a_parent_with_a_condition_is_a_join(tmp_path):
-    """Its subjects are the objects, of the rows that agree."""
+def test_parent_map_with_join_condition_becomes_a_join(tmp_path):
     mapping = rml(
         tmp_path,
         f"""
@@ -83,13 +81,13 @@ def test_a_parent_with_a_condition_is_a_join(tmp_path):
         "a.csv": [{"id": "1", "town": "x"}, {"id": "2", "town": None}, {"id": "3", "town": "y"}],
         "b.csv": [{"id": "7", "name": "x"}, {"id": "8", "name": "x"}, {"id": "9", "name": None}],
     }
-    lines, broken = plain_mapping_of(rows, mapping)
+    lines, rejections = plain_mapping_of(rows, mapping)
     joined = "<http://example.com/a/1> <http://example.com/in> <http://example.com/b/%d> ."
-    assert (lines, broken) == ({joined % 7, joined % 8}, [])
+    assert (lines, rejections) == ({joined % 7, joined % 8}, [])
 
 
-def test_a_parent_without_a_condition_is_the_same_row(tmp_path):
-    """R2RML 8: where the sources are the same, no rows have to be brought together."""
+def test_parent_map_without_join_condition_uses_the_same_row(tmp_path):
+    """See R2RML 8."""
     mapping = rml(
         tmp_path,
         f"""
@@ -103,8 +101,7 @@ def test_a_parent_without_a_condition_is_the_same_row(tmp_path):
     assert rule.object == TermMap(Template(("http://example.com/b/", Reference("id"))), TermType.IRI)
 
 
-def test_numbers_of_json_keep_their_types(tmp_path):
-    """RML's natural mapping; a path with [*] gives an object for each element."""
+def test_json_array_elements_keep_their_natural_datatypes(tmp_path):
     mapping = rml(
         tmp_path,
         f"""
@@ -119,8 +116,7 @@ def test_numbers_of_json_keep_their_types(tmp_path):
     assert lines == {f"{start} {object_} ." for object_ in objects}
 
 
-def test_typed_columns_are_read(tmp_path):
-    """A number that is none, and a day that never was, break their rows; a time without a zone stays without one."""
+def test_typed_columns_are_canonicalized_and_ill_typed_rows_rejected(tmp_path):
     mapping = rml(
         tmp_path,
         f"""
@@ -134,8 +130,8 @@ def test_typed_columns_are_read(tmp_path):
         {"v": "n/a", "t": "2026-11-28T09:30:00Z"},
         {"v": "1", "t": "2026-02-30"},
     ]
-    lines, broken = plain_mapping(rows, mapping)
-    assert broken == [(1, Reason.BAD_NUMBER), (2, Reason.IMPOSSIBLE_TIME)]
+    lines, rejections = plain_mapping(rows, mapping)
+    assert rejections == [(1, Reason.BAD_NUMBER), (2, Reason.IMPOSSIBLE_TIME)]
     xsd = "http://www.w3.org/2001/XMLSchema#"
     assert lines == {
         f'<http://example.com/s> <http://example.com/v> "20.5"^^<{xsd}decimal> .',
@@ -143,8 +139,7 @@ def test_typed_columns_are_read(tmp_path):
     }
 
 
-def test_all_problems_are_told_at_once(tmp_path):
-    """Each with its triples map; one does not hide another."""
+def test_all_rml_problems_are_reported_in_one_error(tmp_path):
     with pytest.raises(MappingError) as raised:
         rml(
             tmp_path,
@@ -157,7 +152,7 @@ def test_all_problems_are_told_at_once(tmp_path):
         )
     text = str(raised.value)
     assert text.startswith(f"{tmp_path / 'mapping.ttl'}: 3 problems\n")
-    assert "<#A>: object map: refrence means nothing here; did you mean reference" in text
+    assert "<#A>: object map: refrence is not allowed here; did you mean reference" in text
     assert "<#A>: predicate-object map: there is no predicate" in text
     assert "<#B>: there must be one subjectMap or subject, and there are 0" in text
 
@@ -167,18 +162,21 @@ def test_all_problems_are_told_at_once(tmp_path):
     [
         ("ex:a ex:b ex:c .", "there is no triples map"),
         ("<#A> rml:subject ex:s .", "there must be one logicalSource, and there are 0"),
-        (f'<#A> {CSV} ; rml:subject "s" .', "subject map: .* is a literal, and can't stand there"),
+        (f'<#A> {CSV} ; rml:subject "s" .', "subject map: .* is a literal"),
         (f"<#A> {CSV} ; rml:subject ex:s , ex:t .", "and there are 2"),
-        (f"<#A> {CSV} ; rml:subjectMap [ rml:constant ex:s ; rml:class 'x' ] .", "the class .* is no IRI"),
+        (
+            f"<#A> {CSV} ; rml:subjectMap [ rml:constant ex:s ; rml:class 'x' ] .",
+            "the class .* is not an IRI",
+        ),
         (
             f"<#A> {CSV} ; rml:subject ex:s ; rml:predicateObjectMap 'x' .",
             "is a text, and must be a resource",
         ),
-        (f"<#A> {CSV} ; rml:baseIRI 'x y' ; rml:subject ex:s .", "the baseIRI 'x y' is no IRI"),
+        (f"<#A> {CSV} ; rml:baseIRI 'x y' ; rml:subject ex:s .", "the baseIRI 'x y' is not an IRI"),
         (
             f"<#A> {CSV} ; rml:subject ex:s ; rml:predicateObjectMap [ rml:predicate ex:p ; "
             "rml:objectMap [ rml:parentTriplesMap <#B> ] ] .",
-            "no triples map of this document",
+            "not a triples map of this document",
         ),
         (
             f"<#A> {CSV} ; rml:subject ex:s ; rml:predicateObjectMap [ rml:predicate ex:p ; "
@@ -198,14 +196,12 @@ def test_all_problems_are_told_at_once(tmp_path):
         ),
     ],
 )
-def test_what_is_wrong_is_said(tmp_path, text, problem):
-    """What and where, before any row is read."""
+def test_invalid_triples_map_is_reported_with_its_cause(tmp_path, text, problem):
     with pytest.raises(MappingError, match=problem):
         rml(tmp_path, text)
 
 
-def test_a_constant_graph_is_one(tmp_path):
-    """The default graph by its name is none."""
+def test_constant_graph_is_kept_and_default_graph_becomes_none(tmp_path):
     mapping = rml(
         tmp_path,
         f"""
@@ -220,8 +216,8 @@ def test_a_constant_graph_is_one(tmp_path):
     }
 
 
-def test_relative_iris_are_below_the_base_wherever_the_file_lies(tmp_path):
-    """So that the same mapping gives the same IRIs on another machine."""
+def test_relative_iris_resolve_against_base_and_not_file_location(tmp_path):
+    """The same mapping must give the same IRIs on another machine."""
     mapping = rml(tmp_path, f"<#A> {CSV} ; rml:subjectMap [ rml:template 's/{{id}}' ; rml:class <Thing> ] .")
     lines, _ = plain_mapping([{"id": "1"}], mapping)
     assert lines == {f"<http://localhost/s/1> {TYPE} <http://localhost/Thing> ."}

@@ -1,4 +1,4 @@
-"""RML's own test cases for CSV and JSON, with the evaluator in plain Python; `test_execution_rml.py` has the engine."""
+"""Runs RML's test cases for CSV and JSON with the reference evaluator. `test_execution_rml.py` runs them on Spark."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ from support.rml_case import EXCEPTIONS, cases, plain
 
 
 @pytest.mark.parametrize("case", cases(), ids=str)
-def test_a_case_of_rml(case, tmp_path):
-    """The mapping gives the quads of the case, or the error that it wants."""
+def test_reference_evaluator_output_matches_rml_test_case(case, tmp_path):
     if str(case) in EXCEPTIONS:
         with pytest.raises(AssertionError):
             case.check(tmp_path, plain)

@@ -1,3 +1,5 @@
+"""Tests of converting RML term maps to the term maps of a plan."""
+
 from __future__ import annotations
 
 import pytest
@@ -18,7 +20,7 @@ from triplewire.clients.historic.plan import (
 XSD = "http://www.w3.org/2001/XMLSchema#"
 
 
-def object_of(directory, text: str, source: str = CSV) -> TermMap:
+def parse_object_map(directory, text: str, source: str = CSV) -> TermMap:
     mapping = rml(
         directory,
         f"<#A> {source} ; rml:subject ex:s ; rml:predicateObjectMap [ rml:predicate ex:p ; {text} ] .",
@@ -27,7 +29,7 @@ def object_of(directory, text: str, source: str = CSV) -> TermMap:
     return rule.object
 
 
-def subject_of(directory, text: str) -> TermMap:
+def parse_subject_map(directory, text: str) -> TermMap:
     text = f"<#A> {CSV} ; rml:subjectMap [ {text} ] ; rml:predicateObjectMap [ rml:predicate ex:p ; rml:object 'x' ] ."
     (rule,) = rml(directory, text).rules
     return rule.subject
@@ -79,33 +81,29 @@ def subject_of(directory, text: str) -> TermMap:
         ),
     ],
 )
-def test_an_object_by_what_is_said_and_the_defaults(tmp_path, text, expected):
-    """R2RML 7.4: columns and what has a datatype or language are literals, templates IRIs."""
-    assert object_of(tmp_path, f"rml:objectMap [ {text} ]") == expected
+def test_object_map_gets_declared_or_default_term_type(tmp_path, text, expected):
+    """R2RML 7.4: columns and typed values are literals, and templates are IRIs."""
+    assert parse_object_map(tmp_path, f"rml:objectMap [ {text} ]") == expected
 
 
-def test_shortcuts_are_constants(tmp_path):
-    """rml:object says what rml:objectMap [ rml:constant ] says."""
-    assert object_of(tmp_path, "rml:object 'o'@en") == object_of(
+def test_object_shortcut_equals_constant_object_map(tmp_path):
+    assert parse_object_map(tmp_path, "rml:object 'o'@en") == parse_object_map(
         tmp_path, "rml:objectMap [ rml:constant 'o'@en ]"
     )
 
 
-def test_subjects_are_iris_by_default(tmp_path):
-    """Also where they are a column."""
-    assert subject_of(tmp_path, "rml:reference 'v'") == TermMap(Reference("v"), TermType.IRI)
+def test_subject_reference_is_an_iri_by_default(tmp_path):
+    assert parse_subject_map(tmp_path, "rml:reference 'v'") == TermMap(Reference("v"), TermType.IRI)
 
 
-def test_references_into_json_have_steps(tmp_path):
-    """In columns' names a dot is a dot."""
-    assert object_of(tmp_path, "rml:objectMap [ rml:reference '$.a.b' ]", JSON).expression == Reference(
-        "$.a.b", ("a", "b")
-    )
-    assert object_of(tmp_path, "rml:objectMap [ rml:reference 'a.b' ]").expression == Reference("a.b")
+def test_dotted_reference_is_a_path_in_json_and_a_name_in_csv(tmp_path):
+    assert parse_object_map(
+        tmp_path, "rml:objectMap [ rml:reference '$.a.b' ]", JSON
+    ).expression == Reference("$.a.b", ("a", "b"))
+    assert parse_object_map(tmp_path, "rml:objectMap [ rml:reference 'a.b' ]").expression == Reference("a.b")
 
 
-def test_a_base_of_its_own(tmp_path):
-    """rml:baseIRI is for what one triples map makes."""
+def test_base_iri_of_triples_map_applies_to_its_terms(tmp_path):
     mapping = rml(
         tmp_path,
         f"<#A> {CSV} ; rml:baseIRI ex:base/ ; rml:subjectMap [ rml:reference 'v' ; rml:class ex:C ] .".replace(
@@ -122,8 +120,8 @@ def test_a_base_of_its_own(tmp_path):
         ("rml:reference 'v' , 'w'", "reference and reference exclude each other"),
         ("rml:language 'de'", "there must be a reference, a template or a constant"),
         ("rml:termType rml:BlankNode", "so that loading twice changes nothing"),
-        ("rml:reference 'v' ; rml:termType ex:Iri", "is no term type"),
-        ("rml:reference 'v' ; rml:language 'english'", "'english' is no language tag"),
+        ("rml:reference 'v' ; rml:termType ex:Iri", "is not a term type"),
+        ("rml:reference 'v' ; rml:language 'english'", "'english' is not a language tag"),
         (
             "rml:reference 'v' ; rml:language 'de' ; rml:datatype xsd:string",
             "may be one datatype or one language",
@@ -138,26 +136,24 @@ def test_a_base_of_its_own(tmp_path):
             "needs a language",
         ),
         ("rml:constant [] ", "can't be a blank node"),
-        ("rml:constant 'x' ; rml:termType rml:IRI", "the term type is another"),
-        ("rml:template '{v'", "is no template"),
+        ("rml:constant 'x' ; rml:termType rml:IRI", "term type is different"),
+        ("rml:template '{v'", "is not a valid template"),
     ],
 )
-def test_what_is_wrong_with_an_object_is_said(tmp_path, text, problem):
-    """What and where, before any row is read."""
+def test_invalid_object_map_is_reported_with_its_cause(tmp_path, text, problem):
     with pytest.raises(MappingError, match=problem):
-        object_of(tmp_path, f"rml:objectMap [ {text} ]")
+        parse_object_map(tmp_path, f"rml:objectMap [ {text} ]")
 
 
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
         ("rml:reference 'v' ; rml:termType rml:Literal", "subject map: it can't be a literal"),
-        ("rml:constant 'x'", "can't stand there"),
-        ("rml:constant ex:s ; rml:termType rml:BlankNode", "the term type is another"),
-        ("rml:template '{v}' ; rml:datatype xsd:string", "datatype means nothing here"),
+        ("rml:constant 'x'", "not allowed there"),
+        ("rml:constant ex:s ; rml:termType rml:BlankNode", "term type is different"),
+        ("rml:template '{v}' ; rml:datatype xsd:string", "datatype is not allowed here"),
     ],
 )
-def test_what_is_wrong_with_a_subject_is_said(tmp_path, text, problem):
-    """A subject is an IRI or a blank node."""
+def test_invalid_subject_map_is_reported_with_its_cause(tmp_path, text, problem):
     with pytest.raises(MappingError, match=problem):
-        subject_of(tmp_path, text)
+        parse_subject_map(tmp_path, text)

@@ -1,3 +1,5 @@
+"""Tests of the RML vocabulary tables."""
+
 from __future__ import annotations
 
 import pytest
@@ -17,13 +19,11 @@ from triplewire.clients.historic.rml.vocabulary import IGNORED, PROPERTIES, UNSU
         ("http://example.com/template", None),
     ],
 )
-def test_words_of_three_namespaces_are_one(iri, expected):
-    """Those of CSVW keep their prefix, all others mean nothing."""
+def test_rml_namespaces_share_local_names_and_csvw_keeps_its_prefix(iri, expected):
     assert word(iri) == expected
 
 
-def test_what_is_unsupported_is_not_also_ignored():
-    """A word is carried out, refused or passed over."""
+def test_unsupported_and_ignored_properties_do_not_overlap():
     assert not UNSUPPORTED.keys() & IGNORED
     assert "template" in PROPERTIES["subject map"]
     assert "language" not in PROPERTIES["subject map"]

@@ -1,4 +1,4 @@
-"""YARRRML means what the same mapping says in Turtle."""
+"""Tests of translating YARRRML to RML."""
 
 from __future__ import annotations
 
@@ -32,19 +32,18 @@ mappings:
 """
 
 
-def read(folder, text, name="m.yml"):
+def read_yarrrml(folder, text, name="m.yml"):
     (folder / name).write_text(text, encoding="utf-8")
     return read_mapping(folder / name)
 
 
-def test_the_short_spellings(tmp_path):
-    """Types, languages, IRIs, several predicates and objects, a graph."""
+def test_shorthand_notations_produce_the_expected_quads(tmp_path):
     row = {"id": "1", "name": "Ann", "age": "007", "page": "http://ann.example/"}
-    lines, broken = plain_mapping([row], read(tmp_path, PEOPLE))
+    lines, rejections = plain_mapping([row], read_yarrrml(tmp_path, PEOPLE))
     start, end = "<http://example.com/person/1>", " <http://example.com/g> ."
     foaf = "http://xmlns.com/foaf/0.1/"
     labels = ('"Ann {1}"', '"fixed"^^<http://example.com/kind>')
-    said = [
+    predicate_objects = [
         f"{TYPE} <{foaf}Person>",
         f"{TYPE} <http://example.com/Member>",
         f'<{foaf}name> "Ann"@no',
@@ -53,11 +52,10 @@ def test_the_short_spellings(tmp_path):
         *(f"<http://www.w3.org/2000/01/rdf-schema#label> {label}" for label in labels),
         *(f"<http://example.com/shown> {label}" for label in labels),
     ]
-    assert (lines, broken) == ({f"{start} {one}{end}" for one in said}, [])
+    assert (lines, rejections) == ({f"{start} {pair}{end}" for pair in predicate_objects}, [])
 
 
-def test_mappings_refer_to_each_other(tmp_path):
-    """By a condition, whichever side stands first."""
+def test_equal_condition_joins_mappings_in_either_parameter_order(tmp_path):
     text = """
 mappings:
   work:
@@ -77,7 +75,7 @@ mappings:
         delimiter: ";"
     s: http://e/person/$(id)
 """
-    mapping = read(tmp_path, text, "m.yarrrml")
+    mapping = read_yarrrml(tmp_path, text, "m.yarrrml")
     works, people = mapping.sources
     assert (works.iterator, works.path) == ("$.works[*]", str(tmp_path / "work.json"))
     assert (people.delimiter, people.format) == (";", "csv")
@@ -85,8 +83,7 @@ mappings:
     assert plain_mapping_of(rows, mapping)[0] == {"<http://e/book/1> <http://e/by> <http://e/person/b> ."}
 
 
-def test_several_sources_and_subjects_are_all_mapped(tmp_path):
-    """And relative IRIs are below the base."""
+def test_every_source_and_subject_combination_is_mapped(tmp_path):
     text = """
 base: http://b/
 mappings:
@@ -95,7 +92,7 @@ mappings:
     subjects: [x/$(id), y/$(id)]
     po: [[p, $(v)]]
 """
-    mapping = read(tmp_path, text)
+    mapping = read_yarrrml(tmp_path, text)
     rows = {"a.csv": [{"id": "1", "v": "a"}], "b.csv": [{"id": "2", "v": "b"}]}
     assert plain_mapping_of(rows, mapping)[0] == {
         f'<http://b/{letter}/{number}> <http://b/p> "{value}" .'
@@ -107,10 +104,10 @@ mappings:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("mappings: [", "m.yml: no YAML: while parsing"),
-        ("- a", "m.yml: no YARRRML: there must be mappings"),
-        ("mappings: {m: {s: http://e/1}}", "mappings.m.sources: the mapping has none"),
-        ("mappings: {m: {sources: x, s: http://e/1}}", "mappings.m.sources: 'x' is none of them"),
+        ("mappings: [", "m.yml: invalid YAML: while parsing"),
+        ("- a", "m.yml: invalid YARRRML: there must be mappings"),
+        ("mappings: {m: {s: http://e/1}}", "mappings.m.sources: the mapping has no source"),
+        ("mappings: {m: {sources: x, s: http://e/1}}", "mappings.m.sources: 'x' is not one of"),
         ("mappings: {m: {sources: a.csv~csv}}", "needs subjects"),
         ("mappings: {m: {sources: a.csv~csv, s: 'exx:$(id)'}}", "the prefix exx: is not known"),
         (
@@ -121,10 +118,12 @@ mappings:
             "mappings: {m: {sources: a.csv~csv, s: http://e/1, po: [{p: a, o: {function: f:g}}]}}",
             r"predicateobjects\[1\].objects.function: is not supported: functions can't be called",
         ),
-        ("mappings: {m: {sources: a.csv~csv, s: http://e/1, pos: []}}", "pos: is no key; did you mean po"),
+        (
+            "mappings: {m: {sources: a.csv~csv, s: http://e/1, pos: []}}",
+            "pos: is not a valid key; did you mean po",
+        ),
     ],
 )
-def test_what_can_not_be_read_is_named(tmp_path, text, message):
-    """By its place in the document."""
+def test_invalid_yarrrml_is_reported_with_its_key_path(tmp_path, text, message):
     with pytest.raises(MappingError, match=message):
-        read(tmp_path, text)
+        read_yarrrml(tmp_path, text)

@@ -1,3 +1,5 @@
+"""Tests of the `[[description]]` tables of a short mapping."""
+
 from __future__ import annotations
 
 import pytest
@@ -21,8 +23,7 @@ value = "v"
 XSD = "http://www.w3.org/2001/XMLSchema#"
 
 
-def test_sensors_from_a_file_of_their_own(tmp_path):
-    """Named as the observations' sensors are, so that they meet."""
+def test_description_from_separate_file_uses_the_observations_sensor_iris(tmp_path):
     mapping = form(
         tmp_path,
         HEAD
@@ -41,8 +42,8 @@ def test_sensors_from_a_file_of_their_own(tmp_path):
         "a.csv": [{"s": "7", "t": "2026-07-01", "v": "1"}],
         "stations.csv": [{"id": "7", "name": "Dach", "lat": "52.50", "lon": "-13.4", "model": None}],
     }
-    lines, broken = plain_mapping_of(rows, mapping)
-    assert not broken
+    lines, rejections = plain_mapping_of(rows, mapping)
+    assert not rejections
     start = "<https://example.org/sensor/7> "
     assert {line.removeprefix(start) for line in lines if line.startswith(start)} == {
         "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type> <http://www.w3.org/ns/sosa/Sensor> .",
@@ -54,8 +55,7 @@ def test_sensors_from_a_file_of_their_own(tmp_path):
     assert f"{start.strip()} ." in {line.split(" ", 2)[2] for line in lines if "madeBySensor" in line}
 
 
-def test_what_is_the_same_for_each_row(tmp_path):
-    """Constants: the description of one sensor needs no file."""
+def test_description_with_constants_needs_no_file(tmp_path):
     mapping = form(
         tmp_path,
         HEAD + 'sensor = "sensor/roof"\nlabel = { text = "Roof" }\nlatitude = 52.5\naltitude = 34\n',
@@ -74,17 +74,16 @@ def test_what_is_the_same_for_each_row(tmp_path):
     ("text", "problem"),
     [
         ('label = "name"', r"description\[1\]: must describe one of sensor, feature"),
-        ('sensor = "a"\nfeature = "b"\nlabel = "x"', "and 2 stand there"),
-        ('sensor = "a"', r"description\[1\]: says nothing"),
-        ('sensor = "a"\nlabl = "x"', r"description\[1\]\.labl: is no key; did you mean label"),
-        ('sensor = "a"\nlabel = "x"\nlanguage = "german"', "'german' is no language tag"),
+        ('sensor = "a"\nfeature = "b"\nlabel = "x"', "has 2 of them"),
+        ('sensor = "a"', r"description\[1\]: has no facts"),
+        ('sensor = "a"\nlabl = "x"', r"description\[1\]\.labl: is not a valid key; did you mean label"),
+        ('sensor = "a"\nlabel = "x"\nlanguage = "german"', "'german' is not a language tag"),
         ('sensor = "a"\nlabel = { txt = "x" }', r"description\[1\]\.label\.text: is missing"),
         ('sensor = "a"\ntype = "q:x"', "the prefix q: is not known"),
         ('sensor = "a"\nlatitude = true', r"description\[1\]\.latitude: must be a text"),
-        ('sensor = "a"\nlabel = "x"\nsource = { path = "a.csv" }', "is the form's source"),
+        ('sensor = "a"\nlabel = "x"\nsource = { path = "a.csv" }', "main source"),
     ],
 )
-def test_what_is_wrong_is_said(tmp_path, text, problem):
-    """By its key."""
+def test_invalid_description_is_reported_by_key(tmp_path, text, problem):
     with pytest.raises(MappingError, match=problem):
         form(tmp_path, HEAD + text)

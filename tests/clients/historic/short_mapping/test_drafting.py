@@ -1,4 +1,4 @@
-"""First mappings for files as loggers, meters and services save them."""
+"""Tests of drafting a short mapping for files from loggers, meters and services."""
 
 from __future__ import annotations
 
@@ -11,24 +11,24 @@ from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.short_mapping.drafting import draft
 
-LOGGER = (
+LOGGER_FILE = (
     '"TOA5","Roof","CR1000X"\n"TIMESTAMP","RECORD","AirTC_Avg","RH"\n"TS","RN","Deg C","%"\n"","","Avg","Smp"\n'
     '"2024-03-31 00:10:00",0,4.21,88.1\n"2024-03-31 00:20:00",1,"NAN",-7999\n'
 )
-METER = "Lastgang;;\nDatum;Zeit;kWh\n31.12.2023;23:45;0,25\n31.12.2023;24:00;0,26\n"
-HOBO = (
+METER_FILE = "Lastgang;;\nDatum;Zeit;kWh\n31.12.2023;23:45;0,25\n31.12.2023;24:00;0,26\n"
+HOBO_FILE = (
     '"Plot Title: HF"\n"#","Date Time, GMT-04:00","Temp, \u00b0F (LGR S/N: 1)"\n'
     "1,07/01/25 12:00:00 AM,68.0\n2,07/01/25 12:15:00 AM,67.9\n"
 )
-LONG = "t,v\n" + "2024-01-01 00:00,3\n" * 1000
-INFLUX = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01T00:00:00Z,21.5,t,roof\n"
+LONG_FILE = "t,v\n" + "2024-01-01 00:00,3\n" * 1000
+INFLUX_FILE = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01T00:00:00Z,21.5,t,roof\n"
 
 
 @pytest.mark.parametrize(
     ("text", "lines"),
     [
         (
-            LOGGER,
+            LOGGER_FILE,
             [
                 'column = "TIMESTAMP"',
                 'value = "AirTC_Avg"',
@@ -38,7 +38,7 @@ INFLUX = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01T00:0
             ],
         ),
         (
-            METER,
+            METER_FILE,
             [
                 'delimiter = ";"',
                 'template = "{Datum} {Zeit}"',
@@ -47,7 +47,7 @@ INFLUX = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01T00:0
             ],
         ),
         (
-            HOBO,
+            HOBO_FILE,
             [
                 'formats = ["MM/dd/yy hh:mm:ss a"]',
                 'zone = "Etc/GMT+4"',
@@ -55,11 +55,14 @@ INFLUX = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01T00:0
                 'unit = "\u00b0F"',
             ],
         ),
-        (INFLUX, ['sensor = { column = "host" }', 'property = { column = "_field" }', 'value = "_value"']),
+        (
+            INFLUX_FILE,
+            ['sensor = { column = "host" }', 'property = { column = "_field" }', 'value = "_value"'],
+        ),
         ("t,v\n1711852200000,1\n1711852800000,2\n", ['formats = ["epoch_ms"]']),
         ("t,v\n03/04/2024,1\n04/04/2024,2\n05/04/2024,2\n", ['formats = ["dd/MM/yyyy"]']),
         ("t,v\n03/04/2024,1\n03/05/2024,2\n03/06/2024,2\n", ['formats = ["MM/dd/yyyy"]']),
-        ("t,v\n03/03/2024,1\n", ['formats = ["dd/MM/yyyy"]  # or the month first: no row tells']),
+        ("t,v\n03/03/2024,1\n", ['formats = ["dd/MM/yyyy"]  # or month first: the rows are ambiguous']),
         ("id;day; T\n 7;20230101;  12\n 7;20230102;-999\n", ['sensor = { column = "id" }', "nulls = [-999]"]),
         ("t,v\n13.01.2024 18.30,1\n", ['formats = ["dd.MM.yyyy HH.mm"]']),
         ("t;v\n13.01.24;1\nGoodbye;\n", ['formats = ["dd.MM.yy"]']),
@@ -69,26 +72,24 @@ INFLUX = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01T00:0
         ("t,id,v\n2024-01-01,1,5\n2024-01-01,2,5\n2024-01-01,3,5\n", ['sensor = { column = "id" }']),
     ],
 )
-def test_a_mapping_says_what_the_rows_show(tmp_path, text, lines):
-    """It can be read as it is."""
+def test_draft_is_a_valid_mapping_with_the_detected_settings(tmp_path, text, lines):
     (tmp_path / "data.csv").write_text(text, encoding="utf-8")
-    found = draft(tmp_path / "data.csv")
-    assert [line for line in lines if line not in found.splitlines()] == []
-    (tmp_path / "m.toml").write_text(found, encoding="utf-8")
+    result = draft(tmp_path / "data.csv")
+    assert [line for line in lines if line not in result.splitlines()] == []
+    (tmp_path / "m.toml").write_text(result, encoding="utf-8")
     assert read_mapping(tmp_path / "m.toml").rules
 
 
 @pytest.mark.parametrize(
     ("data", "line"),
     [
-        (HOBO.encode("windows-1252"), 'encoding = "windows-1252"  # it is not in UTF-8'),
-        (METER.encode("utf-16"), 'delimiter = ";"'),
-        (gzip.compress(METER.encode()), 'delimiter = ";"'),
+        (HOBO_FILE.encode("windows-1252"), 'encoding = "windows-1252"  # the file is not UTF-8'),
+        (METER_FILE.encode("utf-16"), 'delimiter = ";"'),
+        (gzip.compress(METER_FILE.encode()), 'delimiter = ";"'),
     ],
     ids=["windows-1252", "UTF-16", "gzip"],
 )
-def test_encodings_and_compression_are_found(tmp_path, data, line):
-    """By the bytes."""
+def test_draft_detects_encoding_and_compression(tmp_path, data, line):
     (tmp_path / "data.csv").write_bytes(data)
     assert line in draft(tmp_path / "data.csv").splitlines()
 
@@ -100,21 +101,19 @@ def test_encodings_and_compression_are_found(tmp_path, data, line):
         (b"Dear Ann,\nthe roof is warm.\n", "there is no table in it"),
         (b"a,b\n1,2\n3,4\n", "no column has times"),
         (b"t,b\n2024-01-01,x\n2024-01-02,y\n", "there is no table|no column has numbers"),
-        (b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", "this is no text"),
+        (b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", "not text"),
     ],
 )
-def test_a_file_without_readings_is_refused(tmp_path, data, message):
-    """With what is missing."""
+def test_draft_rejects_file_without_times_or_numbers(tmp_path, data, message):
     (tmp_path / "data.csv").write_bytes(data)
     with pytest.raises(SourceError, match=message):
         draft(tmp_path / "data.csv")
 
 
-def test_what_is_left_out_is_said(tmp_path):
-    """A number with its unit beside it can't be read."""
+def test_draft_comments_on_column_with_units_in_its_cells(tmp_path):
     (tmp_path / "data.csv").write_text("t,a,b\n2024-01-01,1,5.5 C\n2024-01-02,2,6 C\n", encoding="utf-8")
     *_, last = draft(tmp_path / "data.csv").splitlines()
-    assert last == "# left out: 'b' has text beside its numbers, as '5.5 C'"
+    assert last == "# left out: 'b' has text beside its numbers, such as '5.5 C'"
 
 
 @pytest.mark.parametrize(
@@ -126,9 +125,9 @@ def test_what_is_left_out_is_said(tmp_path):
         ("t,v,w\n2024-01-01,3,NaN\n", "the first rows have no value: 'w'"),
         ("t,kind,depth,value\n2024-01-01,a,3,4\n", "a row has one property: 'depth'"),
         ("t,v,sky\n2024-01-01,3,blue\n", "they seem to have no readings: 'sky'"),
-        pytest.param(f"{LONG}2024-10-27 02:00,-999\n", "nulls = [-999]", id="a late code"),
+        pytest.param(f"{LONG_FILE}2024-10-27 02:00,-999\n", "nulls = [-999]", id="a late code"),
         pytest.param(
-            f"{LONG}2024-10-27 02:00,1\n2024-10-27 02:00,2\n",
+            f"{LONG_FILE}2024-10-27 02:00,1\n2024-10-27 02:00,2\n",
             "if 2024-10-27 02:00 is in the hour that comes twice",
             id="a late autumn",
         ),
@@ -137,35 +136,32 @@ def test_what_is_left_out_is_said(tmp_path):
         ("timezone,Asia/Tokyo,\nt,v,w\n2024-01-01 10:00,3,4\n", "the file says 'Asia/Tokyo'"),
     ],
 )
-def test_what_is_not_sure_is_said(tmp_path, text, said):
-    """In a comment, for the user to decide."""
+def test_draft_writes_uncertain_guesses_as_comments(tmp_path, text, said):
     (tmp_path / "data.csv").write_text(text, encoding="utf-8")
     assert said in draft(tmp_path / "data.csv")
 
 
-def test_a_code_of_one_column_counts_for_those_without_readings_near_it(tmp_path):
-    """They may have it further down; a meter that feeds in may measure it."""
+def test_missing_code_applies_to_other_columns_unless_readings_are_near_it(tmp_path):
+    """Another column may have the code further down, but a meter that feeds in may really measure it."""
     text = "t,rain,air,power\n2024-01-01,-999,-5,-800\n2024-01-02,2,3,400\n"
     (tmp_path / "data.csv").write_text(text, encoding="utf-8")
     observations = draft(tmp_path / "data.csv").split("[[observation]]")[1:]
     assert ["nulls = [-999]" in one for one in observations] == [True, True, False]
 
 
-def test_a_file_that_is_not_read_to_its_end_is_said(tmp_path, monkeypatch):
-    """With how many rows were."""
+def test_draft_says_how_many_rows_of_a_long_file_were_read(tmp_path, monkeypatch):
     monkeypatch.setattr("triplewire.clients.historic.short_mapping.sheet._READ", 50)
-    (tmp_path / "data.csv").write_text(LONG, encoding="utf-8")
-    assert "by the first 2 rows: other codes" in draft(tmp_path / "data.csv")
+    (tmp_path / "data.csv").write_text(LONG_FILE, encoding="utf-8")
+    assert "the first 2 rows" in draft(tmp_path / "data.csv")
 
 
-def test_the_number_of_a_repeated_name_is_no_unit(tmp_path):
-    """`1` is the symbol of what has none."""
+def test_suffix_of_duplicate_column_name_is_not_taken_as_unit(tmp_path):
+    """`1` is also the symbol for "unitless"."""
     (tmp_path / "data.csv").write_text("t,v,v\n2024-01-01,3,4\n", encoding="utf-8")
     assert "unit" not in draft(tmp_path / "data.csv")
 
 
-def test_the_command_prints_it(tmp_path, capsys):
-    """Without Spark."""
-    (tmp_path / "data.csv").write_text(METER, encoding="utf-8")
+def test_draft_command_prints_the_mapping(tmp_path, capsys):
+    (tmp_path / "data.csv").write_text(METER_FILE, encoding="utf-8")
     assert cli.run(["history", "draft", str(tmp_path / "data.csv")]) == 0
     assert capsys.readouterr().out == draft(tmp_path / "data.csv")

@@ -1,3 +1,5 @@
+"""Tests of reading a short mapping file."""
+
 from __future__ import annotations
 
 import pytest
@@ -6,7 +8,7 @@ from support.mapping_files import form
 from triplewire.clients.historic.errors import MappingError
 from triplewire.clients.historic.short_mapping.mapping_file import read_observation_form
 
-FORM = """
+SHORT_MAPPING = """
 base = "https://example.org/"
 sensor = "roof"
 [source]
@@ -19,48 +21,45 @@ value = "v"
 """
 
 
-def test_a_form_is_a_plan(tmp_path):
-    """With the base of the form and the source beside it."""
-    mapping = form(tmp_path, FORM)
+def test_short_mapping_gives_plan_with_base_and_source_beside_the_file(tmp_path):
+    mapping = form(tmp_path, SHORT_MAPPING)
     assert mapping.base_iri == "https://example.org/"
     assert mapping.sources[0].path == str(tmp_path / "a.csv")
     assert len(mapping.rules) == 5
 
 
-def test_a_missing_file_and_no_toml_are_told(tmp_path):
-    """With the path, and what the reader says."""
+def test_missing_file_and_invalid_toml_are_reported_with_the_path(tmp_path):
     with pytest.raises(MappingError, match=r"a\.toml: can't be read: No such file"):
         read_observation_form(tmp_path / "a.toml")
-    with pytest.raises(MappingError, match=r"form\.toml: no TOML: Invalid value"):
+    with pytest.raises(MappingError, match=r"form\.toml: invalid TOML: Invalid value"):
         form(tmp_path, "base = ")
 
 
-def test_all_problems_are_told_at_once(tmp_path):
-    """Each by its key; the first does not hide the others."""
+def test_all_short_mapping_problems_are_reported_in_one_error(tmp_path):
     with pytest.raises(MappingError) as raised:
         form(
             tmp_path,
-            FORM.replace('"https://example.org/"', '"example.org"').replace("value", "valeu") + "extra = 1\n",
+            SHORT_MAPPING.replace('"https://example.org/"', '"example.org"').replace("value", "valeu")
+            + "extra = 1\n",
         )
     text = str(raised.value)
     assert "base: must be an IRI that ends in /, # or :, and is 'example.org'" in text
     assert "observation[1].value: is missing" in text
-    assert "observation[1].valeu: is no key; did you mean value?" in text
-    assert "observation[1].extra: is no key" in text
+    assert "observation[1].valeu: is not a valid key; did you mean value?" in text
+    assert "observation[1].extra: is not a valid key" in text
 
 
 @pytest.mark.parametrize("name", ["sensors", "tiem", "prefix"])
-def test_an_unknown_key_at_the_top_is_told(tmp_path, name):
-    """As one anywhere else."""
-    with pytest.raises(MappingError, match=rf"{name}: is no key; did you mean"):
-        form(tmp_path, f'{name} = "x"\n' + FORM)
+def test_unknown_top_level_key_is_reported_with_suggestion(tmp_path, name):
+    with pytest.raises(MappingError, match=rf"{name}: is not a valid key; did you mean"):
+        form(tmp_path, f'{name} = "x"\n' + SHORT_MAPPING)
 
 
-def test_prefixes_of_ones_own(tmp_path):
-    """They may replace known ones; an IRI that is none is told."""
+def test_custom_prefixes_are_expanded_and_validated(tmp_path):
     mapping = form(
-        tmp_path, 'prefixes = { ex = "urn:ex:" }\n' + FORM.replace('"temperature"', '"ex:temperature"')
+        tmp_path,
+        'prefixes = { ex = "urn:ex:" }\n' + SHORT_MAPPING.replace('"temperature"', '"ex:temperature"'),
     )
     assert any(getattr(rule.object.expression, "value", "") == "urn:ex:temperature" for rule in mapping.rules)
     with pytest.raises(MappingError, match=r"prefixes\.ex: must be an IRI, and is 'x'"):
-        form(tmp_path, 'prefixes = { ex = "x" }\n' + FORM)
+        form(tmp_path, 'prefixes = { ex = "x" }\n' + SHORT_MAPPING)

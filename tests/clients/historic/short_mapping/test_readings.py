@@ -1,3 +1,5 @@
+"""Tests of the time and value formats of a short mapping."""
+
 from __future__ import annotations
 
 import pytest
@@ -13,11 +15,11 @@ from triplewire.clients.historic.short_mapping.table import Table
 XSD = "http://www.w3.org/2001/XMLSchema#"
 
 
-def read(how, **values):
+def parse_table(parse, **values):
     problems = Problems("f.toml")
-    found = how(Table(values, "time", problems))
+    result = parse(Table(values, "time", problems))
     problems.raise_if_any()
-    return found
+    return result
 
 
 @pytest.mark.parametrize(
@@ -32,25 +34,23 @@ def read(how, **values):
         ({"formats": ["epoch_s", "yyyy-MM-dd'T'HH"]}, Moment(("epoch_s", "yyyy-MM-dd'T'HH"), "UTC")),
     ],
 )
-def test_moments(values, expected):
-    """Without formats ISO 8601, without a zone UTC."""
-    assert read(read_moment, **values) == expected
+def test_time_format_defaults_to_iso_8601_in_utc(values, expected):
+    assert parse_table(read_moment, **values) == expected
 
 
 @pytest.mark.parametrize(
     ("values", "problem"),
     [
-        ({"zone": "Europe/Atlantis"}, "zone: 'Europe/Atlantis' is no time zone"),
-        ({"zone": "../etc"}, "is no time zone"),
-        ({"formats": "yyyy-MM-ddTHH:mm"}, "formats: .* is no pattern"),
-        ({"formats": ""}, "is no pattern"),
-        ({"formats": ["iso", "yyyy"]}, "stands alone"),
+        ({"zone": "Europe/Atlantis"}, "zone: 'Europe/Atlantis' is not a time zone"),
+        ({"zone": "../etc"}, "is not a time zone"),
+        ({"formats": "yyyy-MM-ddTHH:mm"}, "formats: .* is not a valid pattern"),
+        ({"formats": ""}, "is not a valid pattern"),
+        ({"formats": ["iso", "yyyy"]}, "cannot be combined"),
     ],
 )
-def test_what_is_no_moment_is_said(values, problem):
-    """Before millions of rows are set aside for it."""
+def test_invalid_zone_or_time_pattern_is_reported(values, problem):
     with pytest.raises(MappingError, match=problem):
-        read(read_moment, **values)
+        parse_table(read_moment, **values)
 
 
 @pytest.mark.parametrize(
@@ -63,21 +63,19 @@ def test_what_is_no_moment_is_said(values, problem):
         ({"datatype": "string"}, (None, None)),
     ],
 )
-def test_values(values, expected):
-    """Numbers are read, other texts taken as they are."""
-    assert read(read_value, **values) == expected
+def test_only_numeric_datatypes_get_a_number_format(values, expected):
+    assert parse_table(read_value, **values) == expected
 
 
 @pytest.mark.parametrize(
     ("values", "problem"),
     [
         ({"datatype": "float"}, "datatype: must be one of"),
-        ({"decimal": ",,"}, "decimal: must be one mark"),
-        ({"decimal": "-"}, "decimal: must be one mark"),
+        ({"decimal": ",,"}, "decimal: must be one separator"),
+        ({"decimal": "-"}, "decimal: must be one separator"),
         ({"decimal": ",", "grouping": ","}, "grouping: can't be ','"),
     ],
 )
-def test_what_reads_no_value_is_said(values, problem):
-    """By its key."""
+def test_invalid_datatype_or_separator_is_reported_by_key(values, problem):
     with pytest.raises(MappingError, match=problem):
-        read(read_value, **values)
+        parse_table(read_value, **values)

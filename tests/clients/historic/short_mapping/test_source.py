@@ -1,3 +1,5 @@
+"""Tests of the `[source]` table of a short mapping."""
+
 from __future__ import annotations
 
 from pathlib import Path
@@ -10,11 +12,11 @@ from triplewire.clients.historic.short_mapping.mapping_file import read_source
 from triplewire.clients.historic.short_mapping.table import Table
 
 
-def source(**values) -> Source:
+def parse_source_table(**values) -> Source:
     problems = Problems("f.toml")
-    found = read_source(Table(values, "source", problems), Path("/forms"))
+    result = read_source(Table(values, "source", problems), Path("/forms"))
     problems.raise_if_any()
-    return found
+    return result
 
 
 @pytest.mark.parametrize(
@@ -30,10 +32,9 @@ def source(**values) -> Source:
         ("a.orc", "orc", ","),
     ],
 )
-def test_the_ending_tells_the_format(path, format_, delimiter):
-    """Compressed or not."""
-    found = source(path=path)
-    assert (found.name, found.path, found.format, found.delimiter) == (
+def test_file_suffix_determines_format_and_delimiter(path, format_, delimiter):
+    result = parse_source_table(path=path)
+    assert (result.name, result.path, result.format, result.delimiter) == (
         path,
         f"/forms/{path}",
         format_,
@@ -41,9 +42,8 @@ def test_the_ending_tells_the_format(path, format_, delimiter):
     )
 
 
-def test_what_is_given_is_taken():
-    """Each key of a source."""
-    found = source(
+def test_explicit_source_keys_override_defaults():
+    result = parse_source_table(
         path="s3a://bucket/data",
         format="csv",
         delimiter=";",
@@ -54,7 +54,7 @@ def test_what_is_given_is_taken():
         multiline=True,
         nulls=["", -999],
     )
-    assert found == Source(
+    assert result == Source(
         "s3a://bucket/data",
         "s3a://bucket/data",
         "csv",
@@ -73,25 +73,23 @@ def test_what_is_given_is_taken():
     ("values", "problem"),
     [
         ({}, "source.path: is missing"),
-        ({"path": "data"}, "source.format: must be given, as data does not tell it"),
+        ({"path": "data"}, "source.format: must be given"),
         ({"path": "a.csv", "format": "cvs"}, "did you mean csv"),
         ({"path": "a.csv", "delimiter": ";;"}, "source.delimiter: must be one character"),
         ({"path": "a.csv", "header": False}, "source.columns: must be given where there is no header"),
-        ({"path": "a.csv", "columns": ["a"]}, "source.columns: stand in the header"),
+        ({"path": "a.csv", "columns": ["a"]}, "source.columns: come from the header"),
         ({"path": "a.csv", "nulls": [True]}, "source.nulls: must be texts or numbers"),
-        ({"path": "a.json", "iterator": "$..a"}, "source.iterator: .*no JSONPath"),
-        ({"path": "a.csv", "delimeter": ";"}, "source.delimeter: is no key; did you mean delimiter"),
+        ({"path": "a.json", "iterator": "$..a"}, "source.iterator: .*supported JSONPath"),
+        ({"path": "a.csv", "delimeter": ";"}, "source.delimeter: is not a valid key; did you mean delimiter"),
     ],
 )
-def test_what_is_wrong_is_said(values, problem):
-    """By its key."""
+def test_invalid_source_is_reported_by_key(values, problem):
     with pytest.raises(MappingError, match=problem):
-        source(**values)
+        parse_source_table(**values)
 
 
-def test_only_tables_have_nulls_by_themselves():
-    """An empty cell of CSV is null, an empty text of JSON is one."""
-    assert source(path="a.csv").nulls == ("",)
-    assert source(path="a.csv", nulls=[]).nulls == ()
-    assert source(path="a.json").nulls == ()
-    assert source(path="a.csv", quote="").quote == ""
+def test_empty_string_is_null_by_default_only_in_csv():
+    assert parse_source_table(path="a.csv").nulls == ("",)
+    assert parse_source_table(path="a.csv", nulls=[]).nulls == ()
+    assert parse_source_table(path="a.json").nulls == ()
+    assert parse_source_table(path="a.csv", quote="").quote == ""

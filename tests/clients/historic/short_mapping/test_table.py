@@ -1,3 +1,5 @@
+"""Tests of the validating reader for mapping tables."""
+
 from __future__ import annotations
 
 import pytest
@@ -6,8 +8,8 @@ from triplewire.clients.historic.errors import MappingError, Problem, Problems
 from triplewire.clients.historic.short_mapping.table import Table
 
 
-def problems_of(values, read) -> str:
-    """What is said of a table that `read` has asked for its keys; empty if nothing is."""
+def collect_problems(values, read) -> str:
+    """Call `read` on a table of `values`, and return the error message, or an empty string if there are no problems."""
     problems = Problems("f.toml")
     read(Table(values, "", problems))
     try:
@@ -17,8 +19,7 @@ def problems_of(values, read) -> str:
     return ""
 
 
-def test_values_that_are_right_are_given():
-    """And defaults where nothing stands."""
+def test_valid_values_and_defaults_are_returned():
 
     def read(table: Table) -> None:
         assert table.text("a") == "x"
@@ -32,7 +33,7 @@ def test_values_that_are_right_are_given():
         table.end()
 
     values = {"a": "x", "l": ["x", "y"], "f": False, "t": [{"k": "1"}, {"k": "2"}], "u": {"k": "3"}}
-    assert problems_of(values, read) == ""
+    assert collect_problems(values, read) == ""
 
 
 @pytest.mark.parametrize(
@@ -52,13 +53,11 @@ def test_values_that_are_right_are_given():
         ),
     ],
 )
-def test_what_is_of_the_wrong_kind_is_said(values, ask, problem):
-    """By the path of its key, and with what was expected."""
-    assert problem in problems_of(values, ask)
+def test_value_of_wrong_type_is_reported_with_key_path(values, ask, problem):
+    assert problem in collect_problems(values, ask)
 
 
-def test_a_key_that_nobody_asked_for_is_unknown():
-    """With what may have been meant, and all that there is."""
+def test_unrequested_key_is_reported_with_suggestion_and_valid_keys():
 
     def read(table: Table) -> None:
         table.text("value")
@@ -66,13 +65,12 @@ def test_a_key_that_nobody_asked_for_is_unknown():
         table.end()
 
     assert (
-        problems_of({"vale": "x"}, read)
-        == "f.toml: vale: is no key; did you mean value?; there are unit, value"
+        collect_problems({"vale": "x"}, read)
+        == "f.toml: vale: is not a valid key; did you mean value?; there are unit, value"
     )
 
 
-def test_a_problem_on_the_way_is_kept_and_something_else_given():
-    """So that reading goes on and finds the others."""
+def test_try_parse_records_problem_and_returns_fallback():
 
     def broken() -> str:
         raise Problem("no IRI")
@@ -80,4 +78,4 @@ def test_a_problem_on_the_way_is_kept_and_something_else_given():
     def read(table: Table) -> None:
         assert table.read("a", broken, "instead") == "instead"
 
-    assert problems_of({}, read) == "f.toml: a: no IRI"
+    assert collect_problems({}, read) == "f.toml: a: no IRI"

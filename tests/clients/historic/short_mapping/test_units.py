@@ -1,3 +1,5 @@
+"""Tests of the table of unit symbols."""
+
 from __future__ import annotations
 
 import re
@@ -21,19 +23,16 @@ from triplewire.clients.historic.short_mapping.units import (
         ("mm", "MilliM"),
     ],
 )
-def test_common_symbols_are_known(symbol, name):
-    """QUDT's names for what sensors' files write."""
+def test_common_symbols_map_to_qudt_units(symbol, name):
     assert SYMBOLS[symbol] == UNIT + name
 
 
-def test_no_symbol_has_two_meanings():
-    """A symbol that stood in two places would silently be one of them."""
+def test_no_symbol_is_listed_for_two_units():
     from triplewire.clients.historic.short_mapping.units import _NAMES
 
-    symbols = [symbol for found in _NAMES.values() for symbol in found]
+    symbols = [symbol for result in _NAMES.values() for symbol in result]
     assert len(symbols) == len(set(symbols))
 
 
-def test_units_are_iris():
-    """Of QUDT's vocabulary, without anything that would have to be encoded."""
+def test_unit_iris_need_no_percent_encoding():
     assert all(re.fullmatch("[A-Za-z0-9_-]+", iri.removeprefix(UNIT)) for iri in SYMBOLS.values())

@@ -1,4 +1,4 @@
-"""Parquet and ORC: columns with types, and what terms they make by R2RML's natural mapping (10.2)."""
+"""Tests of Parquet and ORC sources, whose typed columns follow R2RML's natural mapping (10.2)."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from triplewire.clients.historic.plan import Source
 from triplewire.clients.historic.sources.sources import table_of
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
-# An expression of Spark's SQL, and the literal that it makes.
-TYPED = {
+# Each entry has a Spark SQL expression and its expected literal.
+LITERALS_BY_TYPE = {
     "tiny": ("CAST(-7 AS TINYINT)", f'"-7"^^<{XSD}integer>'),
     "long": ("9223372036854775807L", f'"9223372036854775807"^^<{XSD}integer>'),
     "double": ("CAST(20.5 AS DOUBLE)", f'"2.05E1"^^<{XSD}double>'),
@@ -32,20 +32,20 @@ TYPED = {
 
 
 @pytest.mark.parametrize("format_", ["parquet", "orc"])
-def test_columns_keep_their_types(spark, tmp_path, format_):
-    """Each makes the literal of its type; nulls make none."""
-    columns = ", ".join(f"{expression} AS `{name}`" for name, (expression, _) in TYPED.items())
-    nulls = ", ".join(f"NULLIF({expression}, {expression})" for expression, _ in TYPED.values())
+def test_typed_columns_give_natural_literals_and_nulls_give_none(spark, tmp_path, format_):
+    columns = ", ".join(f"{expression} AS `{name}`" for name, (expression, _) in LITERALS_BY_TYPE.items())
+    nulls = ", ".join(f"NULLIF({expression}, {expression})" for expression, _ in LITERALS_BY_TYPE.values())
     frame = spark.sql(f"SELECT 1 AS n, {columns} UNION ALL SELECT 2, {nulls}")
     frame.write.format(format_).save(str(tmp_path / "in"))
-    mapping = mapping_of(tmp_path / "in", format_, *literals(*TYPED), nulls=())
-    made = lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping)))
-    assert set(made) == {f"<http://e/1> <urn:{name}> {literal} ." for name, (_, literal) in TYPED.items()}
+    mapping = mapping_of(tmp_path / "in", format_, *literals(*LITERALS_BY_TYPE), nulls=())
+    produced = lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping)))
+    assert set(produced) == {
+        f"<http://e/1> <urn:{name}> {literal} ." for name, (_, literal) in LITERALS_BY_TYPE.items()
+    }
 
 
 @pytest.mark.parametrize("format_", ["parquet", "orc"])
-def test_rows_by_file_and_the_columns_of_directories(spark, tmp_path, format_):
-    """A row's line is its number in the file; what begins with `_` is no file of data."""
+def test_rows_are_numbered_per_file_and_include_partition_columns(spark, tmp_path, format_):
     frame = spark.range(6).selectExpr("id AS n", "DATE'2026-01-01' + CAST(id DIV 3 AS INT) AS day")
     frame.coalesce(1).write.format(format_).partitionBy("day").save(str(tmp_path / "in"))
     assert (tmp_path / "in" / "_SUCCESS").exists()
@@ -56,8 +56,7 @@ def test_rows_by_file_and_the_columns_of_directories(spark, tmp_path, format_):
     assert '{"n":0,"day":"2026-01-01"}' in {row.raw for row in rows}
 
 
-def test_a_column_that_is_no_value_breaks_its_row(spark, tmp_path):
-    """A list has no literal; an element of it has."""
+def test_array_column_rejects_its_row_as_not_a_value(spark, tmp_path):
     spark.sql("SELECT 1 AS n, array(1, 2) AS list").write.parquet(str(tmp_path / "in"))
     mapping = mapping_of(tmp_path / "in", "parquet", *literals("list"))
     (line,) = lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping)))
@@ -65,8 +64,7 @@ def test_a_column_that_is_no_value_breaks_its_row(spark, tmp_path):
 
 
 @pytest.mark.parametrize("format_", ["parquet", "orc"])
-def test_what_is_not_there_or_of_another_format(spark, tmp_path, format_):
-    """The path is named."""
+def test_missing_or_wrongly_formatted_file_raises_source_error(spark, tmp_path, format_):
     with pytest.raises(SourceError, match="none can't be read as"):
         table_of(spark, Source("s", str(tmp_path / "none"), format_))
     (tmp_path / "empty").mkdir()

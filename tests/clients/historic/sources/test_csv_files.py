@@ -1,4 +1,4 @@
-"""CSV files as rows: headers, quotes, delimiters, encodings, and lines that are broken, with their numbers."""
+"""Tests of reading CSV files: headers, quotes, delimiters, encodings, and the line numbers of invalid lines."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ SPLIT = "spark.sql.files.maxPartitionBytes"
 
 
 @contextmanager
-def splits_of(spark, size):
-    """Files are cut into pieces of so many bytes."""
+def split_size(spark, size):
+    """Make Spark split files into pieces of `size` bytes within the block."""
     before = spark.conf.get(SPLIT)
     spark.conf.set(SPLIT, size)
     try:
@@ -26,20 +26,19 @@ def splits_of(spark, size):
         spark.conf.set(SPLIT, before)
 
 
-def write(folder, **files):
+def write_csv_files(folder, **files):
     for name, text in files.items():
         data = text.encode() if isinstance(text, str) else text
         (folder / f"{name}.csv").write_bytes(data)
     return folder
 
 
-def cells(rows):
+def located_cells(rows):
     return [(row.file, row.line, row.row) for row in rows]
 
 
-def test_each_file_has_a_header_of_its_own(spark, tmp_path):
-    """Columns in another order, ends of lines in CRLF, a byte order mark, compressed files; an empty file has no rows."""
-    write(
+def test_each_file_is_read_with_its_own_header(spark, tmp_path):
+    write_csv_files(
         tmp_path,
         a="x,y\n1,2\n\n3,4",
         b="y,x\r\n5,6\r\n",
@@ -49,7 +48,7 @@ def test_each_file_has_a_header_of_its_own(spark, tmp_path):
         f='"x","y"\n9,10\n',
     )
     (tmp_path / "g.csv.gz").write_bytes(gzip.compress(b"x,y\n11,12\n"))
-    assert cells(found(spark, tmp_path, "csv")) == [
+    assert located_cells(found(spark, tmp_path, "csv")) == [
         ("a.csv", 2, {"x": "1", "y": "2"}),
         ("a.csv", 4, {"x": "3", "y": "4"}),
         ("b.csv", 2, {"x": "6", "y": "5"}),
@@ -59,8 +58,7 @@ def test_each_file_has_a_header_of_its_own(spark, tmp_path):
     ]
 
 
-def test_broken_lines_have_their_numbers_across_splits(spark, tmp_path):
-    """Each reason, in a file of many pieces and in one that can't be cut."""
+def test_invalid_lines_have_correct_numbers_across_splits(spark, tmp_path):
     broken = {
         3: ("1", "too few columns"),
         40: ("1,2,3", "too many columns"),
@@ -74,7 +72,7 @@ def test_broken_lines_have_their_numbers_across_splits(spark, tmp_path):
     data = b"\n".join(lines) + b"\n"
     (tmp_path / "a.csv").write_bytes(data)
     (tmp_path / "b.csv.gz").write_bytes(gzip.compress(data))
-    with splits_of(spark, "200"):
+    with split_size(spark, "200"):
         rows = found(spark, tmp_path, "csv")
     for file in ("a.csv", "b.csv.gz"):
         assert {row.line: row.fault for row in rows if row.file == file and row.fault} == {
@@ -85,11 +83,10 @@ def test_broken_lines_have_their_numbers_across_splits(spark, tmp_path):
     assert next(row.raw for row in rows if row.line == 40) == "1,2,3"
 
 
-def test_quotes(spark, tmp_path):
-    """RFC 4180: delimiters and doubled quotes within quotes; spaces stay; an empty cell is null unless said otherwise."""
+def test_quoted_cells_follow_rfc_4180(spark, tmp_path):
     text = 'x,y\n"a,b","say ""hi"""\n" a ", b \n"",\n5" pipe,6\n'
-    write(tmp_path, a=text)
-    rows = cells(found(spark, tmp_path / "a.csv", "csv", nulls=()))
+    write_csv_files(tmp_path, a=text)
+    rows = located_cells(found(spark, tmp_path / "a.csv", "csv", nulls=()))
     assert rows == [
         ("a.csv", 2, {"x": "a,b", "y": 'say "hi"'}),
         ("a.csv", 3, {"x": " a ", "y": " b "}),
@@ -128,16 +125,14 @@ def test_quotes(spark, tmp_path):
         ('x,y\n 1 ," 2 "\n', {"trimmed": True}, {"x": "1", "y": " 2 "}),
     ],
 )
-def test_what_a_mapping_may_say_of_a_file(spark, tmp_path, text, options, expected):
-    """Delimiter, quote, header, encoding; and names of columns that Spark has other ideas about."""
-    write(tmp_path, a=text)
+def test_dialect_options_and_unusual_column_names_are_supported(spark, tmp_path, text, options, expected):
+    write_csv_files(tmp_path, a=text)
     rows = found(spark, tmp_path / "a.csv", "csv", **options)
     assert [row.row for row in rows] == [expected]
 
 
-def test_cells_with_ends_of_lines(spark, tmp_path):
-    """A row's number is that of its first line."""
-    write(tmp_path, a='x,y\n"a\nb",1\nc,2\n"d\n\ne",3\nf\ng,5\n', b="\ufeffy,x\n1,z\n")
+def test_multiline_row_has_the_number_of_its_first_line(spark, tmp_path):
+    write_csv_files(tmp_path, a='x,y\n"a\nb",1\nc,2\n"d\n\ne",3\nf\ng,5\n', b="\ufeffy,x\n1,z\n")
     rows = found(spark, tmp_path, "csv", multiline=True)
     assert [(row.file, row.line, row.row, row.fault) for row in rows] == [
         ("a.csv", 2, {"x": "a\nb", "y": "1"}, None),
@@ -162,8 +157,7 @@ def test_cells_with_ends_of_lines(spark, tmp_path):
         ({"a": "x" * (1 << 20)}, {}, r"a\.csv: the first line does not end within"),
     ],
 )
-def test_files_that_are_not_as_they_must_be(spark, tmp_path, files, options, message):
-    """The message says which file, and why."""
-    write(tmp_path, **files)
+def test_unreadable_csv_source_raises_source_error_with_cause(spark, tmp_path, files, options, message):
+    write_csv_files(tmp_path, **files)
     with pytest.raises(SourceError, match=message):
         table_of(spark, Source("s", str(tmp_path), "csv", **options))

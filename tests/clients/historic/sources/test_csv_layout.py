@@ -1,4 +1,4 @@
-"""Headers as loggers and spreadsheets save them."""
+"""Tests of finding the header in files from loggers and spreadsheets."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from triplewire.clients.historic.sources.csv_layout import Wanted, layout_of
 SOURCE = Source("s", "s.csv", "csv")
 
 
-def layout(text, *names, time="time", **more):
+def layout_for_columns(text, *names, time="time", **more):
     return layout_of(
         text, Source("s", "s.csv", "csv", **more), Wanted(frozenset((time, *names)), frozenset((time,)))
     )
@@ -37,19 +37,16 @@ def layout(text, *names, time="time", **more):
         ("time,t\n,21.5\n", ("t",), ("time", "t"), 1),
     ],
 )
-def test_the_header_is_the_line_with_the_names(text, names, columns, head):
-    """By the delimiter that gives most of them; what lacks a time and has a number is a row."""
-    found = layout(text, *names)
-    assert found.columns == columns
-    assert len(found.head) == head
+def test_header_is_the_line_with_most_expected_names(text, names, columns, head):
+    result = layout_for_columns(text, *names)
+    assert result.columns == columns
+    assert len(result.head) == head
 
 
-def test_without_names_the_header_is_the_first_line():
-    """For mappings that name none."""
-    found = layout_of("a;b,c\n1,2\n", SOURCE)
-    assert (found.columns, found.head) == (("a;b", "c"), ("a;b,c",))
+def test_header_is_first_line_if_no_columns_are_expected():
+    result = layout_of("a;b,c\n1,2\n", SOURCE)
+    assert (result.columns, result.head) == (("a;b", "c"), ("a;b,c",))
 
 
-def test_a_quote_that_never_closes_hides_no_header():
-    """A title may have one."""
-    assert layout('5" pipe, "inner\ntime,t\n1,2\n', "t").columns == ("time", "t")
+def test_unclosed_quote_in_title_does_not_hide_the_header():
+    assert layout_for_columns('5" pipe, "inner\ntime,t\n1,2\n', "t").columns == ("time", "t")

@@ -1,4 +1,4 @@
-"""Files of items, as streams have them on the wire."""
+"""Tests of reading files of stream events."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from triplewire.clients.historic.plan import Reference, Source
 from triplewire.clients.historic.sources import items
 from triplewire.clients.historic.sources.sources import table_of
 
-FULL = Item(
+JSON_EVENT = Item(
     "e1",
     "src",
     "application/json",
@@ -24,17 +24,16 @@ FULL = Item(
     timestamp="2026-01-01T00:00:00Z",
     headers=(("X-Foo", "bar"),),
 )
-PLAIN = Item("e2", "src", "text/plain", "21 \u00b0C\n".encode())
-BINARY = Item("e3", "src", "application/octet-stream", b"\xff\xfe")
+TEXT_EVENT = Item("e2", "src", "text/plain", "21 \u00b0C\n".encode())
+BINARY_EVENT = Item("e3", "src", "application/octet-stream", b"\xff\xfe")
 
 
-def test_items_as_rows(spark, tmp_path):
-    """Headers are columns, a body in JSON is a value; one that is no text breaks its row."""
-    wire = b"".join(map(encode_item, (FULL, PLAIN, BINARY)))
+def test_events_become_rows_and_invalid_events_become_faults(spark, tmp_path):
+    wire = b"".join(map(encode_item, (JSON_EVENT, TEXT_EVENT, BINARY_EVENT)))
     unfit = b"Event-Id: e4\r\nSource-Id: src\r\nSyntax: nonsense\r\nBody-Length: 2\r\n\r\nab"
-    (tmp_path / "a.items").write_bytes(wire + unfit + encode_item(FULL))
-    (tmp_path / "b.items").write_bytes(encode_item(PLAIN) + b"no item at all\r\n\r\n")
-    (tmp_path / "c.items").write_bytes(encode_item(FULL)[:-5])
+    (tmp_path / "a.items").write_bytes(wire + unfit + encode_item(JSON_EVENT))
+    (tmp_path / "b.items").write_bytes(encode_item(TEXT_EVENT) + b"no item at all\r\n\r\n")
+    (tmp_path / "c.items").write_bytes(encode_item(JSON_EVENT)[:-5])
     (tmp_path / "d.items").write_bytes(b"")
     rows = found(spark, tmp_path, "items")
     assert [(row.file[0], row.line, row.fault, row.row and row.row["event_id"]) for row in rows] == [
@@ -55,7 +54,7 @@ def test_items_as_rows(spark, tmp_path):
         "syntax": "application/json",
         "timestamp": "2026-01-01T00:00:00Z",
         "aggregator_ids": "one,two",
-        "body": FULL.body.decode(),
+        "body": JSON_EVENT.body.decode(),
         "json": {"temperature": 21.5, "tags": ["a", "b"]},
     }
     assert (rows[1].row["body"], rows[1].row["json"], rows[1].row["aggregator_ids"]) == (
@@ -67,9 +66,8 @@ def test_items_as_rows(spark, tmp_path):
     assert rows[2].raw == "Event-Id: e3"
 
 
-def test_a_mapping_reads_into_the_body(spark, tmp_path):
-    """`$.json.temperature` keeps its type; a body that is no JSON has none."""
-    (tmp_path / "a.items").write_bytes(encode_item(FULL) + encode_item(PLAIN))
+def test_mapping_can_reference_members_of_json_body(spark, tmp_path):
+    (tmp_path / "a.items").write_bytes(encode_item(JSON_EVENT) + encode_item(TEXT_EVENT))
     rules = literals(
         Reference("t", ("json", "temperature")),
         Reference("tag", ("json", "tags", None)),
@@ -77,8 +75,8 @@ def test_a_mapping_reads_into_the_body(spark, tmp_path):
         subject=("http://e/", Reference("event_id")),
     )
     mapping = mapping_of(tmp_path / "a.items", "items", *rules)
-    made = lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping)))
-    assert set(made) == {
+    produced = lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping)))
+    assert set(produced) == {
         '<http://e/e1> <urn:t> "2.15E1"^^<http://www.w3.org/2001/XMLSchema#double> .',
         '<http://e/e1> <urn:tag> "a" .',
         '<http://e/e1> <urn:tag> "b" .',
@@ -86,14 +84,12 @@ def test_a_mapping_reads_into_the_body(spark, tmp_path):
     }
 
 
-def test_a_file_of_many_pieces_and_batches(monkeypatch):
-    """Items come in the file's order, wherever a piece ends; without Spark."""
+def test_events_keep_file_order_across_chunk_boundaries(monkeypatch):
     monkeypatch.setattr(items, "_PIECE", 7)
-    wire = b"".join(map(encode_item, (FULL, PLAIN, FULL)))
+    wire = b"".join(map(encode_item, (JSON_EVENT, TEXT_EVENT, JSON_EVENT)))
     assert [row["event_id"] for row in items._rows(memoryview(wire))] == ["e1", "e2", "e1"]
 
 
-def test_nothing_there_is_said(spark, tmp_path):
-    """With the path."""
+def test_missing_event_file_raises_source_error(spark, tmp_path):
     with pytest.raises(SourceError, match="none"):
         table_of(spark, Source("s", str(tmp_path / "none"), "items"))

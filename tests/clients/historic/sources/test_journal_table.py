@@ -1,4 +1,4 @@
-"""The broker's journal as a source of a mapping."""
+"""Tests of a broker's journal as the source of a mapping."""
 
 from __future__ import annotations
 
@@ -16,18 +16,17 @@ from triplewire.clients.historic.sources.sources import journal_table, table_of
 
 @pytest.fixture(scope="module")
 def data(tmp_path_factory):
-    """What a broker has written: three updates of it, and all that they added and removed."""
+    """Return the data directory of a stopped broker that applied three updates."""
     directory = tmp_path_factory.mktemp("journal")
     with broker_at(directory) as broker:
         fill(broker, 3)
-    time.sleep(1.2)  # a record younger than a second may still be taken back, and does not count
+    time.sleep(1.2)  # A record is readable only after one second, when it can no longer be undone.
     return directory
 
 
-def test_each_change_is_a_row(spark, data):
-    """Its line is the number of its record."""
+def test_each_change_is_a_row_numbered_by_its_record(spark, data):
     rows = found(spark, data, "journal")
-    made = sorted(
+    produced = sorted(
         (
             row.line,
             row.row["added"],
@@ -35,29 +34,29 @@ def test_each_change_is_a_row(spark, data):
         )
         for row in rows
     )
-    assert made == sorted((row[0], row[3], *row[4:]) for row in told(data))
+    assert produced == sorted((row[0], row[3], *row[4:]) for row in told(data))
     assert {row.file for row in rows} == {data.name}
     assert sum(not row.row["added"] for row in rows) == 2
 
 
-def test_a_mapping_of_changes(spark, data):
-    """The columns keep their types."""
+def test_journal_columns_keep_their_types_in_a_mapping(spark, data):
     subject = ("http://e/", Reference("sequence"))
     mapping = mapping_of(data, "journal", *literals("added", "object", subject=subject))
-    made = set(lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping))))
+    produced = set(lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping))))
     number = told(data)[-1][0]
-    assert f'<http://e/{number}> <urn:added> "false"^^<http://www.w3.org/2001/XMLSchema#boolean> .' in made
-    assert any(line.startswith(f"<http://e/{number}> <urn:object>") for line in made)
+    assert (
+        f'<http://e/{number}> <urn:added> "false"^^<http://www.w3.org/2001/XMLSchema#boolean> .' in produced
+    )
+    assert any(line.startswith(f"<http://e/{number}> <urn:object>") for line in produced)
 
 
-def test_a_journal_without_records_has_no_rows(spark, tmp_path):
-    """Spark then asks for the rows of a partition of its own."""
+def test_empty_journal_has_no_rows(spark, tmp_path):
+    """Spark then reads a placeholder partition."""
     with broker_at(tmp_path):
         pass
     assert found(spark, tmp_path, "journal") == []
 
 
-def test_nothing_there_is_said(spark, tmp_path):
-    """With the path."""
+def test_missing_journal_error_names_the_path(spark, tmp_path):
     with pytest.raises(Exception, match="none"):
         journal_table(spark, Source("s", str(tmp_path / "none"), "journal")).frame.collect()

@@ -1,4 +1,4 @@
-"""JSON as rows: documents with a path to them, and a value a line; each value keeps its own type."""
+"""Tests of reading JSON documents and JSON Lines."""
 
 from __future__ import annotations
 
@@ -27,8 +27,7 @@ DOCUMENT = {
 }
 
 
-def test_lines(spark, tmp_path):
-    """Each is a value by itself; empty ones are none, and broken ones keep their numbers and texts."""
+def test_json_lines_skip_blanks_and_keep_line_numbers_of_invalid_lines(spark, tmp_path):
     lines = [
         b'{"a": 1, "b": [1, {"c": "x"}]}',
         b"",
@@ -75,16 +74,14 @@ def test_lines(spark, tmp_path):
         ("$.name[*]", []),
     ],
 )
-def test_documents_with_a_path_to_their_rows(spark, tmp_path, iterator, expected):
-    """Elements of arrays, members of objects; where the path leads nowhere there is no row."""
+def test_iterator_selects_array_elements_and_object_members(spark, tmp_path, iterator, expected):
     (tmp_path / "a.json").write_text(json.dumps(DOCUMENT, indent=1))
     rows = found(spark, tmp_path / "a.json", "json", iterator=iterator)
     assert [(row.row["t"], row.row.get("v")) for row in rows] == expected
     assert [row.line for row in rows] == list(range(1, len(rows) + 1))
 
 
-def test_documents_that_are_rows_or_lists_or_broken(spark, tmp_path):
-    """A root that is an array, or an object; a broken document is one broken row, and an empty one none."""
+def test_invalid_document_gives_one_faulty_row_and_empty_document_none(spark, tmp_path):
     texts = {
         "a": b'[{"x": 1}, 7, {"x": [2]}]',
         "b": b'\xef\xbb\xbf[{"x": 3}]',
@@ -116,8 +113,7 @@ def test_documents_that_are_rows_or_lists_or_broken(spark, tmp_path):
     assert row.row == {"x": 5}
 
 
-def test_values_keep_their_own_types(spark, tmp_path):
-    """RML's natural mapping, as plain Python does it, whatever the other rows have there."""
+def test_each_json_value_keeps_its_own_type(spark, tmp_path):
     rows = [
         {"n": 1, "v": 1, "deep": {"list": [1, "x", 2.5]}},
         {"n": 2, "v": 1.0, "deep": {"list": []}},
@@ -134,24 +130,23 @@ def test_values_keep_their_own_types(spark, tmp_path):
     paths = {"v": ("v",), "each": ("deep", "list", None), "first": ("deep", "list", 0), "extra": ("extra",)}
     rules = literals(*(Reference(name, steps) for name, steps in paths.items()), subject=subject)
     mapping = mapping_of(path, "jsonl", *rules)
-    made = lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping)))
-    expected, broken = plain_mapping(rows, mapping)
-    assert {line for line in made if line.startswith("<")} == expected
-    rejected = [json.loads(line) for line in made if not line.startswith("<")]
+    produced = lines_in(records(apply_rules(table_of(spark, mapping.sources[0]), mapping)))
+    expected, rejections = plain_mapping(rows, mapping)
+    assert {line for line in produced if line.startswith("<")} == expected
+    rejected = [json.loads(line) for line in produced if not line.startswith("<")]
     assert {row["place"]: row["reasons"] for row in rejected} == {
-        number: [str(reason)] for number, reason in broken
+        number: [str(reason)] for number, reason in rejections
     }
-    assert len(broken) == 2
+    assert len(rejections) == 2
 
 
-def test_nothing_there_is_said(spark, tmp_path):
-    """With the path."""
+def test_missing_json_file_raises_source_error(spark, tmp_path):
     with pytest.raises(SourceError, match=r"none\.jsonl: there is nothing to read"):
         json_lines_table(spark, Source("s", str(tmp_path / "none.jsonl"), "jsonl"))
 
 
-def test_other_encodings(spark, tmp_path):
-    """RFC 8259 wants UTF-8 between strangers; RML lets a source say what its file is in."""
+def test_json_is_decoded_with_the_sources_encoding(spark, tmp_path):
+    """RFC 8259 requires UTF-8 for interchange, but RML lets a source declare another encoding."""
     (tmp_path / "a.json").write_bytes(json.dumps(DOCUMENT).encode("utf-16"))
     rows = found(spark, tmp_path / "a.json", "json", iterator="$.stations[*]", encoding="UTF-16")
     assert [row.row["id"] for row in rows] == ["a", "b", "c", "d"]

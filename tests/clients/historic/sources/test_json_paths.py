@@ -1,3 +1,5 @@
+"""Tests of the JSONPath parser."""
+
 from __future__ import annotations
 
 import pytest
@@ -28,23 +30,20 @@ from triplewire.clients.historic.references import json_path
         ("$['']", ("",)),
     ],
 )
-def test_a_path_is_steps(text, expected):
-    """Members by their names, elements by their places, None for all of them."""
+def test_json_path_is_parsed_into_names_indexes_and_wildcards(text, expected):
     assert json_path(text) == expected
 
 
 @pytest.mark.parametrize(
     "text", ["$.students[*]]", "$..a", "$.a[?(@.b)]", "$.a[1:2]", "$.", "a..b", "", "$a", "$['a", "$[01]"]
 )
-def test_what_is_more_than_a_place_is_refused(text):
-    """Filters, slices and descendants, and what is no path."""
-    with pytest.raises(Problem, match="no JSONPath"):
+def test_filters_slices_descendants_and_malformed_paths_are_rejected(text):
+    with pytest.raises(Problem, match="supported JSONPath"):
         json_path(text)
 
 
 @given(st.lists(st.text(min_size=0, max_size=8) | st.integers(0, 99), max_size=5))
-def test_any_member_can_be_named(steps):
-    """Whatever its name is, quoted."""
+def test_any_member_name_can_be_written_in_quotes(steps):
     written = "$" + "".join(
         f"[{step}]" if isinstance(step, int) else "['" + step.replace("\\", "\\\\").replace("'", "\\'") + "']"
         for step in steps

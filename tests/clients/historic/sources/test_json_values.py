@@ -1,11 +1,11 @@
-"""Places in JSON values, and texts that are one value and nothing else."""
+"""Tests of the Spark expressions that parse JSON and follow paths."""
 
 from __future__ import annotations
 
 import json
 
 import pytest
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.table import (
@@ -34,17 +34,15 @@ TEXTS = (
 )
 
 
-def test_a_text_is_one_value_and_nothing_else(spark):
-    """What follows a value is not passed over."""
+def test_json_text_with_trailing_content_parses_as_null(spark):
     frame = spark.createDataFrame([(text,) for text in TEXTS], "text string")
-    found = frame.select("text", F.to_json(unwrapped(wrapped(F.col("text")))).alias("value")).collect()
-    values = {row.text: row.value and json.loads(row.value) for row in found}
+    result = frame.select("text", F.to_json(unwrapped(wrapped(F.col("text")))).alias("value")).collect()
+    values = {row.text: row.value and json.loads(row.value) for row in result}
     assert [text for text in TEXTS if values[text] is None] == [*TEXTS[3:]]
     assert [values[text] for text in TEXTS[:3]] == [1, {"a": [1]}, "x"]
 
 
-def test_steps(spark):
-    """Members by any name, elements, all of them; null where there is nothing."""
+def test_path_steps_select_members_and_elements_or_null(spark):
     document = {"a b": {"it's": [1, {"x": 2}], 'say "x"': 3, "1a": 4}, "o": {"x": 5, "y": 6}}
     value = F.try_parse_json(F.lit(json.dumps(document)))
     one = F.array(json_at(value, ("o",), "variant"))
@@ -63,7 +61,7 @@ def test_steps(spark):
     assert (row.members, row.each) == ("[5,6]", "[5]")
 
 
-def test_a_name_with_both_kinds_of_quotes_is_refused():
-    """Spark's paths can't say it."""
+def test_member_name_with_both_kinds_of_quotes_is_rejected():
+    """Spark's JSON paths have no escapes."""
     with pytest.raises(SourceError, match="both kinds of quotes"):
         _member("a'\"")

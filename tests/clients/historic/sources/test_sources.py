@@ -1,4 +1,4 @@
-"""A source of any format as a table."""
+"""Tests of opening a source as a table."""
 
 from __future__ import annotations
 
@@ -11,16 +11,14 @@ from triplewire.clients.historic.sources.sources import pin_splits, table_of
 PINNED = "spark.sql.files.minPartitionNum"
 
 
-def test_a_format_that_is_not_known(spark):
-    """The message says which are."""
+def test_unknown_format_is_rejected_with_valid_choices(spark):
     with pytest.raises(
-        SourceError, match="s: the format 'xls' is none of csv, json, jsonl, parquet, orc, items"
+        SourceError, match="s: the format 'xls' is not one of csv, json, jsonl, parquet, orc, items"
     ):
         table_of(spark, Source("s", "x.xls", "xls"))
 
 
-def test_files_are_cut_at_the_same_places_each_time(spark):
-    """What was set before stays."""
+def test_file_splits_are_pinned_unless_already_configured(spark):
     before = spark.conf.get(PINNED, None)
     try:
         spark.conf.unset(PINNED)

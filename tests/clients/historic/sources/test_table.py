@@ -1,4 +1,4 @@
-"""Columns and places in a source's rows."""
+"""Tests of resolving references in a source table."""
 
 from __future__ import annotations
 
@@ -22,8 +22,7 @@ def table(spark):
     return Table(Source("s", "", "parquet", nulls=("NA", "-")), frame, frame)
 
 
-def test_references_go_into_the_columns(spark, table):
-    """By name, into structs, arrays and JSON; texts and numbers that stand for null are null."""
+def test_references_resolve_into_structs_arrays_and_json_with_null_markers(spark, table):
     references = {
         "text": Reference("x"),
         "struct": Reference("y.z[1]", ("y", "z", 1)),
@@ -40,21 +39,18 @@ def test_references_go_into_the_columns(spark, table):
 
 
 @pytest.mark.parametrize("reference", [Reference("w"), Reference("X"), Reference("y.w", ("y", "w"))])
-def test_a_column_that_is_not_there(table, reference):
-    """The names that there are stand in the message."""
+def test_missing_column_error_lists_available_columns(table, reference):
     with pytest.raises(SourceError, match=rf"s: there is no column '{reference.name}'; there are x, y, j"):
         table.cell(reference)
 
 
-def test_a_sample_is_a_part_of_it(table):
-    """The same one each time."""
+def test_sample_is_a_repeatable_fraction_of_the_rows(table):
     counts = {table.sampled(0.1).frame.count() for _ in range(2)}
     assert len(counts) == 1
     assert 50 < counts.pop() < 200
 
 
-def test_a_path_up_to_all():
-    """`[*]` ends it."""
+def test_path_prefix_ends_at_first_wildcard():
     assert before_all(("a", 0, None, "b")) == ("a", 0)
     assert before_all(("a",)) == ("a",)
     assert before_all(()) == ()

@@ -1,4 +1,4 @@
-"""Files written at once, wherever Spark writes."""
+"""Tests of file operations through Hadoop."""
 
 from __future__ import annotations
 
@@ -8,8 +8,7 @@ from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.spark.hadoop import Folder
 
 
-def test_a_file_is_there_whole_and_replaces_another(spark, tmp_path):
-    """Folders on the way are made; nothing is left beside it."""
+def test_write_replaces_file_creates_parents_and_leaves_no_temporary_file(spark, tmp_path):
     folder = Folder(spark, f"{tmp_path}/a b/c/")
     assert not folder.has("m.json")
     folder.write("m.json", b"one" * 10_000)
@@ -19,8 +18,7 @@ def test_a_file_is_there_whole_and_replaces_another(spark, tmp_path):
     assert [path.name for path in (tmp_path / "a b" / "c").iterdir() if path.suffix != ".crc"] == ["m.json"]
 
 
-def test_files_and_directories_are_removed(spark, tmp_path):
-    """What is not there is removed already."""
+def test_remove_deletes_directories_and_ignores_missing_names(spark, tmp_path):
     folder = Folder(spark, str(tmp_path))
     (tmp_path / "d" / "e").mkdir(parents=True)
     (tmp_path / "d" / "e" / "f").write_text("x")
@@ -30,15 +28,13 @@ def test_files_and_directories_are_removed(spark, tmp_path):
     assert not (tmp_path / "d").exists()
 
 
-def test_its_whole_name(spark, tmp_path):
-    """As Spark tells it of the files in it."""
+def test_folder_uri_is_qualified_and_trailing_slash_is_removed(spark, tmp_path):
     assert Folder(spark, str(tmp_path)).uri == tmp_path.as_uri()
     assert Folder(spark, f"file://{tmp_path}/").path == f"file://{tmp_path}"
     assert Folder(spark, "/").path == "/"
 
 
-def test_what_can_not_be_done_is_said(spark, tmp_path):
-    """A file where a folder should be; a file system that nobody knows."""
+def test_unwritable_path_and_unknown_file_system_raise_history_error(spark, tmp_path):
     (tmp_path / "file").write_text("x")
     with pytest.raises(HistoryError, match="file can't be written"):
         Folder(spark, f"{tmp_path}/file").write("m.json", b"x")

@@ -1,4 +1,4 @@
-"""A session has what the package relies on, and where there is no Java it says so."""
+"""Tests of the settings of the Spark session."""
 
 from __future__ import annotations
 
@@ -10,35 +10,31 @@ import pytest
 from triplewire.clients.historic.spark.session import session_settings
 
 
-def test_the_session_thinks_in_utc_and_ansi(spark):
-    """Whatever the machine's own zone is."""
+def test_session_uses_utc_and_ansi_mode(spark):
     assert spark.conf.get("spark.sql.session.timeZone") == "UTC"
     assert spark.conf.get("spark.sql.ansi.enabled") == "true"
     assert spark.sql("SELECT 1 + 1 AS two").collect()[0].two == 2
 
 
-def test_a_local_session_listens_on_loopback_only(spark):
-    """A laptop's Spark is nobody else's business."""
+def test_local_session_listens_only_on_loopback(spark):
     assert spark.conf.get("spark.driver.bindAddress") == "127.0.0.1"
     assert spark.sparkContext.uiWebUrl is None
 
 
-def test_settings_win_over_the_defaults_but_not_over_what_is_relied_on():
-    """The zone of the session is ours."""
-    told = {"spark.driver.memory": "7g", "spark.sql.session.timeZone": "Asia/Tokyo"}
-    chosen = session_settings("local[*]", told)
-    assert chosen["spark.driver.memory"] == "7g"
-    assert chosen["spark.sql.session.timeZone"] == "UTC"
+def test_user_settings_override_defaults_but_not_required_settings():
+    user_settings = {"spark.driver.memory": "7g", "spark.sql.session.timeZone": "Asia/Tokyo"}
+    merged = session_settings("local[*]", user_settings)
+    assert merged["spark.driver.memory"] == "7g"
+    assert merged["spark.sql.session.timeZone"] == "UTC"
 
 
-def test_a_cluster_gets_no_loopback_address():
-    """Executors elsewhere must find the driver."""
+def test_cluster_session_gets_no_local_defaults():
+    """Remote executors must be able to reach the driver."""
     assert "spark.driver.host" not in session_settings("spark://master:7077", {})
     assert "spark.driver.memory" not in session_settings("", {})
 
 
-def test_java_options_are_added_to_ours():
-    """Text is UTF-8 whatever the locale, and the user's options stay."""
+def test_user_java_options_are_appended_to_the_defaults():
     chosen = session_settings("local[1]", {"spark.driver.extraJavaOptions": "-Xss4m"})
     options = chosen["spark.driver.extraJavaOptions"].split()
     assert options[0] == "-Dfile.encoding=UTF-8"
@@ -46,22 +42,21 @@ def test_java_options_are_added_to_ours():
 
 
 @pytest.mark.slow
-def test_spark_says_nothing_while_it_starts(tmp_path):
-    """But for one line of Java's own, which no option silences."""
+def test_spark_starts_without_log_output(tmp_path):
+    """No option silences Java's one line about incubator modules."""
     program = tmp_path / "program.py"
     program.write_text(
         "from triplewire.clients.historic.spark.session import spark_session\n"
         "print(spark_session('local[1]', 'quiet', is_short=True).range(3).count())\n"
     )
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-P", str(program)], capture_output=True, text=True, timeout=300, check=True
     )
-    assert done.stdout == "3\n"
-    assert [line for line in done.stderr.splitlines() if "incubator" not in line] == []
+    assert process.stdout == "3\n"
+    assert [line for line in process.stderr.splitlines() if "incubator" not in line] == []
 
 
-def test_little_data_gets_a_session_that_compiles_little():
-    """On this machine only, and what the user says counts more."""
+def test_short_run_disables_code_generation_only_for_local_master():
     chosen = session_settings("local[*]", {"spark.sql.shuffle.partitions": "7"}, is_short=True)
     assert chosen["spark.sql.codegen.wholeStage"] == "false"
     assert chosen["spark.sql.shuffle.partitions"] == "7"
