@@ -1,4 +1,4 @@
-"""An aggregator follows one query and makes one update of a profile: it turns events into other events."""
+"""`Aggregator`: a client that derives updates from the notifications of one query."""
 
 from __future__ import annotations
 
@@ -15,9 +15,22 @@ from .settings import ClientSettings
 
 
 class Aggregator(Consumer):
-    """A `Consumer` that can also `update`, from its callbacks too."""
+    """A `Consumer` that can also send one update of the profile, including from its callbacks.
 
-    def __init__(  # noqa: PLR0913 - nearly all are keywords
+    Args:
+        profile: The application profile, or the path of its JSAP file.
+        query_id: The name of the query to subscribe to.
+        update_id: The name of the update to send.
+        settings: Timeouts, limits and TLS options.
+        authorization: `ClientCredentials`, or a function that returns a bearer token without blocking.
+        identity: The identity to get tokens for, if `authorization` is not given.
+        **named: The `alias` and the callbacks, as for `Consumer`.
+
+    Raises:
+        ProfileError: The profile is invalid.
+    """
+
+    def __init__(  # noqa: PLR0913 - most are keyword-only
         self,
         profile: Profile | str | PathLike[str],
         query_id: str,
@@ -34,19 +47,19 @@ class Aggregator(Consumer):
         self._producer = Producer(self._application.profile, update_id, **self._client_options)
 
     def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """As `Producer.update`."""
+        """Send the update with values for its forced bindings. See `Producer.update`."""
         self._producer.update(values, **bindings)
 
     def close(self) -> None:
-        """Close both connections."""
+        """Close the WebSocket and the HTTP connections."""
         super().close()
         self._producer.close()
 
 
 class AsyncAggregator(AsyncConsumer):
-    """`Aggregator` for asyncio."""
+    """The asyncio version of `Aggregator`."""
 
-    def __init__(  # noqa: PLR0913 - nearly all are keywords
+    def __init__(  # noqa: PLR0913 - most are keyword-only
         self,
         profile: Profile | str | PathLike[str],
         query_id: str,
@@ -63,10 +76,10 @@ class AsyncAggregator(AsyncConsumer):
         self._producer = AsyncProducer(self._application.profile, update_id, **self._client_options)
 
     async def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """As `Producer.update`."""
+        """Send the update with values for its forced bindings. See `Producer.update`."""
         await self._producer.update(values, **bindings)
 
     async def close(self) -> None:
-        """Close both connections."""
+        """Close the WebSocket and the HTTP connections."""
         await super().close()
         await self._producer.close()

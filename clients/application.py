@@ -1,4 +1,4 @@
-"""A profile's operations as something to send: by id, or as a SPARQL text with the profile's prefixes and addresses."""
+"""Builds requests from an application profile, given the name of an operation or its SPARQL text."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ Operation = TypeVar("Operation", Query, Update)
 
 @dataclass(frozen=True, slots=True)
 class Addressed(Generic[Operation]):
-    """An operation, where it goes, and how; the method means nothing to a subscription."""
+    """A query or update with the URL and the HTTP method to send it with. Subscriptions ignore the method."""
 
     operation: Operation
     url: str
@@ -47,33 +47,38 @@ class ClientOptions(TypedDict):
 
 
 class Application:
-    """What a profile offers.  Values force bindings; for a text, a string is a literal, an IRI a NamedNode."""
+    """A builder of requests, settings and token sources from an application profile.
+
+    An operation is given by its name in the profile, or as SPARQL text, which gets the profile's prefixes and
+    URLs. Values replace the forced bindings. In SPARQL text, a string becomes a literal, and an IRI must be a
+    `NamedNode`.
+    """
 
     def __init__(self, profile: Profile | str | PathLike[str]) -> None:
         self.profile = profile if isinstance(profile, Profile) else Profile.load(Path(profile))
 
     def query(self, name: str, values: Values) -> Addressed[Query]:
-        """The query to ask; raises ProfileError."""
-        profile = self._with_query(name, values)
+        """Return a query with its values bound and its endpoint, or raise `ProfileError`."""
+        profile = self._profile_with_query(name, values)
         endpoint = profile.query_endpoint(name)
         return Addressed(profile.query(name, values), endpoint.url, Method(endpoint.method))
 
     def update(self, name: str, values: Values) -> Addressed[Update]:
-        """The update to make; raises ProfileError."""
-        profile = self._with_update(name, values)
+        """Return an update with its values bound and its endpoint, or raise `ProfileError`."""
+        profile = self._profile_with_update(name, values)
         endpoint = profile.update_endpoint(name)
         return Addressed(profile.update(name, values), endpoint.url, Method(endpoint.method))
 
     def updates(self, name: str, rows: Iterable[Values]) -> Addressed[Update]:
-        """One update that does what those with each of the `rows` would, in their order; raises ProfileError."""
-        each = [self.update(name, values) for values in rows]
-        if not each:
+        """Return one update that applies the named update for each row in order, or raise `ProfileError`."""
+        updates = [self.update(name, values) for values in rows]
+        if not updates:
             raise ProfileError(name, "there are no rows of values")
-        return as_one(each)
+        return as_one(updates)
 
     def subscription(self, name: str, values: Values) -> Addressed[Query]:
-        """The query to follow; raises ProfileError."""
-        profile = self._with_query(name, values)
+        """Return a query with its values bound and its WebSocket URL, or raise `ProfileError`."""
+        profile = self._profile_with_query(name, values)
         return Addressed(profile.query(name, values), profile.subscribe_url(name))
 
     def client_options(
@@ -83,83 +88,88 @@ class Application:
         settings = self.settings(settings)
         return {"settings": settings, "authorization": self.authorization(authorization, identity, settings)}
 
-    def settings(self, given: ClientSettings | None) -> ClientSettings:
-        """The settings as given, or the defaults with the profile's own wishes to reconnect and to trust anybody."""
-        if given is not None:
-            return given
-        trusting = self.profile.oauth.enable and self.profile.oauth.trust_all
-        if trusting:
+    def settings(self, settings: ClientSettings | None) -> ClientSettings:
+        """Return `settings` if given, or else the defaults with the profile's `reconnect` and `trustall` options."""
+        if settings is not None:
+            return settings
+        trusts_any_certificate = self.profile.oauth.enable and self.profile.oauth.trust_all
+        if trusts_any_certificate:
             logger.warning(
-                "! oauth.trustall: any certificate is believed, so whoever is on the way can read all"
+                "oauth.trustall disables certificate verification: anyone on the network path can read the traffic"
             )
-        return ClientSettings(reconnect=self.profile.reconnect, verify=not trusting)
+        return ClientSettings(reconnect=self.profile.reconnect, verify=not trusts_any_certificate)
 
     def authorization(
-        self, given: Authorization | None, identity: str | None, settings: ClientSettings
+        self, authorization: Authorization | None, identity: str | None, settings: ClientSettings
     ) -> Authorization | None:
-        """What was given, or the tokens that the profile's `oauth` says how to get.
+        """Return `authorization` if given, or else the token source that the profile's `oauth` section describes.
 
-        Without an identity it is the one that this user has registered there, where it is the only one.  Without `oauth`,
-        an identity is used that this user has registered at the broker.
+        If no identity is given and the user has registered exactly one at the token URL, that identity is
+        used. If OAuth is disabled in the profile, an identity is used only if the user has registered it at
+        the broker.
 
         Raises:
-            ProfileError: OAuth is enabled, and the profile does not say where tokens come from.
+            ProfileError: OAuth is enabled, but the profile has no token URL.
         """
         oauth = self.profile.oauth
-        if given is not None or (identity is None and not oauth.enable):
-            return given
+        if authorization is not None or (identity is None and not oauth.enable):
+            return authorization
         if not oauth.enable:
-            return self._registered(identity or "", settings)
+            return self._find_registered_credentials(identity or "", settings)
         if not oauth.token:
             raise ProfileError("oauth", "enabled, but there is no URL to get tokens from")
         if identity is None:
-            known = CredentialsFile().identities(oauth.token)
-            if len(known) != 1:
-                logger.warning("! oauth is enabled, and no identity is given: no token will be sent")
+            identities = CredentialsFile().identities(oauth.token)
+            if len(identities) != 1:
+                logger.warning("oauth is enabled, but no identity is given: no token will be sent")
                 return None
-            identity = known[0]
-        # Keycloak's way to register is none of a client that should not be able to make clients.
-        sepa = oauth.provider != "keycloak"
+            identity = identities[0]
+        # Registering at Keycloak needs the right to create clients, which an ordinary client should not have.
+        uses_sepa_protocol = oauth.provider != "keycloak"
         return ClientCredentials(
-            identity, oauth.register if sepa else None, oauth.token, form=not sepa, settings=settings
+            identity,
+            oauth.register if uses_sepa_protocol else None,
+            oauth.token,
+            form=not uses_sepa_protocol,
+            settings=settings,
         )
 
-    def _registered(self, identity: str, settings: ClientSettings) -> Authorization | None:
-        """Its tokens at the broker, where it is known there; an open broker takes none."""
+    def _find_registered_credentials(self, identity: str, settings: ClientSettings) -> Authorization | None:
+        """Return an identity's credentials if it is registered at the broker. An open broker needs none."""
         urls = (
             *map(self.profile.query_url, self.profile.queries),
             *map(self.profile.update_url, self.profile.updates),
         )
-        at = Addresses.of(urls[0]) if urls else None
-        if at is None or identity not in CredentialsFile().identities(at.token):
+        addresses = Addresses.of(urls[0]) if urls else None
+        if addresses is None or identity not in CredentialsFile().identities(addresses.token):
             logger.warning(
-                "! identity %r is not used: the profile's oauth is not enabled, and it is not registered at %s",
+                "identity %r is not used: the profile's oauth is not enabled, and it is not registered at %s",
                 identity,
-                "any broker" if at is None else at.token,
+                "any broker" if addresses is None else addresses.token,
             )
             return None
-        return ClientCredentials(identity, at.register, at.token, settings=settings)
+        return ClientCredentials(identity, addresses.register, addresses.token, settings=settings)
 
-    def _with_query(self, name: str, values: Values) -> Profile:
+    def _profile_with_query(self, name: str, values: Values) -> Profile:
         if name in self.profile.queries or not _is_sparql(name):
             return self.profile
         return replace(self.profile, queries={name: _entry(name, values)})
 
-    def _with_update(self, name: str, values: Values) -> Profile:
+    def _profile_with_update(self, name: str, values: Values) -> Profile:
         if name in self.profile.updates or not _is_sparql(name):
             return self.profile
         return replace(self.profile, updates={name: _entry(name, values)})
 
 
 def as_one(updates: Sequence[Addressed[Update]]) -> Addressed[Update]:
-    """Updates that go to the same place, at least one, as one request."""
+    """Combine one or more updates for the same endpoint into a single request."""
     first = updates[0]
-    text = joined(each.operation.sparql for each in updates)
+    text = joined(update.operation.sparql for update in updates)
     return replace(first, operation=replace(first.operation, sparql=text))
 
 
 def _is_sparql(name: str) -> bool:
-    """Whether it is a text rather than an id; the shortest texts (`CLEAR ALL`) still have a blank in them."""
+    """Return whether a string is SPARQL text rather than a name. Even `CLEAR ALL` contains a space."""
     return "{" in name or len(name.split()) > 1
 
 

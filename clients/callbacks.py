@@ -1,11 +1,11 @@
-"""What a user hears about a live query, and in which order.
+"""The events of a subscription, and the callbacks that report them.
 
-For first results: `on_first_results` alone.  For each change after them: `on_notification`, then `on_removed` and
-`on_added` where there are such rows.  Rows that go come first, so that a dict which the two keep is right where a value
-is replaced.  Rows are lists of mappings (`solutions.py`).
+Initial results call only `on_first_results`. Each later notification calls `on_notification`, and then
+`on_removed` and `on_added` if it has such rows. Removed rows come first, so that a dict maintained by the two
+callbacks is correct when a value is replaced. Rows are lists of mappings (see `solutions.py`).
 
-After a lost connection the broker tells what was missed, or the whole answer again; the user hears of what is
-different, as of any other change, or nothing where nothing is.
+After a lost connection, the broker sends either the missed changes or the complete results. In both cases the
+callbacks get only the difference, like any other change. They are not called if nothing changed.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ Told: TypeAlias = "tuple[Callable[[Any], object], Any]"
 
 @dataclass(frozen=True, slots=True)
 class FirstResults:
-    """The first answer to a live query."""
+    """The event that a subscription has received its initial results."""
 
     live: LiveQuery
     notification: Notification
@@ -34,7 +34,7 @@ class FirstResults:
 
 @dataclass(frozen=True, slots=True)
 class Changed:
-    """The answer changed; after a reconnection the notification is made from the true difference."""
+    """The event that a subscription's results changed. After reconnecting, the notification holds the difference."""
 
     live: LiveQuery
     notification: Notification
@@ -42,7 +42,7 @@ class Changed:
 
 @dataclass(frozen=True, slots=True)
 class Failed:
-    """The broker refused the subscription or ended it, or the connection is gone for good."""
+    """The event that the broker refused or ended a subscription, or that the connection is permanently lost."""
 
     live: LiveQuery
     error: Exception
@@ -50,7 +50,7 @@ class Failed:
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """The subscription is no more; `spuid` is None where it never was."""
+    """The event that a subscription was unsubscribed. `spuid` is None if the broker never confirmed it."""
 
     live: LiveQuery
     spuid: str | None
@@ -60,7 +60,7 @@ Event: TypeAlias = FirstResults | Changed | Failed | Ended
 
 
 class CallbackOptions(TypedDict, total=False):
-    """The callbacks by keyword; under asyncio each may be a coroutine function."""
+    """The callbacks as keyword arguments. With asyncio, each may be a coroutine function."""
 
     on_first_results: Callable[[list[Solution]], object]
     on_notification: Callable[[Notification], object]
@@ -76,44 +76,50 @@ NAMES = frozenset(CallbackOptions.__annotations__)
 
 
 class Callbacks:
-    """Override the methods, or pass functions by keyword, which take precedence.
+    """The callbacks of a subscription. Override the methods in a subclass, or pass functions as keyword arguments.
 
-    An exception in a callback is logged and passed to `on_error`.  The subscription continues.
+    An exception in a callback is logged and passed to `on_error`. The subscription continues.
+
+    Args:
+        **given: Functions named like the `on_` methods, which they replace.
+
+    Raises:
+        TypeError: A keyword is not the name of a callback.
     """
 
     def __init__(self, **given: Any) -> None:
-        unknown = given.keys() - NAMES
-        if unknown:
-            raise TypeError(f"{sorted(unknown)} are not callbacks; there are {sorted(NAMES)}")
+        unknown_names = given.keys() - NAMES
+        if unknown_names:
+            raise TypeError(f"{sorted(unknown_names)} are not callbacks; the callbacks are {sorted(NAMES)}")
         for name, function in given.items():
             setattr(self, name, function)
 
     def on_first_results(self, rows: list[Solution]) -> object:
-        """The initial results, once for each subscription."""
+        """Handle the initial results. This is called once for each subscription."""
 
     def on_notification(self, notification: Notification) -> object:
-        """A notification with its added and removed rows; called before `on_removed` and `on_added`."""
+        """Handle a notification with its added and removed rows. This is called before `on_removed` and `on_added`."""
 
     def on_added(self, rows: list[Solution]) -> object:
-        """Rows that were added to the results."""
+        """Handle rows that were added to the results."""
 
     def on_removed(self, rows: list[Solution]) -> object:
-        """Rows that were removed from the results; called before `on_added`."""
+        """Handle rows that were removed from the results. This is called before `on_added`."""
 
     def on_error(self, error: Exception) -> object:
-        """BrokerRefused or ConnectionLost if the subscription has ended by it, or what a callback raised."""
+        """Handle the `BrokerRefused` or `ConnectionLost` that ended the subscription, or a callback's exception."""
 
     def on_unsubscribe(self, spuid: str | None) -> object:
-        """The subscription has ended by `unsubscribe`."""
+        """Handle the end of the subscription after `unsubscribe`."""
 
     def on_disconnect(self, error: ConnectionLost) -> object:
-        """The connection was lost; the subscription goes on with the next one."""
+        """Handle a lost connection. The subscription continues after reconnecting."""
 
     def on_reconnect(self, _: None) -> object:
-        """The connection is back; what was missed comes as a change."""
+        """Handle a restored connection. The missed changes follow as one notification."""
 
     def told(self, event: Event) -> Iterator[Told]:
-        """The calls that tell `event`, in order: each a function and its argument."""
+        """Yield the callbacks to call for an event, in order, each with its argument."""
         match event:
             case FirstResults(_, notification):
                 yield self.on_first_results, _rows(notification.delta.vars, notification.delta.added)

@@ -1,8 +1,9 @@
-"""`ChangeQueue` turns a subscription's callbacks into `Change` objects that a program iterates over.
+"""`ChangeQueue` turns the events of a subscription into `Change` objects that a program iterates over.
 
-Notifications are taken in as they come, since others share the connection.  What the program has not asked for yet
-waits here, each change by itself; from `MANY` rows on, further ones are put together with the last, as the broker does it
-for those who read slowly.  So what waits is bounded by the results before and after.
+Notifications are accepted as soon as they arrive, because other subscriptions share the connection. They wait
+in the queue, one change for each. Once `COALESCE_THRESHOLD_ROWS` rows are waiting, further notifications are
+coalesced with the last change, as the broker does for slow readers. The queue's size is therefore bounded by
+the size of the results.
 """
 
 from __future__ import annotations
@@ -20,14 +21,18 @@ from .callbacks import Callbacks, Changed, Ended, Event, Failed, FirstResults, T
 from .live_query import KeptAnswer
 from .rows import Row, rows
 
-MANY = 10_000  # rows
+MANY = 10_000
 
 
 class Change:
-    """What was added and removed, and what the results are now.
+    """One change of a subscription's results: the rows that were added, removed and modified.
 
-    With a key, a row that took the place of another with the same key is in `modified`, as the pair of both, and in
-    neither of the others.  The first change has the initial results in `added`, and `is_first` is true.
+    Attributes:
+        added: The added rows. In the first change, these are the initial results.
+        removed: The removed rows.
+        modified: Pairs of an old and a new row with the same key, if `follow` was given a `key`. These rows
+            are in neither `added` nor `removed`.
+        is_first: Whether this is the first change.
     """
 
     def __init__(
@@ -37,41 +42,41 @@ class Change:
         self.removed: list[Row] = rows(delta.vars, delta.removed.elements())
         self.modified: list[tuple[Row, Row]] = []
         self.time = time
-        """When it came here, in UTC."""
+        """The time at which the client received the change, in UTC."""
         self.is_first = is_first
-        self._state: KeptAnswer | None = state
+        self._results: KeptAnswer | None = state
         if key and self.added and self.removed:
-            self._pair(key)
+            self._pair_modified_rows(key)
 
     @property
     def rows(self) -> list[Row]:
-        """All results after this change.  They are there until the next change is asked for.
+        """The complete results after this change. They are available until the next change is requested.
 
         Raises:
-            RuntimeError: the results have changed since.
+            RuntimeError: The next change has already been requested.
         """
-        if self._state is None:
+        if self._results is None:
             raise RuntimeError(
-                "the results have changed since: take `rows` before you ask for the next change"
+                "the results have changed since; read `rows` before requesting the next change"
             )
-        return rows(self._state.vars, self._state.rows.elements())
+        return rows(self._results.vars, self._results.rows.elements())
 
     def is_past(self) -> None:
-        """The results are about to change."""
-        self._state = None
+        """Invalidate `rows`, because the results are about to change."""
+        self._results = None
 
-    def _pair(self, key: tuple[str, ...]) -> None:
-        gone: dict[tuple[object, ...], deque[Row]] = {}
+    def _pair_modified_rows(self, key: tuple[str, ...]) -> None:
+        removed_by_key: dict[tuple[object, ...], deque[Row]] = {}
         for row in self.removed:
-            gone.setdefault(_key(row, key), deque()).append(row)
+            removed_by_key.setdefault(_key(row, key), deque()).append(row)
         added, self.added = self.added, []
         for row in added:
-            others = gone.get(_key(row, key))
-            if others:
-                self.modified.append((others.popleft(), row))
+            old_rows = removed_by_key.get(_key(row, key))
+            if old_rows:
+                self.modified.append((old_rows.popleft(), row))
             else:
                 self.added.append(row)
-        self.removed = [row for others in gone.values() for row in others]
+        self.removed = [row for old_rows in removed_by_key.values() for row in old_rows]
 
     def __repr__(self) -> str:
         return f"<Change +{len(self.added)} -{len(self.removed)} ~{len(self.modified)}>"
@@ -82,52 +87,52 @@ def _key(row: Row, names: tuple[str, ...]) -> tuple[object, ...]:
 
 
 class ChangeQueue(Callbacks):
-    """The changes of one subscription that have come and were not asked for yet; for one event loop."""
+    """The changes of one subscription that the program has not read yet. A queue belongs to one event loop."""
 
     def __init__(self, key: tuple[str, ...]) -> None:
         super().__init__()
         self._key = key
         self._changes: deque[tuple[Composition, datetime]] = deque()
-        self._rows = 0  # that wait
-        self._state = KeptAnswer()
+        self._rows = 0
+        self._results = KeptAnswer()
         self._last: Change | None = None
-        self._came = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self.is_over = False
         self._error: Exception | None = None
 
     def told(self, event: Event) -> Iterator[Told]:
-        """See `Callbacks`: all is one call."""
+        """Yield a single callback that handles any event."""
         yield self._take, event
 
     async def next(self) -> Change | None:
-        """The next change, None where there will be none any more.
+        """Wait for the next change. Return None if the subscription has ended.
 
         Raises:
-            ClientError: the subscription has ended by it.
-            ValueError: the results have no variable of the key.
+            ClientError: The subscription failed.
+            ValueError: A key variable is not in the results.
         """
         while not self._changes:
             if self._error is not None:
                 raise self._error
             if self.is_over:
                 return None
-            self._came.clear()
-            await self._came.wait()
-        composition, time = self._changes.popleft()
-        self._rows -= len(composition)
+            self._wakeup.clear()
+            await self._wakeup.wait()
+        coalesced, time = self._changes.popleft()
+        self._rows -= len(coalesced)
         if self._last is not None:
             self._last.is_past()
-        delta = self._state.apply(composition.delta())
+        delta = self._results.apply(coalesced.delta())
         for name in self._key if delta.vars else ():
             if name not in delta.vars:
                 raise ValueError(f"key: there is no ?{name} in the results{near(name, delta.vars)}")
-        self._last = Change(delta, self._state, self._key, time, is_first=self._last is None)
+        self._last = Change(delta, self._results, self._key, time, is_first=self._last is None)
         return self._last
 
     def end(self) -> None:
-        """There will be no more changes than those that wait."""
+        """End the queue after the changes that are already in it."""
         self.is_over = True
-        self._came.set()
+        self._wakeup.set()
 
     def _take(self, event: Event) -> None:
         match event:
@@ -137,17 +142,17 @@ class ChangeQueue(Callbacks):
                 self._error = error
             case Ended():
                 self.is_over = True
-        self._came.set()
+        self._wakeup.set()
 
     def _put(self, delta: BindingsDelta) -> None:
         now = datetime.now(UTC)
-        # The first change stands by itself: it is the initial results
+        # Never coalesce with the first change, which may hold the initial results.
         if self._rows < MANY or len(self._changes) < 2 or self._changes[-1][0].vars != delta.vars:
             self._changes.append((Composition(delta.vars), now))
         last, _ = self._changes[-1]
-        before = len(last)
+        previous_size = len(last)
         last.add(delta)
-        self._rows += len(last) - before
+        self._rows += len(last) - previous_size
         self._changes[-1] = last, now
         if not len(last) and len(self._changes) > 1:
             self._changes.pop()

@@ -1,8 +1,8 @@
-"""A client's identity as a source of tokens: registered once, logged in when needed, renewed before a token ends.
+"""`ClientCredentials`: a token source that registers an identity, logs in on demand, and renews its token.
 
-Where a token is wanted while the last is good, nothing is asked.  From nine tenths of its life on, or five seconds
-before its end where that is later, a new one is fetched; where that fails, the old one serves to its end.  Who finds
-that the broker does not take a token says so (`refused`), and is given another one.
+A token is cached until nine tenths of its lifetime have passed, or until five seconds before it expires if
+that is later. If the renewal fails, the old token is used until it expires. A caller whose token the broker
+refused passes that token as `refused`, and gets a different one.
 """
 
 from __future__ import annotations
@@ -35,21 +35,39 @@ from .settings import ClientSettings
 T = TypeVar("T")
 logger = logging.getLogger("triplewire.clients")
 
-# A server that gives tokens without a life must not be asked in a loop.
-_SHORTEST_S = 1.0
-_UNKNOWN = {"invalid_client", "unauthorized_client"}
+# Prevents a busy loop if a server issues tokens that expire immediately.
+_MIN_TOKEN_LIFETIME_S = 1.0
+_UNKNOWN_CLIENT_CODES = {"invalid_client", "unauthorized_client"}
 
 
 class ClientCredentials:
-    """Tokens of one client ID.  Pass it to clients as `authorization`; they can share it.
+    """The OAuth credentials of one identity, which fetch and renew its tokens.
 
-    Without a secret the ID is registered at `register_url`, and the secret is kept in `file`, by default in the user's
-    configuration directory, with mode 600; without `remember` it is not kept.  With `client_id` and `client_secret`, of an
-    identity provider, nothing is kept.  `issuer` is a provider whose token URL
-    is discovered; `form` asks for tokens as RFC 6749 has it rather than in SEPA's way.
+    Pass an instance to clients as `authorization`. Several clients can share it.
+
+    Args:
+        identity: The client's name at the broker.
+        register_url: The URL at which to register the identity if it has no secret yet.
+        token_url: The token endpoint.
+        issuer: The URL of an identity provider, whose token endpoint is then discovered.
+        client_id: The client ID at an identity provider. The default is `identity`.
+        client_secret: The secret at an identity provider. If it is given, nothing is stored.
+        form: Request tokens with a form, as in RFC 6749, instead of with SEPA's protocol. `issuer` and
+            `scope` imply this.
+        scope: The scope to request.
+        file: The file that stores the secret and the token, with mode 600. The default is in the user's
+            configuration directory.
+        remember: Whether to use `file` at all.
+        settings: Timeouts, retries and TLS options.
+        transport: An httpx transport, for tests.
+        now: The monotonic clock, for tests.
+        clock: The wall clock, for tests.
+
+    Raises:
+        ValueError: Neither `token_url` nor `issuer` is given.
     """
 
-    def __init__(  # noqa: PLR0913 - nearly all are keywords
+    def __init__(  # noqa: PLR0913 - most are keyword-only
         self,
         identity: str,
         register_url: str | None = None,
@@ -68,7 +86,7 @@ class ClientCredentials:
         clock: Callable[[], float] = time.time,
     ) -> None:
         if token_url is None and issuer is None:
-            raise ValueError("a token_url or an issuer says where tokens come from")
+            raise ValueError("either token_url or issuer is required")
         self.identity = identity
         self._register_url = register_url
         self._token_url = token_url
@@ -85,66 +103,78 @@ class ClientCredentials:
             self._file = self._register_url = None
         self._held: Token | None = None
         self._lock = threading.Lock()
-        self._by_loop: WeakKeyDictionary[asyncio.AbstractEventLoop, asyncio.Lock] = WeakKeyDictionary()
+        self._locks_by_loop: WeakKeyDictionary[asyncio.AbstractEventLoop, asyncio.Lock] = WeakKeyDictionary()
 
     @property
     def at(self) -> str:
-        """The URL that names the broker or provider: the key in the file of credentials."""
+        """The URL of the issuer or token endpoint, which is the key of these credentials in the file."""
         return self._issuer or self._token_url or ""
 
     def known(self, refused: str | None = None) -> Token | None:
-        """The present token, if it is valid for a while and not the refused one; no request is made."""
-        held = self._held
-        if held is None or held.text == refused or self._now() >= held.renew_at:
+        """Return the cached token, or None if it is due for renewal or equals `refused`. No request is sent."""
+        cached = self._held
+        if cached is None or cached.text == refused or self._now() >= cached.renew_at:
             return None
-        return held
+        return cached
 
     def token(self, refused: str | None = None) -> Token:
-        """A valid token.  If several threads need a new one, one requests it and the others wait.
+        """Return a valid token. If several threads need a new token, one requests it and the others wait.
+
+        Args:
+            refused: A token that the broker refused, and that must be replaced.
 
         Raises:
-            BrokerRefused: the client is not authorized, or no longer.
-            ConnectionLost: no response, several times.
-            ClientError: the file of credentials can't be used.
+            BrokerRefused: The client is not authorized, or no longer.
+            ConnectionLost: The token endpoint did not respond, even after retries.
+            ClientError: The credentials file is unusable.
         """
         with self._lock:
-            known = self.known(refused)
-            if known is not None:
-                return known
-            return self._run(self._renewal(refused))
+            cached = self.known(refused)
+            if cached is not None:
+                return cached
+            return self._run_flow(self._renew_token(refused))
 
     async def token_async(self, refused: str | None = None) -> Token:
-        """`token` under asyncio."""
-        # One thread for all tasks of a loop: the file can block, and threads may want a token at the same time.
-        lock = self._by_loop.setdefault(asyncio.get_running_loop(), asyncio.Lock())
+        """Return a valid token like `token`, without blocking the event loop."""
+        # Fetch on a thread, because the file and the lock can block. One thread serves all tasks of a loop.
+        lock = self._locks_by_loop.setdefault(asyncio.get_running_loop(), asyncio.Lock())
         async with lock:
-            known = self.known(refused)
-            return known if known is not None else await asyncio.to_thread(self.token, refused)
+            cached = self.known(refused)
+            return cached if cached is not None else await asyncio.to_thread(self.token, refused)
 
     def register(self) -> str:
-        """Register now, and keep the secret; returns the client_id.  Raises as `token` does."""
+        """Register the identity now, store its secret, and return the client ID. Raises like `token`."""
         with self._lock:
-            return self._run(self._registered()).client_id
+            return self._run_flow(self._register_identity()).client_id
 
     def revoke(self, revoke_url: str | None = None) -> bool:
-        """Revoke the token (RFC 7009); False if there was none.  The secret is kept.
+        """Revoke the current token (RFC 7009), and keep the secret.
+
+        Args:
+            revoke_url: The revocation endpoint. With an `issuer`, the default is discovered.
+
+        Returns:
+            Whether there was a token.
 
         Raises:
-            BrokerRefused, ConnectionLost: the token could not be revoked, and is kept.
+            BrokerRefused: The server refused to revoke the token, which is kept.
+            ConnectionLost: The server is unreachable, and the token is kept.
         """
         with self._lock:
-            kept = self._known_credentials()
-            token = self._held.text if self._held is not None else kept.token if kept is not None else None
+            stored = self._known_credentials()
+            token = (
+                self._held.text if self._held is not None else stored.token if stored is not None else None
+            )
             if token is None:
                 return False
-            self._run(self._revoked(token, revoke_url))
+            self._run_flow(self._revoke_token(token, revoke_url))
             self._held = None
-            if self._file is not None and kept is not None:
-                self._file.keep(self.at, replace(kept, token=None, expires_at=None))
+            if self._file is not None and stored is not None:
+                self._file.keep(self.at, replace(stored, token=None, expires_at=None))
             return True
 
     def forget(self) -> bool:
-        """Delete the secret and the token here; False if there were none."""
+        """Delete the secret and the token locally. Return whether the file had them."""
         with self._lock:
             self._held = self._secret = None
             return self._file is not None and self._file.forget(self.at, self.identity)
@@ -152,117 +182,118 @@ class ClientCredentials:
     def __repr__(self) -> str:
         return f"<ClientCredentials {self.identity!r} of {self.at}>"
 
-    def _run(self, flow: Flow[T]) -> T:
+    def _run_flow(self, flow: Flow[T]) -> T:
         with closing(HttpDriver(self._settings, transport=self._transport)) as driver:
             return driver.run(flow)
 
-    def _renewal(self, refused: str | None) -> Flow[Token]:
-        """The flow behind `token`: the file is read again first, since another process may have been here."""
-        held = self._held
+    def _renew_token(self, refused: str | None) -> Flow[Token]:
+        """Fetch and cache a new token. If that fails, keep using the old token until it expires."""
+        cached = self._held
         try:
             token = yield from self._fetched(refused)
         except (BrokerRefused, ConnectionLost) as error:
-            if held is None or held.text == refused or self._now() >= held.expires_at:
+            if cached is None or cached.text == refused or self._now() >= cached.expires_at:
                 raise
-            logger.info("= no new token yet: %s", error)
-            token = replace(held, renew_at=held.expires_at)
+            logger.info("cannot renew the token yet: %s", error)
+            token = replace(cached, renew_at=cached.expires_at)
         self._held = token
         return token
 
     def _fetched(self, refused: str | None) -> Flow[Token]:
-        kept = self._known_credentials()
-        if kept is not None and kept.token is not None and kept.token != refused:
-            token = self._kept_token(kept)
+        """Return a token that another process has stored in the file, or else request one."""
+        stored = self._known_credentials()
+        if stored is not None and stored.token is not None and stored.token != refused:
+            token = self._restore_token(stored)
             if token is not None and self._now() < token.renew_at:
                 return token
-        secret, new = self._secret, False
+        secret, is_newly_registered = self._secret, False
         if secret is None:
-            secret, new = (yield from self._registered()), True
-        began = self._now()
+            secret, is_newly_registered = (yield from self._register_identity()), True
+        requested_at = self._now()
         try:
-            granted = yield from self._granted(secret)
+            grant = yield from self._request_grant(secret)
         except BrokerRefused as error:
-            if new or self._register_url is None or error.code not in _UNKNOWN:
+            if is_newly_registered or self._register_url is None or error.code not in _UNKNOWN_CLIENT_CODES:
                 raise
-            # The broker has lost its memory, or forgotten us: where it lets us, we begin anew.
-            secret = yield from self._registered(error)
-            began = self._now()
-            granted = yield from self._granted(secret)
-        return self._taken(secret, granted, began)
+            # The broker no longer knows this client, so register again if it allows that.
+            secret = yield from self._register_identity(error)
+            requested_at = self._now()
+            grant = yield from self._request_grant(secret)
+        return self._taken(secret, grant, requested_at)
 
     def _known_credentials(self) -> Credentials | None:
-        kept = self._file.read(self.at, self.identity) if self._file is not None else None
-        if kept is not None:
-            self._secret = oauth.Secret(kept.client_id, kept.secret)
-        return kept
+        stored = self._file.read(self.at, self.identity) if self._file is not None else None
+        if stored is not None:
+            self._secret = oauth.Secret(stored.client_id, stored.secret)
+        return stored
 
-    def _kept_token(self, kept: Credentials) -> Token | None:
-        held = self._held
-        if kept.token is None or (held is not None and kept.token == held.text):
-            return None  # what we hold says more of its life
-        if kept.expires_at is None:
-            return Token(kept.token)
-        return _token(kept.token, kept.expires_at - self._clock(), self._now())
+    def _restore_token(self, stored: Credentials) -> Token | None:
+        cached = self._held
+        if stored.token is None or (cached is not None and stored.token == cached.text):
+            return None  # the cached token has more precise deadlines
+        if stored.expires_at is None:
+            return Token(stored.token)
+        return _create_token(stored.token, stored.expires_at - self._clock(), self._now())
 
-    def _registered(self, because: BrokerRefused | None = None) -> Flow[Secret]:
+    def _register_identity(self, original_error: BrokerRefused | None = None) -> Flow[Secret]:
         if self._register_url is None:
-            raise ClientError(f"nothing is known of {self.identity!r} at {self.at}: register it first")
-        before = self._secret
+            raise ClientError(f"no credentials for {self.identity!r} at {self.at}: register it first")
+        previous_secret = self._secret
         try:
             secret = yield from oauth.register(self._register_url, self.identity, self._settings)
         except BrokerRefused as error:
-            # Another process may have registered us just now.
+            # Another process may have just registered the same identity.
             self._known_credentials()
-            if self._secret is not None and self._secret != before:
+            if self._secret is not None and self._secret != previous_secret:
                 return self._secret
-            raise (because or error) from error
+            raise (original_error or error) from error
         self._secret = secret
         if self._file is not None:
             self._file.keep(self.at, Credentials(self.identity, secret.client_id, secret.secret))
         return secret
 
-    def _granted(self, secret: Secret) -> Flow[Granted]:
+    def _request_grant(self, secret: Secret) -> Flow[Granted]:
         if self._token_url is None:
-            assert self._issuer is not None  # one of the two, says the constructor
+            assert self._issuer is not None  # the constructor requires one of the two
             self._token_url = (yield from oauth.discover(self._issuer, self._settings)).token_url
         if self._form:
             return (yield from oauth.token_by_form(self._token_url, secret, self._settings, self._scope))
         return (yield from oauth.token(self._token_url, secret, self._settings))
 
-    def _revoked(self, token: str, url: str | None) -> Flow[None]:
+    def _revoke_token(self, token: str, url: str | None) -> Flow[None]:
         if url is None and self._issuer is not None:
             url = (yield from oauth.discover(self._issuer, self._settings)).revoke_url
         if url is not None and self._secret is not None:
             yield from oauth.revoke(url, self._secret, token, self._settings)
 
-    def _taken(self, secret: Secret, granted: Granted, began: float) -> Token:
-        life_s = max(granted.expires_in_s, _SHORTEST_S)
-        token = _token(granted.token, life_s, began)
+    def _taken(self, secret: Secret, grant: Granted, requested_at: float) -> Token:
+        lifetime_s = max(grant.expires_in_s, _MIN_TOKEN_LIFETIME_S)
+        token = _create_token(grant.token, lifetime_s, requested_at)
         if self._held is not None and self._held.text == token.text:
-            # The broker gives the same one while it is good: there is no other before its end.
+            # The broker returns the same token while it is valid, so do not ask again before it expires.
             token = replace(token, renew_at=token.expires_at)
         if self._file is not None:
-            expires_at = None if math.isinf(life_s) else round(self._clock() + life_s, 3)
-            kept = Credentials(self.identity, secret.client_id, secret.secret, granted.token, expires_at)
-            self._file.keep(self.at, kept)
+            expires_at = None if math.isinf(lifetime_s) else round(self._clock() + lifetime_s, 3)
+            stored = Credentials(self.identity, secret.client_id, secret.secret, grant.token, expires_at)
+            self._file.keep(self.at, stored)
         return token
 
 
-def _token(text: str, life_s: float, began: float) -> Token:
-    return Token(text, began + max(0.9 * life_s, life_s - 5), began + life_s)
+def _create_token(text: str, lifetime_s: float, issued_at: float) -> Token:
+    return Token(text, issued_at + max(0.9 * lifetime_s, lifetime_s - 5), issued_at + lifetime_s)
 
 
 def tokens_for(
     url: str, identity: str | None, authorization: Authorization | None, settings: ClientSettings | None
 ) -> Authorization | None:
-    """Where tokens come from: an identity's credentials, as `triplewire register` keeps them, or what was given.
+    """Return the credentials that `triplewire register` stored for `identity`, or else `authorization`.
 
     Raises:
-        ValueError: both were given, or an identity with a URL that is not a broker's HTTP port.
+        ValueError: Both are given, or an identity is given and `url` is not an HTTP URL.
     """
     if identity is None:
         return authorization
     if authorization is not None:
         raise ValueError("identity and authorization exclude each other")
-    at = Addresses.of(url)
-    return ClientCredentials(identity, at.register, at.token, settings=settings)
+    addresses = Addresses.of(url)
+    return ClientCredentials(identity, addresses.register, addresses.token, settings=settings)

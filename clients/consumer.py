@@ -1,4 +1,4 @@
-"""A consumer follows one query of a profile: override its methods, or give it functions by keyword."""
+"""`Consumer`: a client that subscribes to one query of an application profile."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from .live_query import LiveQuery
 from .settings import ClientSettings
 from .subscriber import Subscriber
 
-S = TypeVar("S")  # the kind of subscriber
+S = TypeVar("S")
 
 
 class _ConsumerBase(Callbacks, Generic[S]):
-    """What both consumers are made from."""
+    """The constructor that `Consumer` and `AsyncConsumer` share."""
 
-    def __init__(  # noqa: PLR0913 - nearly all are keywords
+    def __init__(  # noqa: PLR0913 - most are keyword-only
         self,
         profile: Profile | str | PathLike[str],
         query_id: str,
@@ -45,58 +45,83 @@ class _ConsumerBase(Callbacks, Generic[S]):
 
 
 class Consumer(_ConsumerBase[Subscriber], Closing):
-    """Subscribes to a query of an application profile.  Blocking, with a WebSocket and a thread of its own.
+    """A blocking client that subscribes to one query of an application profile.
 
-    Callbacks are keywords (`on_added=print`), or methods of a subclass.  Another `subscribe`, with other values, ends the
-    previous subscription.
+    A consumer has its own WebSocket and callback thread. Pass callbacks as keyword arguments
+    (`on_added=print`), or override the methods of `Callbacks` in a subclass.
+
+    Args:
+        profile: The application profile, or the path of its JSAP file.
+        query_id: The name of the query in the profile.
+        alias: A name for the subscription. The default is `query_id`.
+        settings: Timeouts, limits and TLS options. The default takes `reconnect` and `trustall` from the profile.
+        authorization: `ClientCredentials`, or a function that returns a bearer token without blocking.
+        identity: The identity to get tokens for, if `authorization` is not given.
+        **callbacks: Functions named like the methods of `Callbacks`.
+
+    Raises:
+        ProfileError: The profile is invalid.
     """
 
     def subscribe(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> LiveQuery:
-        """Subscribe with these values for the forced bindings; returns when `on_first_results` has been called.
+        """Subscribe to the query, and wait until `on_first_results` has been called.
+
+        This ends the consumer's previous subscription, if there is one.
+
+        Args:
+            values: Values for the query's forced bindings.
+            **bindings: More values, which override those in `values`.
+
+        Returns:
+            The subscription, which is also available as `live`.
 
         Raises:
-            ProfileError: a value is missing or wrong.
-            BrokerRefused: the broker's own error.
-            ConnectionLost: it can't be reached, or sent no initial results in time.
+            ProfileError: A value is missing or invalid.
+            BrokerRefused: The broker refused the subscription.
+            ConnectionLost: The broker is unreachable, or sent no initial results in time.
         """
-        to = self._application.subscription(self._query_id, {**(values or {}), **bindings})
+        request = self._application.subscription(self._query_id, {**(values or {}), **bindings})
         self.unsubscribe()
         if self._subscriber is None:
-            self._subscriber = Subscriber(to.url, **self._client_options)
-        self.live = self._subscriber.follow(to.operation, self._alias or self._query_id, self)
+            self._subscriber = Subscriber(request.url, **self._client_options)
+        self.live = self._subscriber.follow(request.operation, self._alias or self._query_id, self)
         return self.live
 
     def unsubscribe(self) -> None:
-        """End the subscription; raises ConnectionLost if the broker does not confirm it."""
+        """End the subscription, if there is one.
+
+        Raises:
+            ConnectionLost: The broker did not confirm in time.
+        """
         live, self.live = self.live, None
         if live is not None and self._subscriber is not None:
             self._subscriber.unsubscribe(live)
 
     def close(self) -> None:
-        """Close the connection."""
+        """Close the WebSocket."""
         if self._subscriber is not None:
             self._subscriber.close()
 
 
 class AsyncConsumer(_ConsumerBase[AsyncSubscriber], AsyncClosing):
-    """`Consumer` for asyncio; the callbacks may be coroutine functions."""
+    """The asyncio version of `Consumer`. Callbacks may be coroutine functions."""
 
     async def subscribe(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> LiveQuery:
-        """As `Consumer.subscribe`."""
-        to = self._application.subscription(self._query_id, {**(values or {}), **bindings})
+        """Subscribe to the query, and wait for the initial results. See `Consumer.subscribe`."""
+        request = self._application.subscription(self._query_id, {**(values or {}), **bindings})
         await self.unsubscribe()
         if self._subscriber is None:
-            self._subscriber = AsyncSubscriber(to.url, **self._client_options)
-        self.live = await self._subscriber.follow(to.operation, self._alias or self._query_id, self)
+            self._subscriber = AsyncSubscriber(request.url, **self._client_options)
+        self.live = await self._subscriber.follow(request.operation, self._alias or self._query_id, self)
         return self.live
 
     async def unsubscribe(self) -> None:
-        """As `Consumer.unsubscribe`."""
+        """End the subscription, if there is one, and wait for the broker's confirmation."""
         live, self.live = self.live, None
         if live is not None and self._subscriber is not None:
             await self._subscriber.unsubscribe(live)
 
     async def close(self) -> None:
-        """As `Consumer.close`."""
+        """Close the WebSocket."""
         if self._subscriber is not None:
             await self._subscriber.close()

@@ -1,4 +1,4 @@
-"""A query whose answer is followed: the client's end of a subscription."""
+"""`LiveQuery`: the client's side of a subscription, with its state and its current results."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from .solutions import Solution, solutions
 
 
 class KeptAnswer:
-    """A bag of rows over `vars`; every change of it is a delta over the same variables.
+    """The current results of a subscription, as a bag of rows over `vars`.
 
-    The variables of a query do not change, but a broker may leave them out of an empty answer, and another release of
-    it may put them in another order: rows are turned into the order that came first.
+    The variables of a query never change. But a broker may omit them from empty results, and another version
+    of the broker may order them differently. So rows are converted to the order that was seen first.
     """
 
     def __init__(self) -> None:
@@ -26,56 +26,60 @@ class KeptAnswer:
         self.rows: Counter[Row] = Counter()
 
     def apply(self, delta: BindingsDelta) -> BindingsDelta:
-        """Take a change in and return it over our variables.  The work is that of the change, not of the answer."""
-        change = self._ours(delta)
+        """Apply a delta, and return it with its columns in the order of `vars`. The cost is proportional to the delta."""
+        change = self._align_columns(delta)
         self.rows.update(change.added)
-        for row, times in change.removed.items():
-            left = self.rows[row] - times
-            if left > 0:
-                self.rows[row] = left
+        for row, count in change.removed.items():
+            remaining = self.rows[row] - count
+            if remaining > 0:
+                self.rows[row] = remaining
             else:
                 del self.rows[row]
         return change
 
-    def replace(self, whole: BindingsDelta) -> BindingsDelta:
-        """Take a whole new answer (first results) in, and return what is different in it."""
-        now = self._ours(whole)
-        difference = BindingsDelta.between(self.vars, self.rows, now.added)
-        # A copy: the delta belongs to whoever holds the notification.
-        self.rows = Counter(now.added)
+    def replace(self, initial_results: BindingsDelta) -> BindingsDelta:
+        """Replace all rows with new initial results, and return the difference."""
+        new_results = self._align_columns(initial_results)
+        difference = BindingsDelta.between(self.vars, self.rows, new_results.added)
+        # Copy the rows, because the delta belongs to the receiver of the notification.
+        self.rows = Counter(new_results.added)
         return difference
 
-    def _ours(self, delta: BindingsDelta) -> BindingsDelta:
+    def _align_columns(self, delta: BindingsDelta) -> BindingsDelta:
         if delta.vars == self.vars:
             return delta
         if not self.rows:
             self.vars = delta.vars or self.vars
             return BindingsDelta(self.vars, delta.added, delta.removed)
-        self._widen(tuple(name for name in delta.vars if name not in self.vars))
-        places = [delta.vars.index(name) if name in delta.vars else None for name in self.vars]
-        return BindingsDelta(self.vars, _moved(delta.added, places), _moved(delta.removed, places))
+        self._add_variables(tuple(name for name in delta.vars if name not in self.vars))
+        source_indexes = [delta.vars.index(name) if name in delta.vars else None for name in self.vars]
+        return BindingsDelta(
+            self.vars,
+            _reorder_columns(delta.added, source_indexes),
+            _reorder_columns(delta.removed, source_indexes),
+        )
 
-    def _widen(self, names: tuple[str, ...]) -> None:
+    def _add_variables(self, names: tuple[str, ...]) -> None:
         if names:
             self.vars += names
             unbound = (None,) * len(names)
-            self.rows = Counter({row + unbound: times for row, times in self.rows.items()})
+            self.rows = Counter({row + unbound: count for row, count in self.rows.items()})
 
 
-def _moved(rows: Counter[Row], places: list[int | None]) -> Counter[Row]:
-    moved: Counter[Row] = Counter()
-    for row, times in rows.items():
-        moved[tuple(row[place] if place is not None else None for place in places)] += times
-    return moved
+def _reorder_columns(rows: Counter[Row], source_indexes: list[int | None]) -> Counter[Row]:
+    reordered: Counter[Row] = Counter()
+    for row, count in rows.items():
+        reordered[tuple(row[index] if index is not None else None for index in source_indexes)] += count
+    return reordered
 
 
 class State(Enum):
-    """Where a live query stands.
+    """The state of a subscription.
 
     ::
 
-        WAITING --first results--> LIVE --unsubscribe--> LEAVING --unsubscribed--> ENDED
-           ^---- connection lost ----'                      '---- connection lost ----^
+        WAITING --initial results--> LIVE --unsubscribe--> UNSUBSCRIBING --confirmation--> ENDED
+           ^----- connection lost -----'                         '----- connection lost -----^
     """
 
     WAITING = "waiting for first results"
@@ -102,7 +106,15 @@ class SubscriptionHandler(Protocol):
 
 
 class LiveQuery:
-    """A subscription.  It outlives connections; its `spuid` can change with each."""
+    """A subscription, as returned by `subscribe`. It survives lost connections.
+
+    Attributes:
+        query: The subscribed query.
+        alias: The name that the program gave the subscription, if any.
+        state: Whether the subscription is waiting, live, being unsubscribed, or ended.
+        spuid: The broker's ID of the subscription, which can change after reconnecting.
+        sequence: The sequence number of the last notification.
+    """
 
     def __init__(self, query: Query, alias: str | None, callbacks: SubscriptionHandler) -> None:
         self.query = query
@@ -111,9 +123,9 @@ class LiveQuery:
         self.state = State.WAITING
         self.spuid: str | None = None
         self.sequence = 0
-        self.heard: Resume | None = None  # of the connection that was lost: what was heard last
-        self.answered = False  # whether first results were ever told
-        self.label = ""  # the alias on the wire: unique on its connection, as the user's need not be
+        self.heard: Resume | None = None  # the last notification before the connection was lost
+        self.answered = False
+        self.label = ""  # unique within the session, unlike `alias`
         self.kept = KeptAnswer()
         self.waiter: asyncio.Future[None] | None = None  # of the caller that waits for the broker's response
 
@@ -124,14 +136,14 @@ class LiveQuery:
 
     @property
     def answer(self) -> list[Solution]:
-        """The present results, by the notifications so far."""
-        # Copied in one step of the interpreter, since another thread may be taking a notification in.
+        """The current results, with all notifications so far applied."""
+        # Copy in one atomic step, because another thread may be applying a notification.
         rows: Counter[Any] = Counter()
         dict.update(rows, dict.copy(self.kept.rows))
         return solutions(self.kept.vars, rows.elements())
 
     def settle(self, error: Exception | None = None) -> bool:
-        """Let the one who waits go on; False where nobody did."""
+        """Wake the caller that waits for the broker's response, raising `error` if given. Return whether one waited."""
         waiter, self.waiter = self.waiter, None
         if waiter is None or waiter.done():
             return False

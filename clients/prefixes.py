@@ -1,4 +1,4 @@
-"""Terms as people read them: with the prefixes that a text declares, and the well-known ones."""
+"""Formats RDF terms for display, with the prefixes that a query declares and the well-known ones."""
 
 from __future__ import annotations
 
@@ -11,57 +11,60 @@ from triplewire.broker.model import Term
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
-_BARE = {XSD + name for name in ("integer", "decimal", "double", "boolean")}
-# Narrower than PN_LOCAL: what needs no escape and can't be mistaken at the end of a sentence.
-_LOCAL = re.compile(r"[A-Za-z0-9_](?:[\w.\-]*[\w\-])?")
-# A terminal obeys them, those of Latin-1 too, which Oxigraph lets be: whoever wrote the data must not steer it.
-_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
+_UNQUOTED_DATATYPES = {XSD + name for name in ("integer", "decimal", "double", "boolean")}
+# Narrower than PN_LOCAL: only names that need no escapes and do not end with a period.
+_LOCAL_NAME_PATTERN = re.compile(r"[A-Za-z0-9_](?:[\w.\-]*[\w\-])?")
+# A terminal interprets control characters, so data must not contain them when printed. Oxigraph does not escape
+# those of Latin-1.
+_CONTROL_CHARACTER_PATTERN = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
 def escaped(text: str) -> str:
-    """The text with its control characters as SPARQL's code point escapes."""
-    return _CONTROL.sub(lambda found: f"\\u{ord(found.group()):04X}", text)
+    """Replace the control characters in a text with SPARQL's code point escapes."""
+    return _CONTROL_CHARACTER_PATTERN.sub(lambda match: f"\\u{ord(match.group()):04X}", text)
 
 
 class Prefixes:
-    """Shortens IRIs; of two namespaces that fit, the longer."""
+    """A formatter that abbreviates IRIs with prefixes. The longest matching namespace wins."""
 
     def __init__(self, namespaces: Mapping[str, str]) -> None:
-        named = {iri: prefix for prefix, iri in {**WELL_KNOWN_PREFIXES, **namespaces}.items() if iri}
-        self._by_length = sorted(named.items(), key=lambda pair: -len(pair[0]))
+        prefix_by_namespace = {
+            iri: prefix for prefix, iri in {**WELL_KNOWN_PREFIXES, **namespaces}.items() if iri
+        }
+        self._namespaces_by_length = sorted(prefix_by_namespace.items(), key=lambda pair: -len(pair[0]))
 
     @classmethod
     def of(cls, sparql: str) -> Prefixes:
-        """The prefixes that a query declares, over the well-known ones."""
+        """Create a formatter with the prefixes that a query declares, in addition to the well-known ones."""
         prologue = Prologue()
         prologue.read(sparql)
         return cls(prologue.prefixes)
 
     def short(self, term: Term) -> str:
-        """The term in SPARQL's syntax with our prefixes; control characters are escaped."""
-        return escaped(self._short(term))
+        """Return a term in SPARQL syntax, with prefixed names and escaped control characters."""
+        return escaped(self._format_term(term))
 
-    def _short(self, term: Term) -> str:
+    def _format_term(self, term: Term) -> str:
         if isinstance(term, NamedNode):
-            return self._iri(term)
+            return self._format_iri(term)
         if isinstance(term, Literal):
-            return self._literal(term)
+            return self._format_literal(term)
         if isinstance(term, Triple):
-            parts = (self._short(part) for part in (term.subject, term.predicate, term.object))
+            parts = (self._format_term(part) for part in (term.subject, term.predicate, term.object))
             return f"<<( {' '.join(parts)} )>>"
         return str(term)
 
-    def _iri(self, node: NamedNode) -> str:
-        for namespace, prefix in self._by_length:
-            local = node.value.removeprefix(namespace)
-            if len(local) < len(node.value) and _LOCAL.fullmatch(local):
-                return f"{prefix}:{local}"
+    def _format_iri(self, node: NamedNode) -> str:
+        for namespace, prefix in self._namespaces_by_length:
+            local_name = node.value.removeprefix(namespace)
+            if len(local_name) < len(node.value) and _LOCAL_NAME_PATTERN.fullmatch(local_name):
+                return f"{prefix}:{local_name}"
         return str(node)
 
-    def _literal(self, literal: Literal) -> str:
+    def _format_literal(self, literal: Literal) -> str:
         datatype = literal.datatype
         if literal.language is not None or datatype.value == XSD + "string":
             return str(literal)
-        if datatype.value in _BARE:
+        if datatype.value in _UNQUOTED_DATATYPES:
             return literal.value
-        return f"{Literal(literal.value)}^^{self._iri(datatype)}"
+        return f"{Literal(literal.value)}^^{self._format_iri(datatype)}"

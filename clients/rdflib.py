@@ -1,7 +1,8 @@
-"""Results as rdflib terms and graphs, and `LiveGraph`: an `rdflib.Graph` that a subscription keeps current.
+"""Converts results to rdflib's terms and graphs. `LiveGraph` is an `rdflib.Graph` that a subscription updates.
 
-`graph` takes what `SparqlClient.construct` returns, `rows` what `select` returns or a callback gets, `term` a single term.
-Lexical forms stay as the broker sent them: rdflib would write `21.50` as `21.5`.
+`graph` converts the result of `SparqlClient.construct`, `rows` the result of `select` or the argument of a
+callback, and `term` a single term. Lexical forms stay as the broker sent them, whereas rdflib would normalize
+`21.50` to `21.5`.
 """
 
 from __future__ import annotations
@@ -37,14 +38,14 @@ RdflibTriple: TypeAlias = tuple[RdflibTerm, RdflibTerm, RdflibTerm]
 OnChange: TypeAlias = Callable[[list[RdflibTriple], list[RdflibTriple]], object]
 
 _STRING = "http://www.w3.org/2001/XMLSchema#string"
-_PLACES = ("subject", "predicate", "object")
+_TRIPLE_VARIABLES = ("subject", "predicate", "object")
 
 
 def term(given: Term) -> RdflibTerm:
-    """One term.
+    """Convert an RDF term to its rdflib equivalent.
 
     Raises:
-        ValueError: rdflib has none like it, as for a triple term of RDF 1.2.
+        ValueError: rdflib has no equivalent, for example for a triple term of RDF 1.2.
     """
     match given:
         case NamedNode():
@@ -56,29 +57,29 @@ def term(given: Term) -> RdflibTerm:
     raise ValueError(f"rdflib has no term like {given}")
 
 
-def _literal(given: Literal) -> rdflib.Literal:
-    if given.language is not None:
-        return rdflib.Literal(given.value, lang=given.language)
-    # To rdflib a literal with the datatype xsd:string is another one than the same without a datatype
-    datatype = None if given.datatype.value == _STRING else rdflib.URIRef(given.datatype.value)
-    return rdflib.Literal(given.value, datatype=datatype, normalize=False)
+def _literal(literal: Literal) -> rdflib.Literal:
+    if literal.language is not None:
+        return rdflib.Literal(literal.value, lang=literal.language)
+    # rdflib distinguishes a literal with the datatype xsd:string from the same literal without a datatype.
+    datatype = None if literal.datatype.value == _STRING else rdflib.URIRef(literal.datatype.value)
+    return rdflib.Literal(literal.value, datatype=datatype, normalize=False)
 
 
 def rows(solutions: Iterable[Solution]) -> list[dict[str, RdflibTerm]]:
-    """Rows with rdflib's terms; raises as `term` does."""
+    """Convert the terms of result rows to rdflib's terms. Raises like `term`."""
     return [{name: term(value) for name, value in solution.items()} for solution in solutions]
 
 
 def graph(triples: Iterable[Triple]) -> rdflib.Graph:
-    """A new graph of these triples; raises as `term` does."""
-    made = rdflib.Graph()
+    """Return a new `rdflib.Graph` with the given triples. Raises like `term`."""
+    result = rdflib.Graph()
     for triple in triples:
-        made.add((term(triple.subject), term(triple.predicate), term(triple.object)))
-    return made
+        result.add((term(triple.subject), term(triple.predicate), term(triple.object)))
+    return result
 
 
 class LiveGraph(Closing, rdflib.Graph):
-    """The triples of a CONSTRUCT or DESCRIBE query, as they are now.
+    """A read-only `rdflib.Graph` that holds the current results of a CONSTRUCT or DESCRIBE query.
 
     ::
 
@@ -86,18 +87,25 @@ class LiveGraph(Closing, rdflib.Graph):
             live.wait()
             print(live.serialize())
 
-    `url` is a broker's HTTP or WebSocket URL.  The constructor returns with the initial results.  `on_change` gets the
-    triples that came and those that went, on the subscription's thread.  After a lost connection the graph catches up by
-    itself.  It can be read like any graph, and not changed.  The triples of one notification come and go together; hold
-    `lock` around a query that must see one state.
+    The constructor waits for the initial results. After a lost connection, the graph catches up
+    automatically. Each notification is applied atomically; hold `lock` around a query that must see a single
+    state.
+
+    Args:
+        url: The broker's HTTP or WebSocket URL.
+        sparql: The query.
+        identity: The identity to get tokens for.
+        authorization: A source of tokens, instead of `identity`.
+        settings: Timeouts, limits and TLS options.
+        on_change: Called with the added and the removed triples, on the subscription's thread.
 
     Raises:
-        BrokerRefused: the broker's own error.
-        ConnectionLost: it can't be reached, or sent no initial results in time.
-        ValueError: it is another kind of query, or rdflib has no such term.
+        BrokerRefused: The broker refused the subscription.
+        ConnectionLost: The broker is unreachable, or sent no initial results in time.
+        ValueError: The query is a SELECT or ASK, or the results contain a term that rdflib lacks.
     """
 
-    def __init__(  # noqa: PLR0913 - all but URL and query are keywords
+    def __init__(  # noqa: PLR0913 - all but the URL and the query are keyword-only
         self,
         url: str,
         sparql: str | Query,
@@ -108,70 +116,74 @@ class LiveGraph(Closing, rdflib.Graph):
         on_change: OnChange | None = None,
     ) -> None:
         query = as_query(sparql)
-        form = first_word(query.sparql)
-        if form in {"SELECT", "ASK"}:
-            raise ValueError(f"a live graph needs CONSTRUCT or DESCRIBE, not {form}")
-        followed = _LiveStore(on_change)
-        super().__init__(store=followed)
-        self._followed = followed
+        query_form = first_word(query.sparql)
+        if query_form in {"SELECT", "ASK"}:
+            raise ValueError(f"a live graph needs CONSTRUCT or DESCRIBE, not {query_form}")
+        store = _LiveStore(on_change)
+        super().__init__(store=store)
+        self._live_store = store
         subscriber = Subscriber(
             subscribe_url(url),
             settings=settings,
             authorization=tokens_for(url, identity, authorization, settings),
         )
-        self._end = weakref.finalize(self, _end, subscriber, followed)
+        self._end = weakref.finalize(self, _end_subscription, subscriber, store)
         try:
-            subscriber.subscribe(query, **followed.callbacks())
+            subscriber.subscribe(query, **store.callbacks())
         except ClientError:
             self._end()
             raise
-        if followed.error is not None:
+        if store.error is not None:
             self._end()
-            raise followed.error
+            raise store.error
 
     @property
     def lock(self) -> RLock:
-        """While you hold it, the graph does not change."""
-        return self._followed.lock
+        """A lock that keeps the graph from changing while it is held."""
+        return self._live_store.lock
 
     @property
     def closed(self) -> bool:
-        """Whether nothing more comes."""
-        return self._followed.is_closed
+        """Whether the subscription has ended."""
+        return self._live_store.is_closed
 
     @property
     def error(self) -> Exception | None:
-        """What has ended the subscription, if it was not `close`."""
-        return self._followed.error
+        """The error that ended the subscription, or None."""
+        return self._live_store.error
 
     def wait(self, changes: int = 1, timeout_s: float | None = 30.0) -> Self:
-        """The graph, as soon as so many changes came that no `wait` has counted before.
+        """Wait until the graph has changed, and return it.
+
+        Args:
+            changes: The number of notifications to wait for. Those that arrived since the previous `wait` count.
+            timeout_s: The time limit, or None for no limit.
 
         Raises:
-            TimeoutError: they did not come within `timeout_s` seconds.
-            ClientError: the subscription has ended.
+            TimeoutError: Too few notifications arrived in time.
+            ClientError: The subscription has ended.
         """
         if changes < 1:
             raise ValueError(f"there is nothing to wait for: changes={changes}")
-        self._followed.wait(changes, timeout_s)
+        self._live_store.wait(changes, timeout_s)
         return self
 
     def close(self, commit_pending_transaction: bool = False) -> None:  # noqa: ARG002 - rdflib's signature
-        """End the subscription; the triples stay as they are."""
+        """End the subscription. The graph keeps its triples."""
         self._end()
 
 
-def _end(subscriber: Subscriber, followed: _LiveStore) -> None:
-    followed.end()
+def _end_subscription(subscriber: Subscriber, store: _LiveStore) -> None:
+    store.end()
     with contextlib.suppress(ClientError):
         subscriber.close()
 
 
 class _LiveStore(SimpleMemory):
-    """The store behind a live graph: the subscriber's thread changes it, any thread reads it.
+    """The rdflib store of a `LiveGraph`. The subscriber's thread changes it, and any thread may read it.
 
-    It has triples by their subject, predicate and object; of SimpleMemory it has the prefixes alone.  Whoever reads gets a
-    list of one moment, and the triples of one notification change together.
+    Triples are indexed by subject, predicate and object. Only the handling of prefixes is inherited from
+    `SimpleMemory`. A reader gets a snapshot, and each notification is applied atomically.
     """
 
     def __init__(self, on_change: OnChange | None = None) -> None:
@@ -179,35 +191,35 @@ class _LiveStore(SimpleMemory):
         self.lock = threading.RLock()
         self.error: Exception | None = None
         self.is_closed = False
-        self._news = threading.Condition(self.lock)
+        self._state_changed = threading.Condition(self.lock)
         self._on_change = on_change
         self._all: set[RdflibTriple] = set()
         self._by: tuple[dict[Any, set[RdflibTriple]], ...] = ({}, {}, {})
         self._changes = 0
-        self._counted = 0  # changes that a `wait` has returned for
+        self._awaited_count = 0  # the changes that calls of `wait` have consumed
 
     def callbacks(self) -> CallbackOptions:
-        """For the subscription."""
+        """Return the subscription callbacks that update this store."""
         return {
             "on_first_results": self._first,
-            "on_notification": self._changed,
+            "on_notification": self._on_notification,
             "on_error": self.end,
             "on_unsubscribe": lambda _: self.end(),
         }
 
     def triples(self, triple_pattern: Any, context: Any = None) -> Iterator[Any]:  # noqa: ARG002 - rdflib's signature
-        """Those that match now."""
+        """Return a snapshot of the triples that match a pattern."""
         with self.lock:
-            found = self._all
-            for place, wanted in enumerate(triple_pattern):
-                if wanted is not None:
-                    found = min(found, self._by[place].get(wanted, set()), key=len)
+            candidates = self._all
+            for position, pattern_term in enumerate(triple_pattern):
+                if pattern_term is not None:
+                    candidates = min(candidates, self._by[position].get(pattern_term, set()), key=len)
             matching = [
                 triple
-                for triple in found
+                for triple in candidates
                 if all(
-                    wanted is None or wanted == is_there
-                    for wanted, is_there in zip(triple_pattern, triple, strict=True)
+                    pattern_term is None or pattern_term == triple_term
+                    for pattern_term, triple_term in zip(triple_pattern, triple, strict=True)
                 )
             ]
         return ((triple, iter(())) for triple in matching)
@@ -216,81 +228,79 @@ class _LiveStore(SimpleMemory):
         return len(self._all)
 
     def add(self, *_: Any, **__: Any) -> NoReturn:
-        """A live graph says what the broker has.
-
-        Raises:
-            TypeError: always.
-        """
+        """Raise `TypeError`, because a live graph only mirrors the broker."""
         raise TypeError("a live graph can't be changed here: update the broker")
 
     remove = add
 
     def wait(self, changes: int, timeout_s: float | None) -> None:
-        """Until so many changes came that no `wait` has counted yet.
+        """Wait for a number of changes that no earlier `wait` has consumed.
 
         Raises:
-            TimeoutError: they did not come in time.
-            ClientError: the subscription has ended.
+            TimeoutError: Too few changes arrived in time.
+            ClientError: The subscription has ended.
         """
-        with self._news:
-            wanted = self._counted + changes
-            self._news.wait_for(lambda: self._changes >= wanted or self.is_closed, timeout_s)
-            if self._changes >= wanted:
-                self._counted = wanted
+        with self._state_changed:
+            target_count = self._awaited_count + changes
+            self._state_changed.wait_for(lambda: self._changes >= target_count or self.is_closed, timeout_s)
+            if self._changes >= target_count:
+                self._awaited_count = target_count
             elif self.is_closed:
                 raise ClientError(
                     f"the subscription has ended: {self.error or 'it was closed'}"
                 ) from self.error
             else:
                 raise TimeoutError(
-                    f"{self._changes - self._counted} of {changes} changes came in {timeout_s:g} s"
+                    f"{self._changes - self._awaited_count} of {changes} changes arrived within {timeout_s:g} s"
                 )
 
     def end(self, error: Exception | None = None) -> None:
-        """Nothing more comes."""
-        with self._news:
+        """Mark the subscription as ended, and wake all waiting threads."""
+        with self._state_changed:
             self.error = self.error or error
             self.is_closed = True
-            self._news.notify_all()
+            self._state_changed.notify_all()
 
     def _first(self, solutions: list[Solution]) -> None:
-        self._apply((tuple(solution[place] for place in _PLACES) for solution in solutions), ())
+        self._apply_delta(
+            (tuple(solution[variable] for variable in _TRIPLE_VARIABLES) for solution in solutions), ()
+        )
 
-    def _changed(self, notification: Notification) -> None:
+    def _on_notification(self, notification: Notification) -> None:
         delta = notification.delta
-        self._apply(delta.added, delta.removed)
-        with self._news:
+        self._apply_delta(delta.added, delta.removed)
+        with self._state_changed:
             self._changes += 1
-            self._news.notify_all()
+            self._state_changed.notify_all()
 
-    def _apply(self, added: Iterable[Row], removed: Iterable[Row]) -> None:
+    def _apply_delta(self, added: Iterable[Row], removed: Iterable[Row]) -> None:
         if self.is_closed:
             return
         try:
-            came, went = _triples(added), _triples(removed)
-        except ValueError as error:  # from here on the graph would be wrong
+            added_triples, removed_triples = _rows_to_triples(added), _rows_to_triples(removed)
+        except ValueError as error:  # the graph would be incorrect from now on
             self.end(error)
             return
         with self.lock:
-            for triple in went:
+            for triple in removed_triples:
                 self._all.discard(triple)
-                for by, part in zip(self._by, triple, strict=True):
-                    by[part].discard(triple)
-                    if not by[part]:
-                        del by[part]
-            for triple in came:
+                for index, part in zip(self._by, triple, strict=True):
+                    index[part].discard(triple)
+                    if not index[part]:
+                        del index[part]
+            for triple in added_triples:
                 self._all.add(triple)
-                for by, part in zip(self._by, triple, strict=True):
-                    by.setdefault(part, set()).add(triple)
+                for index, part in zip(self._by, triple, strict=True):
+                    index.setdefault(part, set()).add(triple)
         if self._on_change is not None:
-            self._on_change(came, went)
+            self._on_change(added_triples, removed_triples)
 
 
-def _triples(rows: Iterable[Row]) -> list[RdflibTriple]:
-    found = []
+def _rows_to_triples(rows: Iterable[Row]) -> list[RdflibTriple]:
+    triples = []
     for subject, predicate, value in rows:
-        assert subject is not None  # a triple has all three
+        assert subject is not None  # all three variables of a triple are bound
         assert predicate is not None
         assert value is not None
-        found.append((term(subject), term(predicate), term(value)))
-    return found
+        triples.append((term(subject), term(predicate), term(value)))
+    return triples

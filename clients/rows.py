@@ -1,4 +1,4 @@
-"""Rows with Python values, by attribute and by name."""
+"""`Row`: a row of results with Python values, accessible by attribute and by key."""
 
 from __future__ import annotations
 
@@ -15,11 +15,12 @@ from .solutions import Solution, solution
 
 
 class Row(Mapping[str, Any]):
-    """A row of results: `row.room` and `row["room"]` are the value of `?room`, None where it is unbound.
+    """A row of results. `row.room` and `row["room"]` are the value of `?room`, or None if it is unbound.
 
-    Values are Python's: int, float, Decimal, bool, datetime, date, time, timedelta, str, and `Iri` for IRIs.  A time keeps
-    its nanoseconds, and a date its time zone, when it is bound to a variable again.  The terms themselves are in
-    `terms`.  A variable that is named like a method (`keys`, `items`, `values`, `get`, `terms`) is available by name only.
+    Values are Python objects: `int`, `float`, `Decimal`, `bool`, `datetime`, `date`, `time`, `timedelta`,
+    `str`, and `Iri` for IRIs. When a value is bound to a variable again, a time keeps its nanoseconds and a
+    date its time zone. The RDF terms are in `terms`. A variable that is named like a member (`keys`, `items`,
+    `values`, `get`, `terms`) is only accessible by key.
     """
 
     __slots__ = ("_names", "_terms")
@@ -30,7 +31,7 @@ class Row(Mapping[str, Any]):
 
     @property
     def terms(self) -> Solution:
-        """The terms of the bound variables, exactly as the broker has them."""
+        """The RDF terms of the bound variables, exactly as the broker sent them."""
         return solution(self._names, self._terms)
 
     def __getitem__(self, name: str) -> Any:
@@ -41,7 +42,7 @@ class Row(Mapping[str, Any]):
         return None if term is None else value_of(term)
 
     def __getattr__(self, name: str) -> Any:
-        # Copies and pickles ask for these before the row is made
+        # `copy` and `pickle` look these names up before the slots are set.
         if name.startswith("__") or name in Row.__slots__:
             raise AttributeError(name)
         try:
@@ -70,15 +71,16 @@ class Row(Mapping[str, Any]):
         return f"Row({', '.join(f'{name}={value!r}' for name, value in self.items())})"
 
 
-def rows_of(answer: Answer) -> list[Row]:
-    """The rows of any answer; triples have `subject`, `predicate` and `object`, and ASK has `boolean`."""
-    if isinstance(answer, Bindings):
-        return rows(answer.vars, answer.rows)
+def rows_of(results: Answer) -> list[Row]:
+    """Convert any query results to rows. Triples have `subject`, `predicate` and `object`, and ASK has `boolean`."""
+    if isinstance(results, Bindings):
+        return rows(results.vars, results.rows)
     return rows(
-        ("subject", "predicate", "object"), ((each.subject, each.predicate, each.object) for each in answer)
+        ("subject", "predicate", "object"),
+        ((triple.subject, triple.predicate, triple.object) for triple in results),
     )
 
 
-def rows(names: tuple[str, ...], found: Iterable[Terms]) -> list[Row]:
-    """Rows of terms as rows of values, in their order."""
-    return [Row(names, terms) for terms in found]
+def rows(names: tuple[str, ...], term_tuples: Iterable[Terms]) -> list[Row]:
+    """Wrap tuples of terms in `Row` objects, in order."""
+    return [Row(names, terms) for terms in term_tuples]

@@ -1,4 +1,4 @@
-"""What every client can be told about time and size, with the defaults."""
+"""`ClientSettings`: the timeouts, limits and TLS options of all clients."""
 
 from __future__ import annotations
 
@@ -10,22 +10,40 @@ from triplewire.broker.runtime.backoff import Backoff
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClientSettings:
-    """Settings of the clients; seconds and bytes as their names say."""
+    """The timeouts, limits and TLS options of a client. Names that end in `_s` are seconds.
 
-    timeout_s: float = 30.0  # one request, one connecting, or the wait for a subscription's first results
-    retries: int = 3  # how often a request is repeated that the broker was too busy for (429, 503)
-    retry_after_max_s: float = 30.0  # the longest wait that a broker's Retry-After can ask for
-    reconnect: bool = True  # whether a lost WebSocket is opened again, and its subscriptions with it
-    backoff_first_s: float = 0.1  # no wait between two attempts is shorter
+    Attributes:
+        timeout_s: The time limit for one request, one attempt to connect, or a subscription's initial results.
+        retries: How often to retry a request that the broker was too busy for (429 or 503).
+        retry_after_max_s: The longest delay that a broker's Retry-After header can impose.
+        reconnect: Whether to reopen a lost WebSocket and resume its subscriptions.
+        backoff_first_s: The shortest delay between two attempts to connect.
+        backoff_factor: The growth of that delay from one attempt to the next.
+        backoff_longest_s: The longest delay between two attempts to connect.
+        urgency: The priority of writes (RFC 9218). At 5 or more, the broker serves all other requests first.
+        ping_interval_s: The interval between WebSocket pings.
+        ping_timeout_s: The time limit for a pong. It is generous because a slow callback delays reading.
+        max_message_bytes: The size limit of a WebSocket message. Initial results are one message, however large.
+        outbox_bytes: The size limit of all updates that wait for an unavailable broker.
+        ca_file: A PEM file of trusted certificate authorities, instead of the system's.
+        verify: Whether to verify the server's certificate. Without this, anyone on the network path can read
+            and alter the traffic.
+    """
+
+    timeout_s: float = 30.0
+    retries: int = 3
+    retry_after_max_s: float = 30.0
+    reconnect: bool = True
+    backoff_first_s: float = 0.1
     backoff_factor: float = 2.0
     backoff_longest_s: float = 30.0
-    urgency: int | None = None  # of what writes (RFC 9218): from 5 on, all others go first at the broker
+    urgency: int | None = None
     ping_interval_s: float = 20.0
-    ping_timeout_s: float = 120.0  # generous: a slow callback holds up the reading of pongs
-    max_message_bytes: int = 64 * 1024 * 1024  # first results are one message, however many rows they have
-    outbox_bytes: int = 64 * 1024 * 1024  # updates that wait for a broker that is away
-    ca_file: str | None = None  # a PEM file of the authorities that are believed; None: the system's
-    verify: bool = True  # False believes any certificate: whoever is on the way can read and change all
+    ping_timeout_s: float = 120.0
+    max_message_bytes: int = 64 * 1024 * 1024
+    outbox_bytes: int = 64 * 1024 * 1024
+    ca_file: str | None = None
+    verify: bool = True
 
 
 def create_backoff(settings: ClientSettings, rng: Random | None = None) -> Backoff:

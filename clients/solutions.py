@@ -1,7 +1,7 @@
-"""The row as users of the clients see it: a mapping from the names of the bound variables to their terms.
+"""`Solution`: a row of results as a mapping from the names of its bound variables to their terms.
 
-A row of the wire is a tuple in the order of `head.vars`, with None for an unbound variable.  Here an unbound variable
-is simply not in the mapping, and duplicates stay: answers are bags, so they are lists of mappings.
+Internally, a row is a tuple in the order of `head.vars`, with None for an unbound variable. In a solution, an
+unbound variable is absent. Results are bags, so they become lists of solutions, with duplicates.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ Solution: TypeAlias = Mapping[str, Term]
 
 
 def solution(variables: tuple[str, ...], row: Row) -> Solution:
-    """One row as a mapping, in the order of `variables`."""
+    """Convert a row to a mapping, in the order of `variables`."""
     return {name: term for name, term in zip(variables, row, strict=True) if term is not None}
 
 
 def solutions(variables: tuple[str, ...], rows: Iterable[Row]) -> list[Solution]:
-    """Rows as mappings, in their order, duplicates included."""
+    """Convert rows to mappings, keeping their order and their duplicates."""
     return [solution(variables, row) for row in rows]
 
 
 def solutions_of(bindings: Bindings) -> list[Solution]:
-    """The rows of results as mappings."""
+    """Convert the rows of query results to mappings from variable names to terms."""
     return solutions(bindings.vars, bindings.rows)

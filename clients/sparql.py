@@ -1,4 +1,4 @@
-"""SPARQL over HTTP: `SparqlClient` blocks, `AsyncSparqlClient` is for asyncio; they have the same methods."""
+"""Clients for SPARQL over HTTP: the blocking `SparqlClient`, and `AsyncSparqlClient` with the same methods."""
 
 from __future__ import annotations
 
@@ -28,9 +28,19 @@ Values: TypeAlias = Mapping[str, object]
 
 
 class SparqlClient(Closing):
-    """Queries and updates a broker, or any SPARQL 1.1 endpoint.  Threads can share a client, which pools its connections.
+    """A blocking client that queries and updates a broker or any SPARQL 1.1 endpoint.
 
-    `url` is a broker (`http://localhost:8000`) or an endpoint; `update_url` is for servers with another one for updates.
+    Threads can share a client, which pools its connections.
+
+    Args:
+        url: A broker's base URL, such as `http://localhost:8000`, or the URL of a SPARQL endpoint.
+        update_url: The endpoint for updates, if the server has a separate one.
+        settings: Timeouts, retries and TLS options.
+        authorization: `ClientCredentials`, or a function that returns a bearer token.
+        transport: An httpx transport to send the requests with.
+
+    Raises:
+        ValueError: `url` is not an HTTP or HTTPS URL.
     """
 
     def __init__(
@@ -56,38 +66,54 @@ class SparqlClient(Closing):
         values: Values | None = None,
         endpoint: str | None = None,
     ) -> Answer:
-        """The results: Bindings for SELECT and ASK, a list of triples for CONSTRUCT and DESCRIBE.
+        """Run a query of any form.
 
-        `values` are for variables of the query, here as in all methods: Python's values or terms, an IRI as `Iri`.
+        Args:
+            query: The SPARQL query.
+            method: How to send the query over HTTP.
+            values: Values for the query's variables: Python objects or RDF terms, with `Iri` for an IRI. The
+                other methods take the same.
+            endpoint: The URL to send this query to, instead of the client's.
+
+        Returns:
+            `Bindings` for SELECT and ASK, or a list of triples for CONSTRUCT and DESCRIBE.
 
         Raises:
-            ProfileError: a value is none for its variable.
-            BrokerRefused: the broker's own error.
-            ConnectionLost: it can't be reached, or did not respond in time.
+            ProfileError: A value does not fit its variable.
+            BrokerRefused: The broker refused the query.
+            ConnectionLost: The broker is unreachable, or did not respond in time.
         """
         return self._driver.run(
             self._flows.query(endpoint or self._at.query, as_query(query, values), method)
         )
 
     def rows(self, query: str | Query, values: Values | None = None) -> list[Row]:
-        """The results as rows with Python values; raises as `query` does."""
+        """Run a query, and return its results as rows with Python values. Raises like `query`."""
         return rows_of(self.query(query, values=values))
 
     def select(self, query: str | Query, values: Values | None = None) -> list[Solution]:
-        """The rows of a SELECT, each a mapping from its bound variables to terms; raises as `query` does."""
-        return solutions_of(as_bindings(self.query(query, values=values)))
+        """Run a SELECT query, and return each row as a mapping from variable names to terms. Raises like `query`."""
+        return solutions_of(expect_bindings(self.query(query, values=values)))
 
     def ask(self, query: str | Query, values: Values | None = None) -> bool:
-        """The result of an ASK; raises as `query` does."""
-        return as_boolean(self.query(query, values=values))
+        """Run an ASK query, and return its result. Raises like `query`."""
+        return expect_boolean(self.query(query, values=values))
 
     def construct(self, query: str | Query, values: Values | None = None) -> list[Triple]:
-        """The triples of a CONSTRUCT or DESCRIBE; raises as `query` does."""
-        return as_triples(self.query(query, values=values))
+        """Run a CONSTRUCT or DESCRIBE query, and return its triples. Raises like `query`."""
+        return expect_triples(self.query(query, values=values))
 
     @contextmanager
     def download(self, query: str | Query, accept: str) -> Iterator[Iterator[bytes]]:
-        """The results as bytes in a format of your choice, in chunks; raises as `query` does."""
+        """Run a query, and stream its serialized results. Raises like `query`.
+
+        Args:
+            query: The SPARQL query.
+            accept: The media type of the results.
+
+        Yields:
+            An iterator over the chunks of the response body, valid within the `with` block.
+        """
         reply = self._driver.run(self._flows.download(self._at.query, as_query(query), accept))
         chunks = self._driver.chunks(reply)
         try:
@@ -104,23 +130,24 @@ class SparqlClient(Closing):
         values: Values | None = None,
         endpoint: str | None = None,
     ) -> None:
-        """Change the dataset; returns when every subscriber's notification is on its way; raises as `query` does.
+        """Send an update, and wait until the broker has applied it and queued all notifications.
 
-        An update is repeated only if the broker said that it had not begun it (429, 503).
+        The update is retried only if the broker responds that it has not started it (429 or 503). The
+        arguments and exceptions are those of `query`.
         """
         self._driver.run(self._flows.update(endpoint or self._update_url, as_update(update, values), method))
 
     def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
-        """Add N-Triples to a graph or to the default graph (Graph Store Protocol); raises as `query` does."""
+        """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol. Raises like `query`."""
         self._driver.run(self._flows.add_to_graph(self._at.graph_store, graph, triples))
 
     def close(self) -> None:
-        """Close the connections; the client can't be used any more."""
+        """Close the connections. The client cannot be used afterwards."""
         self._driver.close()
 
 
 class AsyncSparqlClient(AsyncClosing):
-    """`SparqlClient` for asyncio."""
+    """The asyncio version of `SparqlClient`."""
 
     def __init__(
         self,
@@ -145,30 +172,30 @@ class AsyncSparqlClient(AsyncClosing):
         values: Values | None = None,
         endpoint: str | None = None,
     ) -> Answer:
-        """As `SparqlClient.query`."""
+        """Run a query of any form. See `SparqlClient.query`."""
         return await self._driver.run(
             self._flows.query(endpoint or self._at.query, as_query(query, values), method)
         )
 
     async def rows(self, query: str | Query, values: Values | None = None) -> list[Row]:
-        """As `SparqlClient.rows`."""
+        """Run a query, and return its results as rows with Python values."""
         return rows_of(await self.query(query, values=values))
 
     async def select(self, query: str | Query, values: Values | None = None) -> list[Solution]:
-        """As `SparqlClient.select`."""
-        return solutions_of(as_bindings(await self.query(query, values=values)))
+        """Run a SELECT query, and return each row as a mapping from variable names to terms."""
+        return solutions_of(expect_bindings(await self.query(query, values=values)))
 
     async def ask(self, query: str | Query, values: Values | None = None) -> bool:
-        """As `SparqlClient.ask`."""
-        return as_boolean(await self.query(query, values=values))
+        """Run an ASK query, and return its result."""
+        return expect_boolean(await self.query(query, values=values))
 
     async def construct(self, query: str | Query, values: Values | None = None) -> list[Triple]:
-        """As `SparqlClient.construct`."""
-        return as_triples(await self.query(query, values=values))
+        """Run a CONSTRUCT or DESCRIBE query, and return its triples."""
+        return expect_triples(await self.query(query, values=values))
 
     @asynccontextmanager
     async def download(self, query: str | Query, accept: str) -> AsyncIterator[AsyncIterator[bytes]]:
-        """As `SparqlClient.download`."""
+        """Run a query, and stream its serialized results. See `SparqlClient.download`."""
         reply = await self._driver.run(self._flows.download(self._at.query, as_query(query), accept))
         chunks = self._driver.chunks(reply)
         try:
@@ -185,30 +212,30 @@ class AsyncSparqlClient(AsyncClosing):
         values: Values | None = None,
         endpoint: str | None = None,
     ) -> None:
-        """As `SparqlClient.update`."""
+        """Send an update, and wait until the broker has applied it. See `SparqlClient.update`."""
         await self._driver.run(
             self._flows.update(endpoint or self._update_url, as_update(update, values), method)
         )
 
     async def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
-        """As `SparqlClient.add_to_graph`."""
+        """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol."""
         await self._driver.run(self._flows.add_to_graph(self._at.graph_store, graph, triples))
 
     async def close(self) -> None:
-        """As `SparqlClient.close`."""
+        """Close the connections. The client cannot be used afterwards."""
         await self._driver.close()
 
 
 def as_query(query: str | Query, values: Values | None = None) -> Query:
-    """A query operation, with these values for its variables; a text has no dataset of its own."""
-    made = Query(query) if isinstance(query, str) else query
-    return replace(made, sparql=_bound(made.sparql, values)) if values else made
+    """Return a `Query` with `values` bound to its variables. A query given as text has no dataset parameters."""
+    operation = Query(query) if isinstance(query, str) else query
+    return replace(operation, sparql=_bound(operation.sparql, values)) if values else operation
 
 
 def as_update(update: str | Update, values: Values | None = None) -> Update:
-    """An update operation, with these values for its variables; a text has no dataset of its own."""
-    made = Update(update) if isinstance(update, str) else update
-    return replace(made, sparql=_bound(made.sparql, values)) if values else made
+    """Return an `Update` with `values` bound to its variables. An update given as text has no dataset parameters."""
+    operation = Update(update) if isinstance(update, str) else update
+    return replace(operation, sparql=_bound(operation.sparql, values)) if values else operation
 
 
 def _bound(sparql: str, values: Values) -> str:
@@ -216,22 +243,22 @@ def _bound(sparql: str, values: Values) -> str:
     return bind(sparql, {name: ForcedBinding() for name in values}, values, {})
 
 
-def as_bindings(answer: Answer) -> Bindings:
-    """The answer, where it is one of SELECT or ASK."""
-    if isinstance(answer, Bindings):
-        return answer
-    raise BrokerMisbehaved("rows were asked for, but the answer is triples")
+def expect_bindings(results: Answer) -> Bindings:
+    """Return the results of a SELECT or ASK query. Raise `BrokerMisbehaved` for triples."""
+    if isinstance(results, Bindings):
+        return results
+    raise BrokerMisbehaved("expected rows, but the results are triples")
 
 
-def as_boolean(answer: Answer) -> bool:
-    """The answer, where it is one of ASK."""
-    if isinstance(answer, Bindings) and answer.vars == ("boolean",) and len(answer.rows) == 1:
-        return answer.rows[0] == (Literal(True),)
-    raise BrokerMisbehaved("true or false was asked for, but the answer is something else")
+def expect_boolean(results: Answer) -> bool:
+    """Return the result of an ASK query. Raise `BrokerMisbehaved` for any other results."""
+    if isinstance(results, Bindings) and results.vars == ("boolean",) and len(results.rows) == 1:
+        return results.rows[0] == (Literal(True),)
+    raise BrokerMisbehaved("expected true or false, but the results are not those of an ASK query")
 
 
-def as_triples(answer: Answer) -> list[Triple]:
-    """The answer, where it is one of CONSTRUCT or DESCRIBE."""
-    if isinstance(answer, list):
-        return answer
-    raise BrokerMisbehaved("triples were asked for, but the answer is rows")
+def expect_triples(results: Answer) -> list[Triple]:
+    """Return the results of a CONSTRUCT or DESCRIBE query. Raise `BrokerMisbehaved` for rows."""
+    if isinstance(results, list):
+        return results
+    raise BrokerMisbehaved("expected triples, but the results are rows")

@@ -1,10 +1,10 @@
-"""A broker for the tests of an application, within their process: the pytest fixture `triplewire`.
+"""The pytest fixture `triplewire`: an in-process broker for the tests of an application.
 
-    def test_it_is_told(triplewire):
+    def test_rooms(triplewire):
         with triplewire.connect("building.jsap") as app:
 
-It is empty at the beginning of each test, starts in some hundredths of a second, and listens on free ports of this machine.
-pytest finds the fixture by itself, as it does with every plugin that is installed.
+Each test gets an empty broker, which starts in a few hundredths of a second and listens on free local ports.
+The module is a pytest plugin, so the fixture needs no import.
 """
 
 from __future__ import annotations
@@ -22,22 +22,27 @@ from triplewire.clients.protocol.addresses import subscribe_url
 from triplewire.clients.protocol.loop_thread import LoopThread
 from triplewire.jsap.profile import Profile
 
-_LOOP = LoopThread()  # of all these brokers, and not that of the clients
+_BROKER_LOOP = LoopThread()  # shared by all embedded brokers, and separate from the clients' loop
 
 
 class EmbeddedBroker:
-    """A broker in this process; `url` is its HTTP port, and `subscribe_url` where its WebSocket is."""
+    """A broker that runs in this process.
+
+    Attributes:
+        url: The base URL of the broker's HTTP port.
+        subscribe_url: The broker's WebSocket URL.
+    """
 
     def __init__(self, url: str) -> None:
         self.url = url
         self.subscribe_url = subscribe_url(url)
 
     def profile(self, path: str | Path) -> Profile:
-        """The application profile of a file, with this broker instead of its own."""
+        """Load an application profile, with this broker in place of the one that the file names."""
         from triplewire.jsap.profile import Profile  # noqa: PLC0415 - pytest imports this file for every project
 
         port = int(self.url.rpartition(":")[2])
-        here = {
+        local_endpoints = {
             "host": "127.0.0.1",
             "sparql11protocol": {
                 "protocol": "http",
@@ -52,49 +57,53 @@ class EmbeddedBroker:
                 "availableProtocols": {"ws": {"port": port, "path": "/subscribe"}},
             },
         }
-        found = Profile.load(path)
-        # Some go elsewhere than the rest: a test must not
+        original = Profile.load(path)
+        # An operation can have its own endpoint, which a test must not reach either.
         entries = {
-            "queries": dict.fromkeys(found.queries, here),
-            "updates": dict.fromkeys(found.updates, here),
+            "queries": dict.fromkeys(original.queries, local_endpoints),
+            "updates": dict.fromkeys(original.updates, local_endpoints),
         }
-        return Profile.load(path, overrides={**here, **entries, "oauth.enable": False})
+        return Profile.load(path, overrides={**local_endpoints, **entries, "oauth.enable": False})
 
     def connect(self, profile: str | Path | None = None, **options: Unpack[ConnectionOptions]) -> connect:
-        """`connect` to this broker, by the names of a profile if there is one."""
+        """Connect to this broker like `connect`, with the named operations of `profile` if it is given."""
         return connect(self.url if profile is None else self.profile(profile), **options)
 
 
 @contextmanager
 def embedded_broker(**settings: object) -> Iterator[EmbeddedBroker]:
-    """A broker until the block ends; `settings` as those of the configuration, `limits__update_s=1`."""
-    running = _running(settings)
-    broker = _LOOP.run(running.__aenter__())
+    """Run an empty broker for the duration of a `with` block.
+
+    Args:
+        **settings: Settings of the broker, with `__` in place of the dot, such as `limits__update_s=1`.
+    """
+    running = _run_broker(settings)
+    broker = _BROKER_LOOP.run(running.__aenter__())
     try:
         yield broker
     finally:
-        _LOOP.run(running.__aexit__(None, None, None))
+        _BROKER_LOOP.run(running.__aexit__(None, None, None))
 
 
 @asynccontextmanager
-async def _running(settings: dict[str, object]) -> AsyncIterator[EmbeddedBroker]:
-    from triplewire.broker import config  # noqa: PLC0415 - the engine takes two seconds
-    from triplewire.broker.server import app  # noqa: PLC0415 - the engine takes two seconds
+async def _run_broker(settings: dict[str, object]) -> AsyncIterator[EmbeddedBroker]:
+    from triplewire.broker import config  # noqa: PLC0415 - importing the engine takes two seconds
+    from triplewire.broker.server import app  # noqa: PLC0415 - importing the engine takes two seconds
 
-    own = [f"{name.replace('__', '.')}={value}" for name, value in settings.items()]
-    quick = (
+    user_overrides = [f"{name.replace('__', '.')}={value}" for name, value in settings.items()]
+    test_defaults = (
         "http.port=0",
         "websocket.port=0",
         "stream.port=0",
         "store.data=",
         "scheduler.reader_isolation=thread",
     )
-    async with app.running(config.load(path=None, overrides=[*quick, *own])) as broker:
+    async with app.running(config.load(path=None, overrides=[*test_defaults, *user_overrides])) as broker:
         yield EmbeddedBroker(f"http://{broker.listening.http}")
 
 
 @pytest.fixture(name="triplewire")
 def _triplewire() -> Iterator[EmbeddedBroker]:
-    """An empty broker of the test's own."""
+    """Provide an empty broker for one test."""
     with embedded_broker() as broker:
         yield broker

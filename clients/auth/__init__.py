@@ -1,1 +1,1 @@
-"""A client's identity: its credentials in a file, and how it gets tokens by them."""
+"""Authentication of clients: the credentials file, and the OAuth requests."""

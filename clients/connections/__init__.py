@@ -1,1 +1,1 @@
-"""`connect`: one connection for everything that an application does with its broker."""
+"""`connect`: one connection for an application's queries, subscriptions and updates."""

@@ -1,4 +1,4 @@
-"""Everything that an application does with its broker, for asyncio."""
+"""`AsyncConnection`: an application's queries, subscriptions and updates, for asyncio."""
 
 from __future__ import annotations
 
@@ -31,36 +31,41 @@ from .sender import Sender
 
 
 class Batch:
-    """Takes updates in, and sends none: `Connection.batch` does, all of them as one request."""
+    """A group of updates that `Connection.batch` sends as one atomic request."""
 
     def __init__(self, application: Application) -> None:
         self._application = application
         self._updates: list[Addressed[Update]] = []
 
     def add(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """One more update, by its name or as SPARQL, with values for its variables.
+        """Add an update to the batch.
+
+        Args:
+            update: The name of an update in the profile, or SPARQL text.
+            values: Values for the update's variables.
+            **bindings: More values, which override those in `values`.
 
         Raises:
-            ProfileError: a value is missing or wrong; or it goes elsewhere than the others.
+            ProfileError: A value is missing or invalid, or the update has another URL or other graphs than the rest.
         """
-        to = self._application.update(update, {**(values or {}), **bindings})
-        if self._updates and _place(to) != _place(self._updates[0]):
+        request = self._application.update(update, {**(values or {}), **bindings})
+        if self._updates and _update_target(request) != _update_target(self._updates[0]):
             raise ProfileError(
                 "", f"{update!r:.100} has another URL or other graphs than the updates before it"
             )
-        self._updates.append(to)
+        self._updates.append(request)
 
     def whole(self) -> Addressed[Update] | None:
-        """All of them as one, in order; None where there is none."""
+        """Return the updates combined into one, in order, or None if the batch is empty."""
         return as_one(self._updates) if self._updates else None
 
 
-def _place(to: Addressed[Update]) -> tuple[object, ...]:
-    return to.url, to.operation.using_graphs, to.operation.using_named_graphs
+def _update_target(request: Addressed[Update]) -> tuple[object, ...]:
+    return request.url, request.operation.using_graphs, request.operation.using_named_graphs
 
 
 class ConnectionOptions(TypedDict, total=False):
-    """What `connect` can be told, by keyword."""
+    """The keyword arguments of `connect`."""
 
     outbox: str | PathLike[str] | None
     settings: ClientSettings | None
@@ -72,9 +77,12 @@ class ConnectionOptions(TypedDict, total=False):
 
 
 class AsyncConnection(AsyncClosing):
-    """`Connection` for asyncio; `async with connect(...)` gives one."""
+    """The asyncio version of `Connection`, as returned by `async with connect(...)`.
 
-    def __init__(  # noqa: PLR0913 - all but the first are keywords
+    The arguments and the exceptions are those of `connect`.
+    """
+
+    def __init__(  # noqa: PLR0913 - all but the first are keyword-only
         self,
         broker: Profile | str | PathLike[str] = "http://localhost:8000",
         *,
@@ -86,14 +94,13 @@ class AsyncConnection(AsyncClosing):
         on_reconnect: Callable[[None], object] = lambda _: None,
         on_refused: Callable[[Update, ClientError], object] | None = None,
     ) -> None:
-        """See `connect`; raises ProfileError, and ClientError where the outbox can't be used."""
-        self._pid = os.getpid()
+        self._owner_pid = os.getpid()
         self._failover = Failover("")
         if isinstance(broker, str) and broker.startswith(("http://", "https://")):
             self._failover = Failover(broker)
             broker = self._failover.urls[0]
             authorization = tokens_for(broker, identity, authorization, settings)
-            identity, broker = None, profile_at(broker)
+            identity, broker = None, create_profile_for_url(broker)
         self._application = Application(broker)
         self._settings = self._application.settings(settings)
         self._authorization = self._application.authorization(authorization, identity, self._settings)
@@ -110,7 +117,7 @@ class AsyncConnection(AsyncClosing):
         )
         self._on_disconnect, self._on_reconnect = on_disconnect, on_reconnect
         self._subscribers: dict[str, AsyncSubscriber] = {}
-        self._followed: set[ChangeQueue] = set()
+        self._change_queues: set[ChangeQueue] = set()
 
     @property
     def profile(self) -> Profile:
@@ -120,23 +127,23 @@ class AsyncConnection(AsyncClosing):
     @property
     def is_inherited(self) -> bool:
         """Whether this process is a forked child of the process that opened the connection."""
-        return os.getpid() != self._pid
+        return os.getpid() != self._owner_pid
 
     def check_process(self) -> None:
         """Raise ClientError in a forked child, which must not use the sockets and the outbox of its parent."""
         if self.is_inherited:
             raise ClientError(
-                f"this connection belongs to process {self._pid} and can't be used after a fork; call connect() in "
+                f"this connection belongs to process {self._owner_pid} and can't be used after a fork; call connect() in "
                 "the child process, with an outbox file of its own if it needs one"
             )
 
     async def query(
         self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> list[Row]:
-        """See `Connection.query`."""
+        """Run a query, and return its rows with Python values. See `Connection.query`."""
         self.check_process()
-        to = self._application.query(query, {**(values or {}), **bindings})
-        return rows_of(await self._asked(to))
+        request = self._application.query(query, {**(values or {}), **bindings})
+        return rows_of(await self._asked(request))
 
     def follow(
         self,
@@ -147,51 +154,51 @@ class AsyncConnection(AsyncClosing):
         key: str | Iterable[str] = (),
         **bindings: object,
     ) -> AsyncGenerator[Change]:
-        """See `Connection.follow`."""
+        """Subscribe to a query, and yield each change of its results. See `Connection.follow`."""
         self.check_process()
-        to = self._application.subscription(query, {**(values or {}), **bindings})
-        return self._changes(to, (key,) if isinstance(key, str) else tuple(key))
+        request = self._application.subscription(query, {**(values or {}), **bindings})
+        return self._changes(request, (key,) if isinstance(key, str) else tuple(key))
 
     async def update(
         self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> None:
-        """See `Connection.update`."""
+        """Send an update, and wait until the broker has applied it. See `Connection.update`."""
         self.check_process()
         await self._sender.send(self._application.update(update, {**(values or {}), **bindings}))
 
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """See `Connection.send`."""
+        """Add an update to the outbox without waiting for the broker. See `Connection.send`."""
         self.check_process()
         self._sender.put(self._application.update(update, {**(values or {}), **bindings}))
 
     @asynccontextmanager
     async def batch(self) -> AsyncIterator[Batch]:
-        """See `Connection.batch`."""
+        """Collect updates, and apply them atomically at the end of the block. See `Connection.batch`."""
         batch = self.new_batch()
         yield batch
         await self.carry_out(batch)
 
     def new_batch(self) -> Batch:
-        """An empty batch, for `carry_out`."""
+        """Return an empty batch, to be passed to `carry_out`."""
         return Batch(self._application)
 
     async def carry_out(self, batch: Batch) -> None:
-        """Make the updates of a batch as one."""
+        """Send the updates of a batch as one request, and wait until the broker has applied them."""
         self.check_process()
-        if (whole := batch.whole()) is not None:
-            await self._sender.send(whole)
+        if (combined := batch.whole()) is not None:
+            await self._sender.send(combined)
 
     async def sent(self) -> None:
-        """See `Connection.sent`."""
+        """Wait until the outbox is empty."""
         self.check_process()
         await self._sender.sent()
 
     async def close(self) -> None:
-        """See `Connection.close`."""
+        """Close all connections. See `Connection.close`."""
         if self.is_inherited:
             return
-        for waiting in self._followed:
-            waiting.end()
+        for change_queue in self._change_queues:
+            change_queue.end()
         for subscriber in self._subscribers.values():
             await subscriber.close()
         await self._sender.close()
@@ -199,7 +206,7 @@ class AsyncConnection(AsyncClosing):
 
     async def __aenter__(self) -> Self:
         self.check_process()
-        self._sender.start()  # what an earlier run has left in the file
+        self._sender.start()  # send the updates that an earlier run left in the outbox file
         return self
 
     def _open_outbox(self, path: str | PathLike[str] | None) -> Outbox:
@@ -226,53 +233,53 @@ class AsyncConnection(AsyncClosing):
         except ProfileError:
             return ""
 
-    async def _asked(self, to: Addressed[Query]) -> Answer:
-        """A broker that is away is waited for, as long as for an answer."""
-        until = time.monotonic() + self._settings.timeout_s
+    async def _asked(self, request: Addressed[Query]) -> Answer:
+        """Run a query. While the broker is unreachable, retry for up to `timeout_s`."""
+        deadline = time.monotonic() + self._settings.timeout_s
         backoff = create_backoff(self._settings)
         while True:
             try:
-                url = self._failover.there(to.url)
-                return await self._driver.run(self._flows.query(url, to.operation, to.method))
+                url = self._failover.there(request.url)
+                return await self._driver.run(self._flows.query(url, request.operation, request.method))
             except ConnectionLost:
                 self._failover.go_on()
-                pause = backoff.next_s()
-                if time.monotonic() + pause >= until:
+                delay_s = backoff.next_s()
+                if time.monotonic() + delay_s >= deadline:
                     raise
-            await asyncio.sleep(pause)
+            await asyncio.sleep(delay_s)
 
-    async def _changes(self, to: Addressed[Query], key: tuple[str, ...]) -> AsyncGenerator[Change]:
-        if to.url not in self._subscribers:
-            self._subscribers[to.url] = AsyncSubscriber(
-                self._failover.everywhere(to.url),
+    async def _changes(self, request: Addressed[Query], key: tuple[str, ...]) -> AsyncGenerator[Change]:
+        if request.url not in self._subscribers:
+            self._subscribers[request.url] = AsyncSubscriber(
+                self._failover.everywhere(request.url),
                 settings=self._settings,
                 authorization=self._authorization,
                 patient=True,
                 on_disconnect=self._on_disconnect,
                 on_reconnect=self._on_reconnect,
             )
-        subscriber, waiting = self._subscribers[to.url], ChangeQueue(key)
-        self._followed.add(waiting)
-        live = None
+        subscriber, change_queue = self._subscribers[request.url], ChangeQueue(key)
+        self._change_queues.add(change_queue)
+        subscription = None
         try:
-            live = await subscriber.follow(to.operation, None, waiting)
-            while (change := await waiting.next()) is not None:
+            subscription = await subscriber.follow(request.operation, None, change_queue)
+            while (change := await change_queue.next()) is not None:
                 yield change
                 self.check_process()
         except ConnectionLost:
-            if not waiting.is_over:  # closed by the program itself
+            if not change_queue.is_over:  # otherwise the program itself closed the connection
                 raise
         finally:
-            self._followed.discard(waiting)
-            if live is not None and not self.is_inherited:
+            self._change_queues.discard(change_queue)
+            if subscription is not None and not self.is_inherited:
                 with suppress(ConnectionLost):
-                    await subscriber.unsubscribe(live, wait=False)
+                    await subscriber.unsubscribe(subscription, wait=False)
 
 
-def profile_at(url: str) -> Profile:
-    """A profile without names, for a broker that is known by its URL; raises ValueError where it is none."""
-    at = Addresses.of(url)
-    query, update, subscribe = map(urlsplit, (at.query, at.update, at.subscribe))
+def create_profile_for_url(url: str) -> Profile:
+    """Return a profile without named operations for the broker at a URL. Raise `ValueError` if the URL is invalid."""
+    addresses = Addresses.of(url)
+    query, update, subscribe = map(urlsplit, (addresses.query, addresses.update, addresses.subscribe))
     port = query.port or (443 if query.scheme == "https" else 80)
     return Profile.of(
         {

@@ -1,4 +1,4 @@
-"""`connect`, and the connection of programs without an event loop: it hands everything over to the one for asyncio."""
+"""`connect`, and the blocking `Connection`, which runs an `AsyncConnection` on the shared event loop."""
 
 from __future__ import annotations
 
@@ -16,17 +16,18 @@ from triplewire.jsap.profile import Profile
 
 from .asynchronous import AsyncConnection, Batch, ConnectionOptions
 
-# They may block, and use the connection: so not on the thread that does its work.
-_CALLBACKS = {"on_disconnect", "on_reconnect", "on_refused"}
+# These callbacks may block and may use the connection, so they must not run on the event loop.
+_CALLBACK_OPTIONS = {"on_disconnect", "on_reconnect", "on_refused"}
 
 
 class Connection(Closing):
-    """An application's connection to its broker; `with connect(...)` gives one.  Threads can share it.
+    """An application's blocking connection to its broker, as returned by `with connect(...)`. Threads can share it.
 
-    In a forked child, the parent's connection raises `ClientError`, and closing it does nothing.
+    A query or update is given by its name in the profile, or as SPARQL text. Values for its variables are
+    given as a mapping or as keyword arguments, and are Python objects or RDF terms.
 
-    Queries and updates are those of its profile, by name, or SPARQL texts.  Keywords, or a mapping, are values for their
-    variables: Python's, or terms.
+    In a forked child, the parent's connection raises `ClientError`, and closing it does nothing. The
+    arguments and the exceptions of the constructor are those of `connect`.
     """
 
     def __init__(
@@ -34,11 +35,12 @@ class Connection(Closing):
         broker: Profile | str | PathLike[str] = "http://localhost:8000",
         **options: Unpack[ConnectionOptions],
     ) -> None:
-        """See `connect`."""
-        given: dict[str, Any] = {name: option for name, option in options.items() if option is not None}
-        for name in given.keys() & _CALLBACKS:
-            given[name] = _on_a_thread(given[name])
-        self._inner = AsyncConnection(broker, **given)
+        async_options: dict[str, Any] = {
+            name: option for name, option in options.items() if option is not None
+        }
+        for name in async_options.keys() & _CALLBACK_OPTIONS:
+            async_options[name] = _wrap_to_run_on_thread(async_options[name])
+        self._inner = AsyncConnection(broker, **async_options)
 
     @property
     def profile(self) -> Profile:
@@ -48,14 +50,20 @@ class Connection(Closing):
     def query(
         self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object
     ) -> list[Row]:
-        """The results, as rows with Python values.
+        """Run a query, and return its rows with Python values.
 
-        ASK has one row with `boolean`; CONSTRUCT and DESCRIBE have `subject`, `predicate` and `object`.
+        Args:
+            query: The name of a query in the profile, or SPARQL text.
+            values: Values for the query's variables.
+            **bindings: More values, which override those in `values`.
+
+        Returns:
+            The rows. ASK has one row with `boolean`. CONSTRUCT and DESCRIBE have `subject`, `predicate` and `object`.
 
         Raises:
-            ProfileError: a value is missing or wrong.
-            BrokerRefused: the broker's own error.
-            ConnectionLost: the broker was away for longer than `timeout_s`.
+            ProfileError: A value is missing or invalid.
+            BrokerRefused: The broker refused the query.
+            ConnectionLost: The broker was unreachable for longer than `timeout_s`.
         """
         return LOOP.run(self._inner.query(query, values, **bindings))
 
@@ -68,49 +76,64 @@ class Connection(Closing):
         key: str | Iterable[str] = (),
         **bindings: object,
     ) -> Generator[Change]:
-        """Each change in the results of a query, for a `for` loop.  The first has the initial results.
+        """Subscribe to a query, and yield each change of its results. The first change holds the initial results.
 
-        `key` names the variables that tell one thing from another: a row that replaces another with the same key is in
-        `change.modified`.  The broker is waited for, and a lost connection resumed; what was missed comes as one change.
-        The subscription ends with the loop.
+        This waits for the broker as long as it takes. After a lost connection, the missed changes arrive as
+        one. The subscription ends when the `for` loop ends.
+
+        Args:
+            query: The name of a query in the profile, or SPARQL text.
+            values: Values for the query's variables.
+            key: The variables that identify a row. A row that replaces another with the same key appears in
+                `change.modified`.
+            **bindings: More values, which override those in `values`.
 
         Raises:
-            ProfileError: a value is missing or wrong.
-            BrokerRefused: the broker's own error.
+            ProfileError: A value is missing or invalid.
+            BrokerRefused: The broker refused or ended the subscription.
         """
         changes = self._inner.follow(query, values, key=key, **bindings)
-        return _iterated(self._inner, changes)
+        return _iter_changes(self._inner, changes)
 
     def update(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """Make an update; returns when it is carried out.
+        """Send an update, and wait until the broker has applied it.
 
-        While the broker is away, this waits.  Updates are made in order, and each once.
+        While the broker is unavailable, this keeps waiting. Updates are applied in order and exactly once.
+
+        Args:
+            update: The name of an update in the profile, or SPARQL text.
+            values: Values for the update's variables.
+            **bindings: More values, which override those in `values`.
 
         Raises:
-            ProfileError: a value is missing or wrong.
-            BrokerRefused: the broker's own error; nothing has changed.
-            OutboxFull: too much waits already.
+            ProfileError: A value is missing or invalid.
+            BrokerRefused: The broker refused the update, and nothing has changed.
+            OutboxFull: The waiting updates would exceed `outbox_bytes`.
         """
         LOOP.run(self._inner.update(update, values, **bindings))
 
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """Put an update into the outbox, and return at once; it is made in its turn, as by `update`.
+        """Add an update to the outbox, and return immediately. The update is applied in order, as with `update`.
 
-        If the broker refuses this update, that is logged and passed to `on_refused`. After any other failure, such as the
-        error page of a proxy or an expired token, the update stays in the outbox and is retried.
+        If the broker refuses the update, the error is logged and passed to `on_refused`. After any other
+        failure, such as the error page of a proxy or an expired token, the update stays in the outbox and is
+        retried.
 
         Raises:
-            ProfileError: a value is missing or wrong.
-            OutboxFull: too much waits already.
+            ProfileError: A value is missing or invalid.
+            OutboxFull: The waiting updates would exceed `outbox_bytes`.
         """
-        LOOP.run(_sent(self._inner, update, {**(values or {}), **bindings}))
+        LOOP.run(_enqueue_update(self._inner, update, {**(values or {}), **bindings}))
 
     @contextmanager
     def batch(self) -> Iterator[Batch]:
-        """Updates that are `add`ed within the `with` are made at its end as one: all or none, with one notification.
+        """Collect updates, and apply them at the end of the `with` block: atomically, with one notification.
+
+        Yields:
+            The batch to `add` the updates to.
 
         Raises:
-            BrokerRefused: the broker's own error; nothing has changed.
+            BrokerRefused: The broker refused the batch, and nothing has changed.
         """
         batch = self._inner.new_batch()
         yield batch
@@ -121,7 +144,7 @@ class Connection(Closing):
         LOOP.run(self._inner.sent())
 
     def close(self) -> None:
-        """Close all connections.  What waits in the outbox is lost, or stays in its file for the next run."""
+        """Close all connections. Unsent updates stay in the outbox file for the next run, or are lost without a file."""
         LOOP.run(self._inner.close())
 
     def __enter__(self) -> Self:
@@ -129,46 +152,62 @@ class Connection(Closing):
         return self
 
 
-async def _sent(connection: AsyncConnection, update: str, values: Mapping[str, object]) -> None:
+async def _enqueue_update(connection: AsyncConnection, update: str, values: Mapping[str, object]) -> None:
     connection.send(update, values)
 
 
-def _on_a_thread(function: Callable[..., object]) -> Callable[..., object]:
+def _wrap_to_run_on_thread(function: Callable[..., object]) -> Callable[..., object]:
     return lambda *arguments: asyncio.to_thread(function, *arguments)
 
 
-def _iterated(connection: AsyncConnection, changes: AsyncGenerator[Change]) -> Generator[Change]:
+def _iter_changes(connection: AsyncConnection, changes: AsyncGenerator[Change]) -> Generator[Change]:
     try:
         connection.check_process()
         while (change := LOOP.run(_next(changes))) is not None:
             yield change
             connection.check_process()
     finally:
-        # Without waiting: the garbage collector may finalize an abandoned loop on the event loop's own thread
+        # Do not wait: the garbage collector may finalize an abandoned generator on the event loop's own thread.
         if not connection.is_inherited:
-            LOOP.begin(_end(changes))
+            LOOP.begin(_close_changes(changes))
 
 
 async def _next(changes: AsyncGenerator[Change]) -> Change | None:
     return await anext(changes, None)
 
 
-async def _end(changes: AsyncGenerator[Change]) -> None:
-    with suppress(RuntimeError):  # it is ending already, as its last step was interrupted
+async def _close_changes(changes: AsyncGenerator[Change]) -> None:
+    with suppress(RuntimeError):  # the generator is already ending, because its last step was cancelled
         await changes.aclose()
 
 
-class connect:  # noqa: N801 - it is called, and what it gives depends on the `with`
-    """A connection to a broker, for `with` and for `async with`.
+class connect:  # noqa: N801 - used like a function; its result depends on the kind of `with`
+    """A context manager that connects to a broker, for `with` and for `async with`.
 
         with connect("building.jsap") as app:
             for change in app.follow("ROOMS", key="room"):
 
-    `broker` is an application profile, or the URL of a broker's HTTP port; of brokers that share a dataset all URLs, with
-    commas in between.  Nothing has to be there yet: the broker is
-    waited for.  Updates that it is away for are kept in the file `outbox`, or in memory, up to
-    `ClientSettings.outbox_bytes`.  `on_refused` hears of updates of `send` that were refused, `on_disconnect` and
-    `on_reconnect` of the subscriptions' connection.
+    The broker does not have to be running yet: the connection waits for it.
+
+    Args:
+        broker: An application profile, the path of a JSAP file, or the broker's HTTP URL. For brokers that
+            share a dataset, give all URLs, separated by commas.
+        **options: Any of the following.
+
+    Keyword Args:
+        outbox (str | PathLike): A file for the updates that wait for the broker. By default they wait in
+            memory. Either way, `ClientSettings.outbox_bytes` limits their size.
+        settings (ClientSettings): Timeouts, limits and TLS options.
+        authorization (Authorization): `ClientCredentials`, or a function that returns a bearer token without
+            blocking.
+        identity (str): The identity to get tokens for, instead of `authorization`.
+        on_disconnect (Callable): Called with the error when the connection for subscriptions is lost.
+        on_reconnect (Callable): Called with `None` when that connection is restored.
+        on_refused (Callable): Called with the update and the error when the broker refuses an update from `send`.
+
+    Raises:
+        ProfileError: The profile is invalid.
+        ClientError: The outbox file is unusable.
     """
 
     def __init__(
@@ -179,9 +218,9 @@ class connect:  # noqa: N801 - it is called, and what it gives depends on the `w
         self._broker = broker
         self._options = options
         self._open: Connection | None = None
-        self._open_async: AsyncConnection | None = None
+        self._async_connection: AsyncConnection | None = None
 
-    if not TYPE_CHECKING:  # or type checkers would believe in any name
+    if not TYPE_CHECKING:  # otherwise type checkers would accept any attribute
 
         def __getattr__(self, name: str) -> NoReturn:
             raise AttributeError(
@@ -198,9 +237,9 @@ class connect:  # noqa: N801 - it is called, and what it gives depends on the `w
         self._open.close()
 
     async def __aenter__(self) -> AsyncConnection:
-        self._open_async = AsyncConnection(self._broker, **self._options)
-        return await self._open_async.__aenter__()
+        self._async_connection = AsyncConnection(self._broker, **self._options)
+        return await self._async_connection.__aenter__()
 
     async def __aexit__(self, *_: object) -> None:
-        assert self._open_async is not None
-        await self._open_async.close()
+        assert self._async_connection is not None
+        await self._async_connection.close()

@@ -25,73 +25,79 @@ from triplewire.broker.runtime.sqlite import exclusive
 from triplewire.clients.application import Addressed
 from triplewire.clients.protocol.flows import Method
 
-MEMORY = ":memory:"
+IN_MEMORY_PATH = ":memory:"
 logger = logging.getLogger("triplewire.clients")
 
-_open_files: weakref.WeakSet[Outbox] = weakref.WeakSet()
+_open_file_outboxes: weakref.WeakSet[Outbox] = weakref.WeakSet()
 
 
 class QueuedUpdate(NamedTuple):
-    """An update and its place in the outbox."""
+    """An update and its number in the outbox."""
 
     place: int
     update: Addressed[Update]
 
 
 class Outbox:
-    """For one thread, and a file for one process.  Without a path it ends with the process."""
+    """A queue of unsent updates in an SQLite database. Use it from one thread, and its file from one process.
 
-    def __init__(self, path: str | PathLike[str] | None, most_bytes: int) -> None:
-        """Open it; what waits in the file goes first.
+    Without a path, the queue is in memory and ends with the process.
+    """
+
+    def __init__(self, path: str | PathLike[str] | None, max_bytes: int) -> None:
+        """Open the outbox. Updates that are already in the file are sent first.
 
         Raises:
-            ClientError: the file can't be used, or another process has it.
+            ClientError: The file is unusable, or another process has locked it.
         """
         self.is_file = path is not None
-        self.path = os.fspath(path) if path is not None else MEMORY
-        self._most = most_bytes
-        self._name = uuid.uuid4().hex
-        with self._own_errors():
-            self._file = exclusive(self.path, self)
-            # As the broker by default: a loss of power may take the last moment, the end of a process nothing
-            self._file.execute("PRAGMA synchronous = NORMAL")
-            self._file.execute(
+        self.path = os.fspath(path) if path is not None else IN_MEMORY_PATH
+        self._max_bytes = max_bytes
+        self._run_id = uuid.uuid4().hex
+        with self._translate_errors():
+            self._database = exclusive(self.path, self)
+            # Like the broker's default: a power loss may lose the latest updates, but a crash of the process loses
+            # none.
+            self._database.execute("PRAGMA synchronous = NORMAL")
+            self._database.execute(
                 "CREATE TABLE IF NOT EXISTS updates (place INTEGER PRIMARY KEY AUTOINCREMENT, key TEXT, url TEXT, "
                 "method TEXT, sparql TEXT, graphs TEXT)"
             )
-            found = self._file.execute("SELECT COUNT(*), TOTAL(LENGTH(CAST(sparql AS BLOB))) FROM updates")
-            count, size = found.fetchone()
-            self._count, self._size = int(count), int(size)
+            totals = self._database.execute(
+                "SELECT COUNT(*), TOTAL(LENGTH(CAST(sparql AS BLOB))) FROM updates"
+            )
+            count, size = totals.fetchone()
+            self._count, self._size_bytes = int(count), int(size)
         if self.is_file:
-            _open_files.add(self)
+            _open_file_outboxes.add(self)
 
     def __len__(self) -> int:
         return self._count
 
-    def put(self, to: Addressed[Update]) -> int:
-        """Take an update in; returns its place, which is higher than any before.
+    def put(self, request: Addressed[Update]) -> int:
+        """Append an update, and return its number, which is higher than all earlier ones.
 
         Raises:
-            OutboxFull: there is no room for it.
-            ClientError: the file can't be written.
+            OutboxFull: The update would exceed the size limit.
+            ClientError: The file cannot be written.
         """
-        update = to.operation
+        update = request.operation
         size = len(update.sparql.encode())
-        if self._count and self._size + size > self._most:
+        if self._count and self._size_bytes + size > self._max_bytes:
             raise OutboxFull(
-                f"{self._count} updates of {self._size:,} bytes wait for the broker already: there is no room for more "
+                f"the outbox is full: {self._count} updates of {self._size_bytes:,} bytes are waiting for the broker "
                 "(outbox_bytes)"
             )
         graphs = json.dumps([update.using_graphs, update.using_named_graphs])
-        row = (self._name, to.url, to.method.value, update.sparql, graphs)
-        with self._own_errors():
-            done = self._file.execute(
+        row = (self._run_id, request.url, request.method.value, update.sparql, graphs)
+        with self._translate_errors():
+            cursor = self._database.execute(
                 "INSERT INTO updates (key, url, method, sparql, graphs) VALUES (?, ?, ?, ?, ?)", row
             )
         self._count += 1
-        self._size += size
-        assert done.lastrowid is not None
-        return done.lastrowid
+        self._size_bytes += size
+        assert cursor.lastrowid is not None
+        return cursor.lastrowid
 
     def readdress(self, urls: Collection[str]) -> None:
         """Direct the updates of an earlier run to the update URLs that the connection has now.
@@ -101,9 +107,9 @@ class Outbox:
         Raises:
             ClientError: The new URL of an update is ambiguous, or the file can't be written.
         """
-        with self._own_errors():
+        with self._translate_errors():
             new_urls = {}
-            for (old_url,) in self._file.execute("SELECT DISTINCT url FROM updates").fetchall():
+            for (old_url,) in self._database.execute("SELECT DISTINCT url FROM updates").fetchall():
                 if old_url in urls:
                     continue
                 matches = [
@@ -117,43 +123,43 @@ class Outbox:
                     )
                 new_urls[old_url] = matches[0]
             for old_url, new_url in new_urls.items():
-                logger.info("= updates that waited for %s now go to %s", old_url, new_url)
-                self._file.execute("UPDATE updates SET url = ? WHERE url = ?", (new_url, old_url))
+                logger.info("updates that waited for %s now go to %s", old_url, new_url)
+                self._database.execute("UPDATE updates SET url = ? WHERE url = ?", (new_url, old_url))
 
     def first(self) -> QueuedUpdate | None:
-        """The update whose turn it is; raises ClientError where the file can't be read."""
-        with self._own_errors():
-            found = self._file.execute("SELECT * FROM updates ORDER BY place LIMIT 1").fetchone()
-        if found is None:
+        """Return the oldest update, or None if the outbox is empty. Raise `ClientError` if the file cannot be read."""
+        with self._translate_errors():
+            row = self._database.execute("SELECT * FROM updates ORDER BY place LIMIT 1").fetchone()
+        if row is None:
             return None
-        place, name, url, method, sparql, graphs = found
-        using, named = json.loads(graphs)
-        update = Update(sparql, tuple(using), tuple(named), key=f"{name}:{place}")
-        return QueuedUpdate(place, Addressed(update, url, Method(method)))
+        number, run_id, url, method, sparql, graphs = row
+        using_graphs, using_named_graphs = json.loads(graphs)
+        update = Update(sparql, tuple(using_graphs), tuple(using_named_graphs), key=f"{run_id}:{number}")
+        return QueuedUpdate(number, Addressed(update, url, Method(method)))
 
-    def drop(self, place: int) -> None:
-        """It is done, or not wanted any more; raises ClientError where the file can't be written."""
-        with self._own_errors():
-            gone = self._file.execute(
-                "DELETE FROM updates WHERE place = ? RETURNING sparql", (place,)
+    def drop(self, number: int) -> None:
+        """Remove a finished or withdrawn update. Raise `ClientError` if the file cannot be written."""
+        with self._translate_errors():
+            deleted_rows = self._database.execute(
+                "DELETE FROM updates WHERE place = ? RETURNING sparql", (number,)
             ).fetchall()
-        for (sparql,) in gone:
+        for (sparql,) in deleted_rows:
             self._count -= 1
-            self._size -= len(sparql.encode())
+            self._size_bytes -= len(sparql.encode())
 
     def close(self) -> None:
-        """Let go of the file."""
-        _open_files.discard(self)
-        self._file.close()
+        """Close the database, and release the lock on its file."""
+        _open_file_outboxes.discard(self)
+        self._database.close()
 
     @contextmanager
-    def _own_errors(self) -> Iterator[None]:
-        """Raises ClientError for an error of SQLite."""
+    def _translate_errors(self) -> Iterator[None]:
+        """Translate SQLite's errors to `ClientError`."""
         try:
             yield
         except sqlite3.Error as error:
-            why = "another program has it" if "locked" in str(error) else error
-            raise ClientError(f"the outbox {self.path} can't be used: {why}") from error
+            reason = "another program has it" if "locked" in str(error) else error
+            raise ClientError(f"the outbox {self.path} can't be used: {reason}") from error
 
 
 def _abandon_files() -> None:
@@ -162,9 +168,9 @@ def _abandon_files() -> None:
     Closing makes SQLite delete the write-ahead log that the parent still writes to. Only a leaked reference also prevents
     this when the child's interpreter exits.
     """
-    for outbox in _open_files:
+    for outbox in _open_file_outboxes:
         ctypes.pythonapi.Py_IncRef(ctypes.py_object(outbox))
-    _open_files.clear()
+    _open_file_outboxes.clear()
 
 
 if hasattr(os, "register_at_fork"):

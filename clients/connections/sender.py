@@ -39,7 +39,7 @@ FILE_RETRY_S = 1.0
 class Sender:
     """The sender of an outbox, for one event loop. Closing the sender closes the outbox."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - what a connection has anyway
+    def __init__(  # noqa: PLR0913, PLR0917 - the parts of the connection that owns the sender
         self,
         outbox: Outbox,
         driver: AsyncHttpDriver,
@@ -56,24 +56,24 @@ class Sender:
         self._on_refused = on_refused
         self._failover = failover
         self._find_query_url = find_query_url
-        self._waiters: dict[int, tuple[str, asyncio.Future[None]]] = {}  # by place, with the update's URL
-        self._sending: int | None = None
+        self._waiters: dict[int, tuple[str, asyncio.Future[None]]] = {}  # by number, with the update's URL
+        self._number_in_flight: int | None = None
         self._has_updates = asyncio.Event()
         self._is_empty = asyncio.Event()
         # Set while closing would lose nothing: the outbox is empty, or is a file and can't be delivered
         self._can_close = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        self._callbacks: set[asyncio.Task[None]] = set()
+        self._callback_tasks: set[asyncio.Task[None]] = set()
         self._is_broker: dict[str, bool] = {}  # by update URL, once it is known
         self._closed = False
 
     def put(self, update: Addressed[Update]) -> int:
-        """Add an update to the outbox, start sending, and return its place. Raises as `Outbox.put` does."""
+        """Add an update to the outbox, start sending, and return the update's number. Raises like `UpdateOutbox.put`."""
         if self._closed:
             raise ConnectionLost("this connection is closed")
-        place = self._outbox.put(update)
+        number = self._outbox.put(update)
         self.start()
-        return place
+        return number
 
     def start(self) -> None:
         """Start sending the updates in the outbox."""
@@ -92,17 +92,17 @@ class Sender:
             BrokerRefused: The broker refuses the update or the client.
             OutboxFull: The outbox has no room for the update.
         """
-        place = self.put(update)
+        number = self.put(update)
         result = asyncio.get_running_loop().create_future()
-        self._waiters[place] = update.url, result
+        self._waiters[number] = update.url, result
         try:
             await result
         except asyncio.CancelledError:
-            if self._sending != place and not self._closed:
-                self._outbox.drop(place)
+            if self._number_in_flight != number and not self._closed:
+                self._outbox.drop(number)
             raise
         finally:
-            del self._waiters[place]
+            del self._waiters[number]
 
     async def sent(self) -> None:
         """Wait until the outbox is empty."""
@@ -118,15 +118,17 @@ class Sender:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._settings.timeout_s):
                     await self._can_close.wait()
-                    if callbacks := self._callbacks - {asyncio.current_task()}:
+                    if callbacks := self._callback_tasks - {asyncio.current_task()}:
                         await asyncio.wait(callbacks)
             self._task.cancel()
             await asyncio.wait({self._task})
         for _, result in self._waiters.values():
             if not result.done():
-                result.set_exception(ConnectionLost("this connection was closed before the update was made"))
+                result.set_exception(
+                    ConnectionLost("this connection was closed before the update was applied")
+                )
         if len(self._outbox):
-            logger.warning("! %d updates were not sent: %s", len(self._outbox), self._outbox.path)
+            logger.warning("%d updates were not sent: %s", len(self._outbox), self._outbox.path)
         self._outbox.close()
 
     async def _run(self) -> None:
@@ -135,7 +137,7 @@ class Sender:
                 await self._send_next()
             except ClientError as error:
                 # The outbox file failed. The broker recognizes an update that is sent again.
-                logger.error("! %s", error)  # noqa: TRY400 - a full disk needs no traceback
+                logger.error("%s", error)  # noqa: TRY400 - a full disk needs no traceback
                 await asyncio.sleep(FILE_RETRY_S)
 
     async def _send_next(self) -> None:
@@ -146,9 +148,9 @@ class Sender:
             self._has_updates.clear()
             await self._has_updates.wait()
             return
-        self._sending = queued.place
-        self._report(queued, await self._deliver(queued))
-        self._sending = None
+        self._number_in_flight = queued.place
+        self._report_outcome(queued, await self._deliver(queued))
+        self._number_in_flight = None
         self._outbox.drop(queued.place)
 
     async def _deliver(self, queued: QueuedUpdate) -> Exception | None:
@@ -156,7 +158,7 @@ class Sender:
         backoff = create_backoff(self._settings)
         timeouts, logged_verdict = 0, None
         while True:
-            verdict, error = await self._attempt(queued.update)
+            verdict, error = await self._send_once(queued.update)
             timeouts += verdict is Verdict.TIMED_OUT
             # An update that always takes too long would hold up all others forever
             if verdict in {Verdict.APPLIED, Verdict.REFUSED} or timeouts > self._settings.retries:
@@ -168,26 +170,26 @@ class Sender:
                 if isinstance(error, ClientError):  # a token function that raised may work the next time
                     self._fail_waiters(queued.update.url, error)
             if verdict is not logged_verdict:
-                logger.warning("= updates wait for the broker: %s: %.300s", type(error).__name__, error)
+                logger.warning("updates wait for the broker: %s: %.300s", type(error).__name__, error)
                 logged_verdict = verdict
             self._failover.go_on()
             if self._outbox.is_file:
                 self._can_close.set()
             await asyncio.sleep(backoff.next_s())
 
-    async def _attempt(self, update: Addressed[Update]) -> tuple[Verdict, Exception | None]:
+    async def _send_once(self, update: Addressed[Update]) -> tuple[Verdict, Exception | None]:
         url = self._failover.there(update.url)
         try:
             call = update_call(url, update.operation, update.method)
             reply = await self._driver.run(self._flows.request(call, "application/json"))
-            verdict = await self._judge(update.url, reply)
+            verdict = await self._classify_response(update.url, reply)
         except Exception as error:  # noqa: BLE001 - the user's token function may raise anything
             return judge_error(error), error
         if verdict is Verdict.UNKNOWN:
             return verdict, BrokerMisbehaved(f"the response from {url} is not the broker's: {refused(reply)}")
         return verdict, None if verdict is Verdict.APPLIED else refused(reply)
 
-    async def _judge(self, url: str, reply: Reply) -> Verdict:
+    async def _classify_response(self, url: str, reply: Reply) -> Verdict:
         verdict = judge(reply)
         if verdict is not Verdict.UNKNOWN:
             self._is_broker[url] = True
@@ -203,25 +205,27 @@ class Sender:
 
     def _fail_waiters(self, url: str, error: Exception) -> None:
         """Withdraw the unsent updates for a URL that have waiting callers, and raise the error in those callers."""
-        for place, (update_url, result) in self._waiters.items():
+        for number, (update_url, result) in self._waiters.items():
             if update_url == url and not result.done():
-                self._outbox.drop(place)
+                self._outbox.drop(number)
                 result.set_exception(error)
 
-    def _report(self, queued: QueuedUpdate, error: Exception | None) -> None:
+    def _report_outcome(self, queued: QueuedUpdate, error: Exception | None) -> None:
         """Pass the outcome of an update to its caller or, if nobody waits for a refusal, to the log and `on_refused`."""
         _, result = self._waiters.get(queued.place, ("", None))
         if result is not None and not result.done():
             result.set_result(None) if error is None else result.set_exception(error)
         elif isinstance(error, ClientError):
-            logger.error("! an update was refused: %s", error)
+            logger.error("an update was refused: %s", error)
             if self._on_refused is not None:
-                callback = asyncio.create_task(_call(self._on_refused, queued.update.operation, error))
-                self._callbacks.add(callback)
-                callback.add_done_callback(self._callbacks.discard)
+                callback = asyncio.create_task(
+                    _call_on_refused(self._on_refused, queued.update.operation, error)
+                )
+                self._callback_tasks.add(callback)
+                callback.add_done_callback(self._callback_tasks.discard)
 
 
-async def _call(
+async def _call_on_refused(
     function: Callable[[Update, ClientError], object], update: Update, error: ClientError
 ) -> None:
     """Call `on_refused`. This runs as a task of its own, so that the function may use the connection."""
@@ -230,4 +234,4 @@ async def _call(
         if inspect.isawaitable(result):
             await result
     except Exception:
-        logger.exception("! on_refused raised")
+        logger.exception("on_refused raised an exception")

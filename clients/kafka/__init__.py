@@ -1,1 +1,1 @@
-"""Connections to Kafka, and the reading of a journal that is kept there; needs the extra `kafka`."""
+"""Reads a journal that is stored in Kafka. Requires the `kafka` extra."""

@@ -1,7 +1,8 @@
-"""The two topics of a shared dataset, as their readers see them: brokers, and the archive.
+"""Reads the two Kafka topics of a shared dataset, for replicas and for the archive.
 
-The journal's topic has one partition, and each message is a record.  Of the topic for snapshots, partition 0 has their
-bytes (`broker/journal/feed.py`), and partition 1 a `Head` for each that is whole.
+The journal topic has one partition, with one record in each message. In the snapshot topic, partition 0 holds
+the snapshots' bytes (see `broker/journal/feed.py`), and partition 1 holds a `KafkaSnapshotManifest` for each
+complete snapshot.
 """
 
 from __future__ import annotations
@@ -21,15 +22,21 @@ from triplewire.broker.journal.feed import FeedParser, record_of
 from triplewire.broker.journal.record import Record
 from triplewire.broker.runtime.kafka import connection_of, consumer_ended
 
-_WAIT_MS = 1000
+_POLL_TIMEOUT_MS = 1000
 
 
 @dataclass(frozen=True, slots=True)
 class Head:
-    """A snapshot: its messages, which have its name for a key, and where the journal goes on behind it.
+    """The location of a complete snapshot in Kafka. The field names are the keys of the stored JSON.
 
-    It has all records up to `sequence`, and may have later ones.  `known` has the numbered idempotency keys
-    in snapshots of earlier versions; newer snapshots store keys in messages of their own (`broker/replication/topic.py`).
+    Attributes:
+        name: The key of the snapshot's messages.
+        first: The offset of the snapshot's first message.
+        end: The offset after its last message.
+        sequence: The snapshot contains all records up to this sequence number, and may contain later ones.
+        offset: The offset in the journal topic at which to continue after the snapshot.
+        known: The numbered idempotency keys, in snapshots of earlier versions. Newer snapshots store the keys
+            in separate messages (see `broker/replication/topic.py`).
     """
 
     name: str
@@ -40,15 +47,15 @@ class Head:
     known: dict[str, int]
 
     def encode(self) -> bytes:
-        """The message that makes a snapshot whole."""
+        """Serialize the manifest to the message that marks its snapshot as complete."""
         return json.dumps(asdict(self)).encode()
 
 
 class JournalTopics:
-    """Where they are; `connection` has the arguments for clients of aiokafka."""
+    """The partitions of a journal in Kafka, and the aiokafka options for connecting to them."""
 
     def __init__(self, config: JournalConfig) -> None:
-        """Raises ConfigError where the settings, or a file that they name, can't be used."""
+        """Validate the settings. Raise `ConfigError` if they are invalid or name an unusable file."""
         self.address = TopicAddress.of_journal(config.kafka, config.topic)
         check_login("journal", self.address, config)
         self.connection = connection_of("journal", config, self.address)
@@ -57,63 +64,73 @@ class JournalTopics:
         self.heads = TopicPartition(f"{config.topic}-snapshots", 1)
 
     async def reader(self) -> Any:
-        """A consumer of what is committed, which skips nothing; end it by `consumer_ended`.  Raises KafkaError."""
-        reader = AIOKafkaConsumer(
+        """Start a consumer that reads only committed messages and never skips any. End it with `close_consumer`.
+
+        Raises:
+            KafkaError: Kafka is unreachable.
+        """
+        consumer = AIOKafkaConsumer(
             **self.connection,
             isolation_level="read_committed",
             auto_offset_reset="none",
             enable_auto_commit=False,
         )
         try:
-            await reader.start()
+            await consumer.start()
         except BaseException:
-            await consumer_ended(reader)
+            await consumer_ended(consumer)
             raise
-        return reader
+        return consumer
 
-    async def newest(self, reader: Any) -> Head | None:
-        """The head of the last snapshot; None where there is none.  Raises KafkaError."""
-        last = None
-        async for messages in batches(reader, self.heads, *await bounds(reader, self.heads)):
-            last = messages[-1]
-        return None if last is None else Head(**json.loads(last.value))
+    async def newest(self, consumer: Any) -> Head | None:
+        """Return the manifest of the latest snapshot, or None if there is no snapshot. Raises `KafkaError`."""
+        last_message = None
+        async for messages in batches(consumer, self.heads, *await bounds(consumer, self.heads)):
+            last_message = messages[-1]
+        return None if last_message is None else Head(**json.loads(last_message.value))
 
-    async def chunks(self, reader: Any, head: Head) -> AsyncGenerator[bytes, None]:
-        """The bytes of a snapshot.  Raises KafkaError; OffsetOutOfRangeError where another one has replaced it."""
-        async for messages in batches(reader, self.parts, head.first, head.end):
+    async def chunks(self, consumer: Any, manifest: Head) -> AsyncGenerator[bytes, None]:
+        """Yield the bytes of a snapshot.
+
+        Raises:
+            KafkaError: Reading failed. `OffsetOutOfRangeError` means that a newer snapshot has replaced this one.
+        """
+        async for messages in batches(consumer, self.parts, manifest.first, manifest.end):
             for message in messages:
-                if message.key == head.name.encode():  # not of another broker that was writing one, too
+                if (
+                    message.key == manifest.name.encode()
+                ):  # another broker may have been writing a snapshot too
                     yield message.value
 
 
-async def bounds(reader: Any, partition: TopicPartition) -> tuple[int, int]:
-    """The first offset of a partition, and the one behind all that is committed.  Raises KafkaError."""
-    first, end = await reader.beginning_offsets([partition]), await reader.end_offsets([partition])
+async def bounds(consumer: Any, partition: TopicPartition) -> tuple[int, int]:
+    """Return the first offset of a partition, and the offset after its last committed message. Raises `KafkaError`."""
+    first, end = await consumer.beginning_offsets([partition]), await consumer.end_offsets([partition])
     return first[partition], end[partition]
 
 
 async def batches(
-    reader: Any, partition: TopicPartition, first: int, end: int
+    consumer: Any, partition: TopicPartition, first: int, end: int
 ) -> AsyncGenerator[list[Any], None]:
-    """The messages from one offset up to another, some at a time.  Raises KafkaError."""
-    reader.assign([partition])
-    reader.seek(partition, first)
-    while await reader.position(partition) < end:
-        found = await reader.getmany(partition, timeout_ms=_WAIT_MS)
-        if messages := [message for message in found.get(partition, ()) if message.offset < end]:
+    """Yield the messages from offset `first` up to but excluding `end`, in batches. Raises `KafkaError`."""
+    consumer.assign([partition])
+    consumer.seek(partition, first)
+    while await consumer.position(partition) < end:
+        fetched = await consumer.getmany(partition, timeout_ms=_POLL_TIMEOUT_MS)
+        if messages := [message for message in fetched.get(partition, ()) if message.offset < end]:
             yield messages
 
 
 def record_in(message: Any) -> Record:
-    """The record in a message.
+    """Parse the journal record in a Kafka message.
 
     Raises:
-        StoreError: there is none.
+        StoreError: The message is not a record.
     """
     try:
         (frame,) = FeedParser(len(message.value)).feed(message.value)
-        return record_of(frame, dict(message.headers).get("writer", b"").decode())  # type: ignore[arg-type]  # no beats here
+        return record_of(frame, dict(message.headers).get("writer", b"").decode())  # type: ignore[arg-type]  # the topic has no heartbeats
     except (ValueError, SyntaxError, TypeError) as error:
         raise StoreError(
-            f"message {message.offset} of the topic {message.topic} is no record: {error}"
+            f"message {message.offset} of the topic {message.topic} is not a journal record: {error}"
         ) from error

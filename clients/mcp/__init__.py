@@ -1,5 +1,5 @@
-"""A broker as tools and resources of the Model Context Protocol (revisions 2026-07-28 and before), for language models.
+"""A Model Context Protocol server that offers a broker to language models as tools and resources.
 
-Needs the extra `agents`.  What a caller may do is what the broker says of its token: nothing is decided here but
-`--read-only`.
+It supports revision 2026-07-28 and earlier ones, and requires the `agents` extra. The broker decides what a
+caller may do, based on the caller's token. The only restriction that this server adds is `--read-only`.
 """

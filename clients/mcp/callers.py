@@ -1,4 +1,4 @@
-"""Who calls: each token is a caller with connections and subscriptions of its own, which no other caller sees."""
+"""The callers of the MCP server. Each token is a caller, with connections and subscriptions that no other caller sees."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import logging
 import secrets
 import time
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.model import Query
@@ -21,216 +20,239 @@ from .followed import SCHEME, Followed
 from .limits import Limits
 from .link import Link
 
-if TYPE_CHECKING:
-    Publish = Callable[[str, bool], Awaitable[None]]
+PublishUpdate = Callable[[str, bool], Awaitable[None]]
 
 logger = logging.getLogger("triplewire.clients.mcp")
 
 
 class Caller:
-    """One caller's link to the broker and what it follows; `publish` tells who listens that a resource changed, or is gone."""
+    """One caller's connections to the broker and its subscriptions.
+
+    `publish` notifies the listeners of a resource. Its arguments are the URI and whether the resource is gone.
+    """
 
     def __init__(
-        self, settings: ClientSettings, authorization: Authorization | None, limits: Limits, publish: Publish
+        self,
+        settings: ClientSettings,
+        authorization: Authorization | None,
+        limits: Limits,
+        publish: PublishUpdate,
     ) -> None:
         self.link = Link(settings, authorization, limits)
         self.used_at = time.monotonic()
-        self.calls = 0  # that are under way
+        self.calls = 0
         self._limits = limits
         self._publish = publish
-        self._followed: dict[str, Followed] = {}
-        self._used: dict[str, float] = {}
-        self._listeners: dict[str, int] = {}
-        self._kept: set[str] = set()  # never idle
-        self._changing: set[str] = set()  # what will be told of soon
-        self._tasks: set[asyncio.Task[None]] = set()  # that tell of it
+        self._subscriptions: dict[str, Followed] = {}
+        self._last_used_at: dict[str, float] = {}
+        self._listener_counts: dict[str, int] = {}
+        self._kept: set[str] = set()  # subscriptions that never count as idle
+        self._pending_updates: set[str] = set()  # subscriptions whose listeners will be notified soon
+        self._tasks: set[asyncio.Task[None]] = set()
 
     @property
     def followed(self) -> tuple[Followed, ...]:
-        """Its subscriptions, in the order in which they were made."""
-        return tuple(self._followed.values())
+        """The caller's subscriptions, in the order of their creation."""
+        return tuple(self._subscriptions.values())
 
-    async def subscribe(self, to: Addressed[Query]) -> Followed:
-        """Follow a query; raises ClientError and ToolRefused."""
-        await self._make_room()
-        if len(self._followed) >= self._limits.subscriptions:
+    async def subscribe(self, request: Addressed[Query]) -> Followed:
+        """Subscribe to a query. Raises `ClientError`, or `ToolRefused` if a limit is exceeded."""
+        await self._evict_if_full()
+        if len(self._subscriptions) >= self._limits.subscriptions:
             raise ToolRefused(
-                f"there are {self._limits.subscriptions} subscriptions already: unsubscribe one"
+                f"there are {self._limits.subscriptions} subscriptions already: unsubscribe from one first"
             )
-        name = secrets.token_urlsafe(16)
-        sparql = to.operation.sparql
-        followed = Followed(name, sparql, to.url, self._limits, lambda: self._changed(name))
-        self._followed[name] = followed  # counted from now on, while others subscribe as well
-        self._used[name] = time.monotonic()
-        # A task of its own: a caller that hangs up while we wait must not leave half a subscription.
-        following = asyncio.create_task(self._follow(to, followed))
-        following.add_done_callback(lambda task: task.cancelled() or task.exception())
-        await asyncio.shield(following)
-        if followed.over:
-            await self.unsubscribe(name)
-            raise ToolRefused(_too_large(self._limits))
-        return followed
+        subscription_id = secrets.token_urlsafe(16)
+        sparql = request.operation.sparql
+        subscription = Followed(
+            subscription_id, sparql, request.url, self._limits, lambda: self._schedule_update(subscription_id)
+        )
+        self._subscriptions[subscription_id] = (
+            subscription  # counts against the limit while the request is pending
+        )
+        self._last_used_at[subscription_id] = time.monotonic()
+        # Use a separate task, so that a caller that disconnects meanwhile does not leave a half-made subscription.
+        task_of_subscribe = asyncio.create_task(self._follow(request, subscription))
+        task_of_subscribe.add_done_callback(lambda task: task.cancelled() or task.exception())
+        await asyncio.shield(task_of_subscribe)
+        if subscription.over:
+            await self.unsubscribe(subscription_id)
+            raise ToolRefused(_describe_row_limit(self._limits))
+        return subscription
 
-    def find(self, name: str) -> Followed:
-        """A subscription by its id or resource, which is used now; raises ToolRefused."""
-        name = name.removeprefix(SCHEME)
-        if name not in self._followed:
+    def find(self, subscription_id: str) -> Followed:
+        """Return a subscription by its ID or resource URI, and mark it as used. Raise `ToolRefused` if it is unknown."""
+        subscription_id = subscription_id.removeprefix(SCHEME)
+        if subscription_id not in self._subscriptions:
             raise ToolRefused(
-                f"there is no subscription {name[:100]!r} of this caller; the tool `subscribe` makes one"
+                f"there is no subscription {subscription_id[:100]!r} of this caller; create one with the tool `subscribe`"
             )
-        self._used[name] = time.monotonic()
-        return self._followed[name]
+        self._last_used_at[subscription_id] = time.monotonic()
+        return self._subscriptions[subscription_id]
 
-    def listens(self, name: str, more: int) -> None:
-        """As many more (or fewer) listen to a subscription, which is not idle while somebody does."""
-        self._listeners[name] = self._listeners.get(name, 0) + more
-        if not self._listeners[name]:
-            del self._listeners[name]
-        if name in self._used:
-            self._used[name] = time.monotonic()
+    def listens(self, subscription_id: str, difference: int) -> None:
+        """Add to or subtract from a subscription's number of listeners. With listeners, it is never idle."""
+        self._listener_counts[subscription_id] = self._listener_counts.get(subscription_id, 0) + difference
+        if not self._listener_counts[subscription_id]:
+            del self._listener_counts[subscription_id]
+        if subscription_id in self._last_used_at:
+            self._last_used_at[subscription_id] = time.monotonic()
 
-    def keep(self, name: str) -> None:
-        """A subscription is never idle."""
-        self._kept.add(name)
+    def keep(self, subscription_id: str) -> None:
+        """Exempt a subscription from ending when it is idle."""
+        self._kept.add(subscription_id)
 
-    async def unsubscribe(self, name: str) -> None:
-        """End a subscription; raises ToolRefused where there is none."""
-        followed = self.find(name)
-        self._forget(followed.name)
-        await self._leave(followed)
+    async def unsubscribe(self, subscription_id: str) -> None:
+        """End a subscription. Raise `ToolRefused` if it is unknown."""
+        subscription = self.find(subscription_id)
+        self._remove_subscription(subscription.name)
+        await self._unsubscribe_at_broker(subscription)
 
-    async def end_idle(self, before: float) -> None:
-        """End what nobody has read since, nor listens to."""
-        for followed in self.followed:
-            if self._is_idle(followed.name, before):
-                await self._end(followed, "nobody read it for a long time; subscribe again")
+    async def end_idle(self, cutoff: float) -> None:
+        """End the subscriptions that have no listeners and have not been read since `cutoff`."""
+        for subscription in self.followed:
+            if self._is_idle(subscription.name, cutoff):
+                await self._end(
+                    subscription, "the subscription was not read for a long time; subscribe again"
+                )
 
     async def close(self) -> None:
-        """End everything."""
+        """End all subscriptions, and close the connections."""
         for task in tuple(self._tasks):
             task.cancel()
         await self.link.close()
 
-    async def _follow(self, to: Addressed[Query], followed: Followed) -> None:
+    async def _follow(self, request: Addressed[Query], subscription: Followed) -> None:
         try:
-            followed.live = await self.link.follow(to, followed)
+            subscription.live = await self.link.follow(request, subscription)
         except BaseException:
-            self._forget(followed.name)
+            self._remove_subscription(subscription.name)
             raise
 
-    async def _leave(self, followed: Followed) -> None:
-        if followed.live is None:
+    async def _unsubscribe_at_broker(self, subscription: Followed) -> None:
+        if subscription.live is None:
             return
         try:
-            await self.link.leave(followed.url, followed.live)
+            await self.link.leave(subscription.url, subscription.live)
         except ClientError as error:
-            # It ends with its connection at the latest.
-            logger.info("a subscription was left without the broker's word: %s", error)
+            # The subscription ends with its connection at the latest.
+            logger.info("the broker did not confirm an unsubscribe: %s", error)
 
-    def _forget(self, name: str) -> None:
-        self._followed.pop(name, None)
-        self._used.pop(name, None)
-        self._kept.discard(name)
-        self._changed(name)
+    def _remove_subscription(self, subscription_id: str) -> None:
+        self._subscriptions.pop(subscription_id, None)
+        self._last_used_at.pop(subscription_id, None)
+        self._kept.discard(subscription_id)
+        self._schedule_update(subscription_id)
 
-    async def _make_room(self) -> None:
-        """Where all places are taken: let go what has ended, or else what was abandoned longest ago."""
-        if len(self._followed) < self._limits.subscriptions:
+    async def _evict_if_full(self) -> None:
+        """At the limit of subscriptions, remove the ended ones, or else end the one that has been idle longest."""
+        if len(self._subscriptions) < self._limits.subscriptions:
             return
-        ended = [followed for followed in self.followed if followed.ended is not None]
-        for followed in ended:
-            self._forget(followed.name)
-        before = time.monotonic() - self._limits.abandoned_s
-        idle = [followed for followed in self.followed if self._is_idle(followed.name, before)]
+        ended = [subscription for subscription in self.followed if subscription.ended is not None]
+        for subscription in ended:
+            self._remove_subscription(subscription.name)
+        cutoff = time.monotonic() - self._limits.abandoned_s
+        idle = [subscription for subscription in self.followed if self._is_idle(subscription.name, cutoff)]
         if not ended and idle:
-            oldest = min(idle, key=lambda followed: self._used[followed.name])
-            await self._end(oldest, "nobody read it, and another subscription needed its place")
+            oldest = min(idle, key=lambda subscription: self._last_used_at[subscription.name])
+            await self._end(oldest, "the subscription was not being read, and a new one needed its place")
 
-    def _is_idle(self, name: str, before: float) -> bool:
-        return self._used[name] < before and name not in self._listeners and name not in self._kept
+    def _is_idle(self, subscription_id: str, cutoff: float) -> bool:
+        return (
+            self._last_used_at[subscription_id] < cutoff
+            and subscription_id not in self._listener_counts
+            and subscription_id not in self._kept
+        )
 
-    async def _end(self, followed: Followed, why: str) -> None:
-        self._forget(followed.name)
-        followed.end(why)
-        await self._leave(followed)
+    async def _end(self, subscription: Followed, reason: str) -> None:
+        self._remove_subscription(subscription.name)
+        subscription.end(reason)
+        await self._unsubscribe_at_broker(subscription)
 
-    def _changed(self, name: str) -> None:
-        if name not in self._changing:
-            self._changing.add(name)
-            task = asyncio.create_task(self._tell(name))
+    def _schedule_update(self, subscription_id: str) -> None:
+        if subscription_id not in self._pending_updates:
+            self._pending_updates.add(subscription_id)
+            task = asyncio.create_task(self._tell(subscription_id))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
-    async def _tell(self, name: str) -> None:
-        # What changes while we wait is told with it: who hears of it reads all there is.
+    async def _tell(self, subscription_id: str) -> None:
+        # One update covers all changes during this delay, because a listener then reads everything that is new.
         await asyncio.sleep(self._limits.notify_s)
-        self._changing.discard(name)
-        followed = self._followed.get(name)
-        if followed is not None and followed.over and followed.ended is None:
-            followed.end(_too_large(self._limits))
-            await self._leave(followed)
-        await self._publish(f"{SCHEME}{name}", name not in self._followed)
+        self._pending_updates.discard(subscription_id)
+        subscription = self._subscriptions.get(subscription_id)
+        if subscription is not None and subscription.over and subscription.ended is None:
+            subscription.end(_describe_row_limit(self._limits))
+            await self._unsubscribe_at_broker(subscription)
+        await self._publish(f"{SCHEME}{subscription_id}", subscription_id not in self._subscriptions)
 
 
 class Callers:
-    """The callers by their token; over stdio there is one, None, with the credentials that the command was given."""
+    """The MCP server's callers, by token. Over stdio there is one caller, which uses the command's own credentials."""
 
     def __init__(
-        self, settings: ClientSettings, authorization: Authorization | None, limits: Limits, publish: Publish
+        self,
+        settings: ClientSettings,
+        authorization: Authorization | None,
+        limits: Limits,
+        publish: PublishUpdate,
     ) -> None:
         self._settings = settings
         self._authorization = authorization
         self._limits = limits
         self._publish = publish
         self._callers: dict[bytes, Caller] = {}
-        self._closing: set[asyncio.Task[None]] = set()
+        self._closing_tasks: set[asyncio.Task[None]] = set()
 
     def of(self, token: str | None) -> Caller:
-        """Whoever has that token; raises ToolRefused where there are too many."""
+        """Return the caller that has a token. Raise `ToolRefused` if there are too many callers."""
         key = b"" if token is None else hashlib.sha256(token.encode()).digest()
         if key not in self._callers:
-            self._make_room()
+            self._evict_if_full()
             source = self._authorization if token is None else lambda: token
             self._callers[key] = Caller(self._settings, source, self._limits, self._publish)
         caller = self._callers[key]
         caller.used_at = time.monotonic()
         return caller
 
-    def _make_room(self) -> None:
-        """Where all places are taken: let go who holds nothing and called longest ago, as those with no good token do."""
+    def _evict_if_full(self) -> None:
+        """At the limit of callers, evict the least recently used one that has no subscriptions and no active calls.
+
+        Callers with invalid tokens are of this kind.
+        """
         if len(self._callers) < self._limits.callers:
             return
         idle = [key for key, caller in self._callers.items() if not caller.followed and not caller.calls]
         if not idle:
             raise ToolRefused("too many callers at a time; try again later")
-        gone = self._callers.pop(min(idle, key=lambda key: self._callers[key].used_at))
-        task = asyncio.create_task(gone.close())
-        self._closing.add(task)
-        task.add_done_callback(self._closing.discard)
+        evicted = self._callers.pop(min(idle, key=lambda key: self._callers[key].used_at))
+        task = asyncio.create_task(evicted.close())
+        self._closing_tasks.add(task)
+        task.add_done_callback(self._closing_tasks.discard)
 
     async def tidy(self) -> None:
-        """For ever: end subscriptions that are idle, and let callers go that have none."""
+        """Periodically end idle subscriptions, and remove the idle callers that have none."""
         while True:
             await asyncio.sleep(min(self._limits.idle_s / 4, 60.0))
-            before = time.monotonic() - self._limits.idle_s
+            cutoff = time.monotonic() - self._limits.idle_s
             for key, caller in tuple(self._callers.items()):
                 try:
-                    await caller.end_idle(before)
-                    if not caller.followed and not caller.calls and caller.used_at < before:
+                    await caller.end_idle(cutoff)
+                    if not caller.followed and not caller.calls and caller.used_at < cutoff:
                         del self._callers[key]
                         await caller.close()
                 except Exception:
-                    logger.exception("! a caller could not be tidied")  # the others have to be, all the same
+                    logger.exception("cannot clean up an idle caller")  # continue with the other callers
 
     async def close(self) -> None:
-        """End everything."""
+        """Close and remove all callers."""
         callers, self._callers = tuple(self._callers.values()), {}
         for caller in callers:
             await caller.close()
 
 
-def _too_large(limits: Limits) -> str:
+def _describe_row_limit(limits: Limits) -> str:
     return (
-        f"the answer has more than the {limits.subscription_rows} rows that are kept of a subscription: "
-        "filter it, or aggregate"
+        f"the results have more than the {limits.subscription_rows} rows that a subscription may have: "
+        "filter or aggregate them"
     )

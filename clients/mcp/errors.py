@@ -1,19 +1,19 @@
-"""Errors as a language model is told them: what is wrong, where, and what would help."""
+"""Error messages for a language model: what went wrong, where, and what would help."""
 
 from __future__ import annotations
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost, ProfileError
 
-# The rest of a text that the broker sent is not told: it can be as long as a web page.
+# A server's error text can be as long as a web page, so it is truncated.
 _LONGEST = 2_000
 
 
 class ToolRefused(Exception):
-    """A tool can't do what was asked for; the message is for the one who asked."""
+    """A tool cannot perform a request. The message is shown to the caller."""
 
 
 def told(error: Exception) -> str | None:
-    """The error in words; None where it is ours, whose details nobody is told."""
+    """Return the message to show the caller for an error, or None for an internal error, whose details are hidden."""
     match error:
         case ToolRefused():
             return str(error)
@@ -22,23 +22,23 @@ def told(error: Exception) -> str | None:
         case ProfileError():
             return f"The profile does not allow that: {error}"
         case ConnectionLost():
-            return f"The broker can't be reached: {error}. Try again later; an update may have been made all the same."
+            return f"The broker can't be reached: {error}. Try again later; an update may still have been applied."
         case BrokerMisbehaved():
-            return f"The broker's answer can't be understood: {error}"
+            return f"The broker's response is invalid: {error}"
         case TimeoutError():
-            return "There was no answer in time. An update may have been made all the same: ask before repeating it."
+            return "There was no response in time. An update may still have been applied: check with a query before repeating it."
         case _:
             return None
 
 
 def _refused(error: BrokerRefused) -> str:
-    said = error.description[:_LONGEST]
+    description = error.description[:_LONGEST]
     match error.status:
         case 401:
-            return f"The broker asks for a token, or the one given is not good: {said} ({error.code}, 401)"
+            return f"The broker requires a token, or the given token is invalid: {description} ({error.code}, 401)"
         case 403:
-            return f"Not permitted: the token that is used may not do this. The broker says: {said} ({error.code}, 403)"
+            return f"Not permitted: the token does not allow this. The broker says: {description} ({error.code}, 403)"
         case 429 | 503:
-            return f"The broker is too busy; try again later: {said} ({error.code}, {error.status})"
+            return f"The broker is too busy; try again later: {description} ({error.code}, {error.status})"
         case _:
-            return f"The broker refused it: {said} ({error.code}, {error.status})"
+            return f"The broker refused the request: {description} ({error.code}, {error.status})"

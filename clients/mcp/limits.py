@@ -1,4 +1,4 @@
-"""What bounds the MCP server: each limit with its default, which `--set name=value` changes."""
+"""The limits of the MCP server and their defaults, which `--set name=value` overrides."""
 
 from __future__ import annotations
 
@@ -11,53 +11,53 @@ from triplewire.broker.errors import ConfigError
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
-    """Bytes and seconds as their names say; all are positive."""
+    """The limits of the MCP server. All are positive, and names that end in `_s` are seconds."""
 
-    rows: int = 200  # of one answer, and of each change and bag that is read; a caller can ask for fewer
-    answer_bytes: int = 100_000  # of one answer, as JSON
-    scanned_bytes: int = 16 * 1024 * 1024  # of the broker's answer that are read, to count what was cut
-    sparql_bytes: int = 100_000  # of one query or update
-    request_bytes: int = 1024 * 1024  # of one request over HTTP
-    subscriptions: int = 20  # of one caller
-    subscription_rows: int = 10_000  # in the present answer of a subscription, which is kept here
-    history_changes: int = 100  # kept of one subscription until they are read
-    history_rows: int = 2_000  # in all of them
-    notify_s: float = 0.1  # the least time between two updates of one resource
-    wait_s: float = 20.0  # the longest that `read_subscription` waits for a change
-    time_s: float = 30.0  # one call of a tool but for its waiting
-    abandoned_s: float = 300.0  # one that nobody has read or listened to for so long makes room for another
-    idle_s: float = 3600.0  # over HTTP: nobody has read, or listens to, a subscription for so long: it ends
-    callers: int = 100  # over HTTP: different tokens at a time
-    sessions: int = 100  # over HTTP: clients of revisions before 2026-07-28, and streams of updates
-    connections: int = 300  # over HTTP: requests at a time
-    items: int = 100  # of a stream, in one answer
-    tools: int = 128  # with those that a profile makes
+    rows: int = 200  # per response, and per change or results read; a caller can ask for fewer
+    answer_bytes: int = 100_000  # per response, as JSON
+    scanned_bytes: int = 16 * 1024 * 1024  # read from the broker, to count the rows that were cut
+    sparql_bytes: int = 100_000  # per query or update
+    request_bytes: int = 1024 * 1024  # per HTTP request
+    subscriptions: int = 20  # per caller
+    subscription_rows: int = 10_000  # in the current results of a subscription, which this server stores
+    history_changes: int = 100  # stored per subscription until they are read
+    history_rows: int = 2_000  # in all of those changes together
+    notify_s: float = 0.1  # the minimum interval between two updates of one resource
+    wait_s: float = 20.0  # the longest time that `read_subscription` waits for a change
+    time_s: float = 30.0  # per tool call, not counting that wait
+    abandoned_s: float = 300.0  # a subscription that is unused for this long yields to a new one
+    idle_s: float = 3600.0  # over HTTP: a subscription that is unused for this long ends
+    callers: int = 100  # over HTTP: distinct tokens at a time
+    sessions: int = 100  # over HTTP: sessions of revisions before 2026-07-28, and update streams
+    connections: int = 300  # over HTTP: concurrent requests
+    items: int = 100  # stream events per response
+    tools: int = 128  # including those generated from a profile
 
     @classmethod
-    def of(cls, given: Iterable[str]) -> Limits:
-        """The defaults, changed by `name=value`.
+    def of(cls, overrides: Iterable[str]) -> Limits:
+        """Return the default limits with `name=value` overrides applied.
 
         Raises:
-            ConfigError: there is no such limit, or the value is no positive number of its kind.
+            ConfigError: A name is unknown, or a value is not a positive number of the limit's type.
         """
-        kinds: dict[str, type[int | float]] = {
+        types: dict[str, type[int | float]] = {
             field.name: float if field.name.endswith("_s") else int for field in fields(cls)
         }
         values: dict[str, int | float] = {}
-        for text in given:
-            name, _, value = text.partition("=")
-            if name not in kinds:
-                raise ConfigError(f"{name} is not a limit; there are {', '.join(kinds)}")
-            values[name] = _positive(name, value, kinds[name])
-        return cls(**values)  # type: ignore[arg-type]  # of the field's own kind, as just seen to
+        for override in overrides:
+            name, _, value = override.partition("=")
+            if name not in types:
+                raise ConfigError(f"{name} is not a limit; there are {', '.join(types)}")
+            values[name] = _parse_positive_number(name, value, types[name])
+        return cls(**values)  # type: ignore[arg-type]  # each value has its field's type
 
 
-def _positive(name: str, text: str, kind: type[int | float]) -> int | float:
+def _parse_positive_number(name: str, text: str, number_type: type[int | float]) -> int | float:
     try:
-        value = kind(text)
+        value = number_type(text)
     except ValueError:
         value = 0
     if not (value > 0 and math.isfinite(value)):
-        what = "seconds" if kind is float else "a whole number"
-        raise ConfigError(f"{name}: expected {what} above zero, not {text!r}")
+        expected = "seconds" if number_type is float else "an integer"
+        raise ConfigError(f"{name}: expected {expected} above zero, not {text!r}")
     return value

@@ -1,4 +1,4 @@
-"""One caller's way to the broker: where its requests go, and its connections over HTTP and WebSocket."""
+"""How the MCP server reaches the broker: where requests go, and one caller's HTTP and WebSocket connections."""
 
 from __future__ import annotations
 
@@ -27,17 +27,18 @@ from .errors import ToolRefused
 from .limits import Limits
 from .rows import CutAnswer, fitting
 
-STREAM_PORTS = {"http": 8001, "https": 8444}
-_ANSWERS = f"{TSV.media_type}, {N_TRIPLES.media_type};q=0.9"
-_CATALOGUE = "application/ld+json"
+DEFAULT_STREAM_PORTS = {"http": 8001, "https": 8444}
+_RESULTS_ACCEPT_HEADER = f"{TSV.media_type}, {N_TRIPLES.media_type};q=0.9"
+_CATALOG_MEDIA_TYPE = "application/ld+json"
 _ITEMS = "application/ztreamy-stream"
 
 
 @dataclass(frozen=True, slots=True)
 class Addressing:
-    """Where requests go: to the broker at `url`, or, where that is None, where the profile sends them.
+    """The destination of the MCP server's requests: the broker at `url` or, if that is None, the profile's endpoints.
 
-    One of the two is there.  `streams` is the base of the stream port, as `http://localhost:8001`.
+    At least one of `url` and `application` is set. `streams_url` is the base URL of the stream port, such as
+    `http://localhost:8001`.
     """
 
     url: str | None
@@ -45,41 +46,41 @@ class Addressing:
     streams: str
 
     def query(self, text: str, values: Mapping[str, object] | None = None) -> Addressed[Query]:
-        """A SPARQL text, or with a profile also a query's id; raises ProfileError."""
+        """Return the request for a query, given as SPARQL or as a name in the profile. Raises `ProfileError`."""
         if self.application is None:
             return Addressed(Query(text), self._at.query)
-        to = self.application.query(text, values or {})
-        return to if self.url is None else replace(to, url=self._at.query, method=Method.POST)
+        request = self.application.query(text, values or {})
+        return request if self.url is None else replace(request, url=self._at.query, method=Method.POST)
 
     def update(self, text: str, values: Mapping[str, object] | None = None) -> Addressed[Update]:
-        """As `query`."""
+        """Return the request for an update, given as SPARQL or as a name in the profile. Raises `ProfileError`."""
         if self.application is None:
             return Addressed(Update(text), self._at.update)
-        to = self.application.update(text, values or {})
-        return to if self.url is None else replace(to, url=self._at.update, method=Method.POST)
+        request = self.application.update(text, values or {})
+        return request if self.url is None else replace(request, url=self._at.update, method=Method.POST)
 
     def subscription(self, text: str, values: Mapping[str, object] | None = None) -> Addressed[Query]:
-        """As `query`."""
+        """Return the request for a subscription, given as SPARQL or as a name in the profile. Raises `ProfileError`."""
         if self.application is None:
             return Addressed(Query(text), self._at.subscribe)
-        to = self.application.subscription(text, values or {})
-        return to if self.url is None else replace(to, url=socket_url(self.url))
+        request = self.application.subscription(text, values or {})
+        return request if self.url is None else replace(request, url=socket_url(self.url))
 
     @property
     def _at(self) -> Addresses:
-        assert self.url is not None  # without a profile it was given
+        assert self.url is not None  # the callers only get here if a URL was given
         return Addresses.of(self.url)
 
 
 def streams_beside(url: str) -> str:
-    """Where the stream port of a broker is by default: on the host of its HTTP port."""
+    """Return the default URL of a broker's stream port, on the host of its HTTP URL."""
     parts = urlsplit(url)
     host = parts.hostname or "localhost"
-    return f"{parts.scheme}://{f'[{host}]' if ':' in host else host}:{STREAM_PORTS[parts.scheme]}"
+    return f"{parts.scheme}://{f'[{host}]' if ':' in host else host}:{DEFAULT_STREAM_PORTS[parts.scheme]}"
 
 
 class Link:
-    """Asks and changes a broker as one caller."""
+    """A client that queries, updates and subscribes at the broker with the token of one MCP caller."""
 
     def __init__(self, settings: ClientSettings, authorization: Authorization | None, limits: Limits) -> None:
         self._settings = settings
@@ -87,89 +88,93 @@ class Link:
         self._limits = limits
         self._flows = SparqlFlows(settings, authorization)
         self._driver = AsyncHttpDriver(settings)
-        self._subscribers: dict[str, AsyncSubscriber] = {}  # by URL: a profile names a few
+        self._subscribers: dict[str, AsyncSubscriber] = {}  # by URL, because a profile may name several
 
-    async def query(self, to: Addressed[Query], rows: int) -> dict[str, Any]:
-        """The answer, cut where it is long; raises ClientError."""
-        reply = await self._driver.run(self._flows.download(to.url, to.operation, _ANSWERS))
+    async def query(self, request: Addressed[Query], max_rows: int) -> dict[str, Any]:
+        """Run a query, and return its results as a JSON object, truncated to the limits. Raises `ClientError`."""
+        reply = await self._driver.run(
+            self._flows.download(request.url, request.operation, _RESULTS_ACCEPT_HEADER)
+        )
         media_type = essence(reply.headers.get("content-type"))
         if media_type not in {TSV.media_type, N_TRIPLES.media_type}:
             await reply.stream.aclose()
-            raise BrokerMisbehaved(f"the answer is neither TSV nor N-Triples, but {media_type or 'untyped'}")
-        answer = CutAnswer(self._limits, rows, triples=media_type == N_TRIPLES.media_type)
-        whole = await self._read(reply, answer.feed)
-        return answer.document(whole=whole)
-
-    async def update(self, to: Addressed[Update]) -> None:
-        """Make an update, by the method that its address wants; raises ClientError."""
-        await self._driver.run(self._flows.update(to.url, to.operation, to.method))
-
-    async def follow(self, to: Addressed[Query], callbacks: Callbacks) -> LiveQuery:
-        """Subscribe; raises ClientError."""
-        if to.url not in self._subscribers:
-            self._subscribers[to.url] = AsyncSubscriber(
-                to.url, settings=self._settings, authorization=self._authorization
+            raise BrokerMisbehaved(
+                f"the response is neither TSV nor N-Triples, but {media_type or 'untyped'}"
             )
-        return await self._subscribers[to.url].follow(to.operation, None, callbacks)
+        results = CutAnswer(self._limits, max_rows, triples=media_type == N_TRIPLES.media_type)
+        is_complete = await self._feed_body(reply, results.feed)
+        return results.document(whole=is_complete)
 
-    async def leave(self, url: str, live: LiveQuery) -> None:
-        """Unsubscribe; raises ConnectionLost where nobody confirms it."""
+    async def update(self, request: Addressed[Update]) -> None:
+        """Send an update with the request's HTTP method. Raises `ClientError`."""
+        await self._driver.run(self._flows.update(request.url, request.operation, request.method))
+
+    async def follow(self, request: Addressed[Query], callbacks: Callbacks) -> LiveQuery:
+        """Subscribe to a query, and wait for the initial results. Raises `ClientError`."""
+        if request.url not in self._subscribers:
+            self._subscribers[request.url] = AsyncSubscriber(
+                request.url, settings=self._settings, authorization=self._authorization
+            )
+        return await self._subscribers[request.url].follow(request.operation, None, callbacks)
+
+    async def leave(self, url: str, subscription: LiveQuery) -> None:
+        """End a subscription. Raise `ConnectionLost` if the broker does not confirm in time."""
         subscriber = self._subscribers.get(url)
         if subscriber is not None:
-            await subscriber.unsubscribe(live)
+            await subscriber.unsubscribe(subscription)
 
-    async def streams(self, base: str) -> list[dict[str, Any]]:
-        """What the stream port at `base` has; raises ClientError."""
-        data = await self._get(f"{base}/streams", _CATALOGUE)
+    async def streams(self, streams_url: str) -> list[dict[str, Any]]:
+        """Return a summary of each stream at a stream port. Raises `ClientError`."""
+        data = await self._get_body(f"{streams_url}/streams", _CATALOG_MEDIA_TYPE)
         try:
             return [_stream(dataset) for dataset in json.loads(data)["dcat:dataset"]]
         except (ValueError, KeyError, TypeError, RecursionError) as error:
-            raise BrokerMisbehaved(f"{base}/streams is no catalogue of streams") from error
+            raise BrokerMisbehaved(f"{streams_url}/streams is not a catalog of streams") from error
 
-    async def items(self, base: str, name: str, count: int, last_seen: str | None) -> dict[str, Any]:
-        """The newest items of a stream that are kept, or those behind `last_seen`; raises ClientError."""
+    async def items(self, streams_url: str, name: str, count: int, last_seen: str | None) -> dict[str, Any]:
+        """Return the newest events in a stream's history, or those after `last_seen`. Raises `ClientError`."""
         params: tuple[tuple[str, str], ...] = (("past-events-limit", str(count)), ("non-blocking", "1"))
         params += (("last-seen", last_seen),) if last_seen else ()
-        data = await self._get(f"{base}/{quote(name, safe='')}/long-polling", _ITEMS, params)
+        data = await self._get_body(f"{streams_url}/{quote(name, safe='')}/long-polling", _ITEMS, params)
         reader = ItemReader()
         try:
-            items = [*reader.feed(data), *reader.finish()]
+            events = [*reader.feed(data), *reader.finish()]
         except ProtocolError as error:
             raise BrokerMisbehaved(f"the stream's items can't be read: {error}") from error
-        newest_first = [json.loads(encode_object(item)) for item in reversed(items)]
-        kept, _ = fitting(newest_first, count, self._limits.answer_bytes)
-        document: dict[str, Any] = {"items": kept[::-1], "count": len(items)}
-        if len(kept) < len(items):
-            document["note"] = f"Cut: the newest {len(kept)} of {len(items)} items fit; ask for fewer."
+        newest_first = [json.loads(encode_object(event)) for event in reversed(events)]
+        included, _ = fitting(newest_first, count, self._limits.answer_bytes)
+        document: dict[str, Any] = {"items": included[::-1], "count": len(events)}
+        if len(included) < len(events):
+            document["note"] = f"Cut: the newest {len(included)} of {len(events)} items fit; ask for fewer."
         return document
 
     async def close(self) -> None:
-        """Close every connection; what is subscribed ends with it."""
+        """Close all connections, which ends the subscriptions."""
         for subscriber in tuple(self._subscribers.values()):
             await subscriber.close()
         await self._driver.close()
 
-    async def _get(self, url: str, accept: str, params: tuple[tuple[str, str], ...] = ()) -> bytes:
+    async def _get_body(self, url: str, accept: str, params: tuple[tuple[str, str], ...] = ()) -> bytes:
         call = Call("GET", url, params, safe=True, streamed=True)
         reply = await self._driver.run(self._flows.exchange(call, accept))
         data = bytearray()
 
-        def take(chunk: bytes) -> bool:
+        def append_chunk(chunk: bytes) -> bool:
             data.extend(chunk)
             return len(data) <= self._limits.scanned_bytes
 
-        if not await self._read(reply, take):
+        if not await self._feed_body(reply, append_chunk):
             raise ToolRefused(
                 f"{url} has more than the {self._limits.scanned_bytes} bytes that are read; ask for fewer"
             )
         return bytes(data)
 
-    async def _read(self, reply: Reply, take: Callable[[bytes], bool]) -> bool:
-        """Give the body to `take` while it wants more; whether that was all of it."""
+    async def _feed_body(self, reply: Reply, consume: Callable[[bytes], bool]) -> bool:
+        """Pass the chunks of a response body to `consume` until it returns False. Return whether the body was complete."""
         chunks = self._driver.chunks(reply)
         try:
             async for chunk in chunks:
-                if not take(chunk):
+                if not consume(chunk):
                     return False
         finally:
             await chunks.aclose()
@@ -178,14 +183,14 @@ class Link:
 
 
 def _stream(dataset: dict[str, Any]) -> dict[str, Any]:
-    times = dataset.get("dct:temporal", {})
+    time_range = dataset.get("dct:temporal", {})
     return {
         "name": dataset["@id"].rpartition("/")[2],
         "title": dataset["dct:title"],
         "kind": dataset["dct:type"],
         "items_per_second": dataset["tw:itemsPerSecond"],
         "items_kept": dataset["tw:itemsKept"],
-        "oldest": times.get("dcat:startDate"),
-        "newest": times.get("dcat:endDate"),
+        "oldest": time_range.get("dcat:startDate"),
+        "newest": time_range.get("dcat:endDate"),
         "url": f"{dataset['@id']}/stream",
     }

@@ -1,7 +1,7 @@
-"""Answers that are cut where they are long, with a note that says so: for a reader whose context is small.
+"""Truncates long results for a language model with a small context, and adds a note that says so.
 
-The broker's answer comes as TSV (SPARQL 1.1 Query Results CSV and TSV, 4) or N-Triples, where a line is a row or triple
-and no line has an end of line in it: what is over the limit is counted without being kept.
+The broker's results arrive as TSV (SPARQL 1.1 Query Results CSV and TSV, 4) or N-Triples. In both, a line is
+exactly one row or triple, so the rows beyond the limit can be counted without being stored.
 """
 
 from __future__ import annotations
@@ -16,93 +16,93 @@ Row = list[str | None]
 
 
 def size(value: object) -> int:
-    """The bytes of `value` as JSON."""
+    """Return the size of a value as JSON, in bytes."""
     return len(json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode("utf-8", "replace"))
 
 
-def fitting(rows: Iterable[Any], most_rows: int, most_bytes: int) -> tuple[list[Any], int]:
-    """The first rows that are within both limits, and the bytes they have as JSON."""
-    taken: list[Any] = []
-    used = 0
+def fitting(rows: Iterable[Any], max_rows: int, max_bytes: int) -> tuple[list[Any], int]:
+    """Return the first rows that fit both limits, and their size as JSON in bytes."""
+    included: list[Any] = []
+    used_bytes = 0
     for row in rows:
-        length = size(row) + 1
-        if len(taken) >= most_rows or used + length > most_bytes:
+        row_bytes = size(row) + 1
+        if len(included) >= max_rows or used_bytes + row_bytes > max_bytes:
             break
-        taken.append(row)
-        used += length
-    return taken, used
+        included.append(row)
+        used_bytes += row_bytes
+    return included, used_bytes
 
 
-def cut(given: int, there_are: int, *, at_least: bool = False) -> str:
-    """The note where an answer is not whole."""
-    many = f"at least {there_are}" if at_least else f"{there_are}"
+def cut(included: int, total: int, *, at_least: bool = False) -> str:
+    """Return the note that tells the caller how many rows were left out, and how to get them."""
+    total_text = f"at least {total}" if at_least else f"{total}"
     return (
-        f"Cut: {given} of {many} rows are given. Select fewer columns, filter, aggregate, or use ORDER BY with "
+        f"Cut: {included} of {total_text} rows are given. Select fewer columns, filter, aggregate, or use ORDER BY with "
         "LIMIT and OFFSET to see the rest."
     )
 
 
 class CutAnswer:
-    """Takes the bytes of an answer and keeps what is within the limits."""
+    """An incremental parser of TSV or N-Triples results that keeps only the rows within the limits."""
 
-    def __init__(self, limits: Limits, rows: int, *, triples: bool) -> None:
+    def __init__(self, limits: Limits, max_rows: int, *, triples: bool) -> None:
         self._limits = limits
-        self._rows = min(rows, limits.rows)
-        self._triples = triples
+        self._rows = min(max_rows, limits.rows)
+        self._is_triples = triples
         self._vars: list[str] | None = None
         self._boolean: bool | None = None
         self._kept: list[Any] = []
-        self._used = 0
-        self._lines = 0
-        self._full = False
+        self._used_bytes = 0
+        self._row_count = 0
+        self._is_full = False
         self._rest = bytearray()
-        self._scanned = 0
+        self._scanned_bytes = 0
 
     def feed(self, chunk: bytes) -> bool:
-        """Take some bytes in; False where no more are wanted."""
-        self._scanned += len(chunk)
+        """Parse a chunk of the response body. Return False once the limit of scanned bytes is exceeded."""
+        self._scanned_bytes += len(chunk)
         self._rest += chunk
-        *lines, rest = self._rest.split(b"\n")
-        self._rest = bytearray(rest)
+        *lines, partial_line = self._rest.split(b"\n")
+        self._rest = bytearray(partial_line)
         for line in lines:
             self._take(bytes(line))
-        return self._scanned <= self._limits.scanned_bytes
+        return self._scanned_bytes <= self._limits.scanned_bytes
 
     def document(self, *, whole: bool) -> dict[str, Any]:
-        """The answer; `whole` tells that all of its bytes have been taken in."""
+        """Return the results as a JSON object. `is_complete` says whether the entire body was fed."""
         if self._rest and whole:
             self._take(bytes(self._rest))
         if self._boolean is not None:
             return {"boolean": self._boolean}
         document: dict[str, Any] = (
-            {"triples": self._kept} if self._triples else {"vars": self._vars or [], "rows": self._kept}
+            {"triples": self._kept} if self._is_triples else {"vars": self._vars or [], "rows": self._kept}
         )
-        document["count"] = self._lines
-        if not whole or len(self._kept) < self._lines:
+        document["count"] = self._row_count
+        if not whole or len(self._kept) < self._row_count:
             document["count_is_exact"] = whole
-            document["note"] = cut(len(self._kept), self._lines, at_least=not whole)
+            document["note"] = cut(len(self._kept), self._row_count, at_least=not whole)
         return document
 
     def _take(self, line: bytes) -> None:
-        if self._vars is None and not self._triples:
-            if line in {b"true", b"false"}:  # no variable: those have their question marks
+        if self._vars is None and not self._is_triples:
+            if line in {b"true", b"false"}:  # the result of ASK; variables would start with a question mark
                 self._boolean = line == b"true"
             names = line.decode("utf-8", "replace").split("\t") if line else []
             self._vars = [name.removeprefix("?") for name in names]
             return
-        if self._triples and not line:
+        if self._is_triples and not line:
             return
-        self._lines += 1
-        if self._full or len(self._kept) >= self._rows:
+        self._row_count += 1
+        if self._is_full or len(self._kept) >= self._rows:
             return
-        row = self._row(line.decode("utf-8", "replace"))
-        self._used += size(row) + 1
-        if self._used > self._limits.answer_bytes:
-            self._full = True
+        row = self._parse_row(line.decode("utf-8", "replace"))
+        self._used_bytes += size(row) + 1
+        if self._used_bytes > self._limits.answer_bytes:
+            self._is_full = True
         else:
             self._kept.append(row)
 
-    def _row(self, line: str) -> str | Row:
-        if self._triples:
+    def _parse_row(self, line: str) -> str | Row:
+        if self._is_triples:
             return line
         return [cell or None for cell in line.split("\t")] if self._vars else []

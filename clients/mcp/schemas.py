@@ -1,7 +1,7 @@
-"""The tools as a language model is told of them: names, descriptions and the schemas of their arguments.
+"""The definitions of the MCP tools: their names, their descriptions and the JSON schemas of their arguments.
 
-Every broker has `base_tools`.  The queries and updates of a profile (JSAP) are tools of their own, with their forced
-bindings as typed arguments.
+`base_tools` apply to every broker. In addition, each query and update of a profile (JSAP) becomes a tool,
+with its forced bindings as typed arguments.
 """
 
 from __future__ import annotations
@@ -21,42 +21,44 @@ from triplewire.jsap.terms import ForcedBinding
 
 from .limits import Limits
 
-_READS = ToolAnnotations(read_only_hint=True, open_world_hint=False)
+_READ_ONLY_ANNOTATIONS = ToolAnnotations(read_only_hint=True, open_world_hint=False)
 
-_TERMS = 'Terms are in SPARQL notation: <iri>, "text", "text"@en, 42, "2026-01-01"^^<datatype>, _:blank; null is unbound.'
-_ID = "The id that `subscribe` gave, or its resource URI."
-Kind = Literal["query", "update", "subscribe"]
+_TERM_NOTATION_HELP = 'Terms are in SPARQL notation: <iri>, "text", "text"@en, 42, "2026-01-01"^^<datatype>, _:blank; null is unbound.'
+_SUBSCRIPTION_ID_HELP = "The ID that `subscribe` returned, or its resource URI."
+OperationKind = Literal["query", "update", "subscribe"]
 
-# What clients of the protocol take as a tool's name.
-_UNFIT = re.compile(r"[^A-Za-z0-9_-]+")
-_LONGEST_NAME = 64
-_REMOVING = frozenset({"DELETE", "CLEAR", "DROP", "MOVE", "COPY"})
-_NUMBERS = {
+# MCP clients restrict the characters and the length of a tool's name.
+_INVALID_NAME_CHARACTERS = re.compile(r"[^A-Za-z0-9_-]+")
+_MAX_TOOL_NAME_CHARS = 64
+_DESTRUCTIVE_KEYWORDS = frozenset({"DELETE", "CLEAR", "DROP", "MOVE", "COPY"})
+_JSON_TYPE_BY_DATATYPE = {
     **dict.fromkeys(("decimal", "double", "float"), "number"),
     **dict.fromkeys((name.rpartition("#")[2] for name in INTEGERS), "integer"),
     "boolean": "boolean",
 }
-_KINDS = {"number": (int, float), "integer": (int,), "boolean": (bool,), "string": (str,)}
+_PYTHON_TYPES_BY_JSON_TYPE = {"number": (int, float), "integer": (int,), "boolean": (bool,), "string": (str,)}
 
 
-def _text(description: str, **more: Any) -> dict[str, Any]:
-    """The schema of a text."""
-    return {"type": "string", "description": description, **more}
+def _string_schema(description: str, **constraints: Any) -> dict[str, Any]:
+    """Return the schema of a string argument."""
+    return {"type": "string", "description": description, **constraints}
 
 
-def _tool(name: str, title: str, description: str, properties: dict[str, Any], *required: str) -> Tool:
-    """A tool that changes nothing in the dataset."""
+def _read_only_tool(
+    name: str, title: str, description: str, properties: dict[str, Any], *required: str
+) -> Tool:
+    """Define a tool that does not change the dataset."""
     return Tool(
         name=name,
         title=title,
         description=description,
-        input_schema=_schema(properties, required),
-        annotations=_READS,
+        input_schema=_arguments_schema(properties, required),
+        annotations=_READ_ONLY_ANNOTATIONS,
     )
 
 
-def _schema(properties: dict[str, Any], required: tuple[str, ...]) -> dict[str, Any]:
-    """The schema of a tool's arguments, and of no others."""
+def _arguments_schema(properties: dict[str, Any], required: tuple[str, ...]) -> dict[str, Any]:
+    """Return the schema of a tool's arguments, which allows no additional ones."""
     return {
         "type": "object",
         "properties": properties,
@@ -65,31 +67,34 @@ def _schema(properties: dict[str, Any], required: tuple[str, ...]) -> dict[str, 
     }
 
 
-def _limit(limits: Limits) -> dict[str, Any]:
-    """The argument `limit`."""
+def _limit_schema(limits: Limits) -> dict[str, Any]:
+    """Return the schema of the `limit` argument."""
     return {
         "type": "integer",
         "minimum": 1,
         "maximum": limits.rows,
         "default": limits.rows,
-        "description": "The most rows to give; what is left out is counted and said.",
+        "description": "The maximum number of rows to return. The response says how many were left out.",
     }
 
 
 def base_tools(limits: Limits, *, read_only: bool) -> list[Tool]:
-    """The tools, without `update` where nothing may be changed."""
-    tools = [_query(limits), *_subscriptions(limits), _explain(), *_streams(limits)]
+    """Return the tools that every broker has. `update` is omitted in read-only mode."""
+    tools = [_query(limits), *_subscription_tools(limits), _explain(), *_stream_tools(limits)]
     return tools if read_only else [*tools, _update()]
 
 
 def _query(limits: Limits) -> Tool:
-    return _tool(
+    return _read_only_tool(
         "query",
-        "Ask a SPARQL query",
-        "Ask the broker's RDF dataset a SPARQL 1.1 query: SELECT, ASK, CONSTRUCT or DESCRIBE. To learn what there is, "
+        "Run a SPARQL query",
+        "Run a SPARQL 1.1 query on the broker's RDF dataset: SELECT, ASK, CONSTRUCT or DESCRIBE. To explore it, "
         "try SELECT ?type (COUNT(?s) AS ?n) WHERE { ?s a ?type } GROUP BY ?type, and the same with GRAPH ?g { ... } for "
-        f"named graphs. {_TERMS}",
-        {"sparql": _text("The whole query, with its PREFIX declarations."), "limit": _limit(limits)},
+        f"named graphs. {_TERM_NOTATION_HELP}",
+        {
+            "sparql": _string_schema("The whole query, with its PREFIX declarations."),
+            "limit": _limit_schema(limits),
+        },
         "sparql",
     )
 
@@ -97,12 +102,12 @@ def _query(limits: Limits) -> Tool:
 def _update() -> Tool:
     return Tool(
         name="update",
-        title="Make a SPARQL update",
-        description="Change the broker's RDF dataset by a SPARQL 1.1 Update, all or nothing: INSERT DATA, DELETE DATA, "
-        "DELETE/INSERT WHERE, CLEAR and so on. Every subscriber hears what it changes. To replace a value use "
+        title="Apply a SPARQL update",
+        description="Change the broker's RDF dataset atomically with a SPARQL 1.1 Update: INSERT DATA, DELETE DATA, "
+        "DELETE/INSERT WHERE, CLEAR and so on. Subscribers are notified of the changes. To replace a value use "
         "DELETE { ?s ?p ?old } INSERT { ?s ?p ?new } WHERE { ... }.",
-        input_schema=_schema(
-            {"sparql": _text("The whole update, with its PREFIX declarations.")}, ("sparql",)
+        input_schema=_arguments_schema(
+            {"sparql": _string_schema("The whole update, with its PREFIX declarations.")}, ("sparql",)
         ),
         annotations=ToolAnnotations(
             read_only_hint=False, destructive_hint=True, idempotent_hint=False, open_world_hint=False
@@ -110,84 +115,84 @@ def _update() -> Tool:
     )
 
 
-def _subscriptions(limits: Limits) -> list[Tool]:
+def _subscription_tools(limits: Limits) -> list[Tool]:
     return [
-        _tool(
+        _read_only_tool(
             "subscribe",
-            "Follow the answer to a query",
-            "Follow the answer to a SPARQL query: gives the answer now, an id and a resource URI. When an update changes "
-            "the answer, the resource is updated; reading it, or the tool `read_subscription`, tells which rows were "
-            f"added and which removed. {_TERMS}",
-            {"sparql": _text("A SELECT, ASK or CONSTRUCT query."), "limit": _limit(limits)},
+            "Subscribe to a query",
+            "Subscribe to a SPARQL query. Returns the current results, an ID and a resource URI. When an update changes "
+            "the results, the resource is updated. Read it, or call `read_subscription`, to see which rows were "
+            f"added and removed. {_TERM_NOTATION_HELP}",
+            {"sparql": _string_schema("A SELECT, ASK or CONSTRUCT query."), "limit": _limit_schema(limits)},
             "sparql",
         ),
-        _tool(
+        _read_only_tool(
             "read_subscription",
-            "What has changed in a followed answer",
-            "The rows that were added to and removed from a followed answer since it was last read, and the answer as "
-            "it is now. `gap` tells of changes that are no longer kept. With wait_s it waits for the next change.",
+            "Read the changes of a subscription",
+            "Return the rows that were added to and removed from a subscription's results since the last read, and the "
+            "current results. `gap` reports changes that are no longer kept. With wait_s, wait for the next change.",
             {
-                "subscription": _text(_ID),
+                "subscription": _string_schema(_SUBSCRIPTION_ID_HELP),
                 "since": {
                     "type": "integer",
                     "minimum": 0,
-                    "description": "Begin behind the change of this number instead of behind the last reading.",
+                    "description": "Start after the change with this number, instead of after the last read.",
                 },
                 "wait_s": {
                     "type": "number",
                     "minimum": 0,
                     "maximum": limits.wait_s,
                     "default": 0,
-                    "description": "If nothing has changed, wait so many seconds for a change.",
+                    "description": "If nothing has changed, wait up to this many seconds for a change.",
                 },
-                "limit": _limit(limits),
+                "limit": _limit_schema(limits),
             },
             "subscription",
         ),
-        _tool(
+        _read_only_tool(
             "unsubscribe",
-            "Follow an answer no longer",
-            "End a subscription. Its resource is gone by that.",
-            {"subscription": _text(_ID)},
+            "End a subscription",
+            "End a subscription, and remove its resource.",
+            {"subscription": _string_schema(_SUBSCRIPTION_ID_HELP)},
             "subscription",
         ),
     ]
 
 
 def _explain() -> Tool:
-    return _tool(
+    return _read_only_tool(
         "explain",
-        "How a query would be followed",
-        "Tell how the broker would follow the answer to a query if it were subscribed to, how costly that is, and which "
-        "changes would touch it. It asks nobody: what can't be understood is followed by evaluating it whole.",
-        {"sparql": _text("A SPARQL query.")},
+        "Explain the cost of a subscription",
+        "Explain how the broker would keep a query's results up to date for a subscriber, how costly that is, and which "
+        "changes would affect them. The broker is not contacted. A query that cannot be analyzed is fully re-evaluated.",
+        {"sparql": _string_schema("A SPARQL query.")},
         "sparql",
     )
 
 
-def _streams(limits: Limits) -> list[Tool]:
+def _stream_tools(limits: Limits) -> list[Tool]:
     return [
-        _tool(
+        _read_only_tool(
             "list_streams",
             "List the event streams",
-            "The broker's event streams: their names, how many items a second come, and how many are kept.",
+            "List the broker's event streams, with their names, their events per second, and the number of events kept.",
             {},
         ),
-        _tool(
+        _read_only_tool(
             "read_stream",
-            "The last items of a stream",
-            "The newest items of an event stream that the broker keeps, oldest first; with last_seen those that came "
-            "behind that item. An item has headers, as Event-Id and Timestamp, and a Body.",
+            "Read the latest events of a stream",
+            "Return the newest events that the broker keeps of a stream, oldest first, or with last_seen those after "
+            "that event. An event has headers, such as Event-Id and Timestamp, and a Body.",
             {
-                "stream": _text("The stream's name, as `list_streams` gives it.", minLength=1),
+                "stream": _string_schema("The stream's name, as `list_streams` returns it.", minLength=1),
                 "limit": {
                     "type": "integer",
                     "minimum": 1,
                     "maximum": limits.items,
                     "default": min(10, limits.items),
-                    "description": "The most items to give.",
+                    "description": "The maximum number of events to return.",
                 },
-                "last_seen": _text("The Event-Id of the last item that is known."),
+                "last_seen": _string_schema("The Event-Id of the last event already seen."),
             },
             "stream",
         ),
@@ -196,90 +201,92 @@ def _streams(limits: Limits) -> list[Tool]:
 
 @dataclass(frozen=True, slots=True)
 class ProfileTool:
-    """A tool, and the entry of the profile that it stands for."""
+    """An MCP tool and the query or update of the profile that it runs."""
 
     tool: Tool
-    kind: Kind
+    kind: OperationKind
     entry: Entry
 
 
 def profile_tools(
-    profile: Profile, limits: Limits, taken: Iterable[str], *, read_only: bool
+    profile: Profile, limits: Limits, reserved_names: Iterable[str], *, read_only: bool
 ) -> list[ProfileTool]:
-    """A tool for each update, unless nothing may be changed, and two for each query: to ask and to follow it."""
-    names = set(taken)
-    made = []
+    """Return a query tool and a subscribe tool for each query of a profile and, unless read-only, a tool for each update."""
+    names = set(reserved_names)
+    tools = []
     for entry in profile.queries.values():
-        made.append(_made("query", entry, profile, limits, names))
-        made.append(_made("subscribe", entry, profile, limits, names))
+        tools.append(_made("query", entry, profile, limits, names))
+        tools.append(_made("subscribe", entry, profile, limits, names))
     if not read_only:
-        made += [_made("update", entry, profile, limits, names) for entry in profile.updates.values()]
-    return made
+        tools += [_made("update", entry, profile, limits, names) for entry in profile.updates.values()]
+    return tools
 
 
-def _made(kind: Kind, entry: Entry, profile: Profile, limits: Limits, names: set[str]) -> ProfileTool:
-    name = _name(f"{kind}_{entry.id}", names)
+def _made(
+    kind: OperationKind, entry: Entry, profile: Profile, limits: Limits, names: set[str]
+) -> ProfileTool:
+    name = _reserve_tool_name(f"{kind}_{entry.id}", names)
     properties = {
-        variable: _parameter(declared, profile) for variable, declared in entry.forced_bindings.items()
+        variable: _binding_schema(binding, profile) for variable, binding in entry.forced_bindings.items()
     }
-    required = tuple(name for name, declared in entry.forced_bindings.items() if declared.is_required)
+    required = tuple(name for name, binding in entry.forced_bindings.items() if binding.is_required)
     if kind != "update" and "limit" not in properties:
-        properties["limit"] = _limit(limits)
-    what = {
-        "query": "Ask the application's query",
-        "subscribe": "Follow the answer to the application's query",
-        "update": "Make the application's update",
+        properties["limit"] = _limit_schema(limits)
+    action = {
+        "query": "Run the application's query",
+        "subscribe": "Subscribe to the application's query",
+        "update": "Apply the application's update",
     }[kind]
     return ProfileTool(
         Tool(
             name=name,
-            title=f"{what} {entry.id}",
-            description=f"{what} {entry.id}. Its SPARQL, whose variables of the arguments' names are replaced by the "
-            f"arguments:\n{entry.sparql[:4000]}",
-            input_schema=_schema(properties, required),
-            annotations=_annotations(kind, entry.sparql),
+            title=f"{action} {entry.id}",
+            description=f"{action} {entry.id}. In its SPARQL, each argument replaces the variable of the same "
+            f"name:\n{entry.sparql[:4000]}",
+            input_schema=_arguments_schema(properties, required),
+            annotations=_choose_annotations(kind, entry.sparql),
         ),
         kind,
         entry,
     )
 
 
-def _name(wanted: str, names: set[str]) -> str:
-    base = _UNFIT.sub("_", wanted)[:_LONGEST_NAME]
+def _reserve_tool_name(preferred_name: str, names: set[str]) -> str:
+    base = _INVALID_NAME_CHARACTERS.sub("_", preferred_name)[:_MAX_TOOL_NAME_CHARS]
     name, number = base, 1
     while name in names:
         number += 1
-        ending = f"_{number}"
-        name = base[: _LONGEST_NAME - len(ending)] + ending
+        suffix = f"_{number}"
+        name = base[: _MAX_TOOL_NAME_CHARS - len(suffix)] + suffix
     names.add(name)
     return name
 
 
-def _annotations(kind: Kind, sparql: str) -> ToolAnnotations:
+def _choose_annotations(kind: OperationKind, sparql: str) -> ToolAnnotations:
     if kind != "update":
-        return _READS
-    words = {token.text.upper() for token in tokens(sparql) if token.kind == "word"}
+        return _READ_ONLY_ANNOTATIONS
+    keywords = {token.text.upper() for token in tokens(sparql) if token.kind == "word"}
     return ToolAnnotations(
         read_only_hint=False,
-        destructive_hint=not _REMOVING.isdisjoint(words),
+        destructive_hint=not _DESTRUCTIVE_KEYWORDS.isdisjoint(keywords),
         idempotent_hint=False,
         open_world_hint=False,
     )
 
 
-def _parameter(declared: ForcedBinding, profile: Profile) -> dict[str, Any]:
-    if declared.type == "uri":
+def _binding_schema(binding: ForcedBinding, profile: Profile) -> dict[str, Any]:
+    if binding.type == "uri":
         prefixes = ", ".join(f"{prefix}:" for prefix in list(profile.namespaces)[:20])
-        kind, description = "string", f"An IRI, or a name with one of the prefixes {prefixes}"
-    elif declared.type == "bnode":
-        kind, description = "string", "The label of a blank node."
+        json_type, description = "string", f"An IRI, or a name with one of the prefixes {prefixes}"
+    elif binding.type == "bnode":
+        json_type, description = "string", "The label of a blank node."
     else:
-        local = (declared.datatype or "").rpartition("#")[2].rpartition(":")[2]
-        kind = _NUMBERS.get(local, "string")
-        description = f"A literal of the datatype {declared.datatype}." if declared.datatype else "A text."
-        if declared.language:
-            description = f"A text in the language {declared.language}."
-    parameter: dict[str, Any] = {"type": kind, "description": description}
-    if not declared.is_required and isinstance(declared.value, _KINDS[kind]):
-        parameter["default"] = declared.value
-    return parameter
+        datatype_name = (binding.datatype or "").rpartition("#")[2].rpartition(":")[2]
+        json_type = _JSON_TYPE_BY_DATATYPE.get(datatype_name, "string")
+        description = f"A literal of the datatype {binding.datatype}." if binding.datatype else "A text."
+        if binding.language:
+            description = f"A text in the language {binding.language}."
+    schema: dict[str, Any] = {"type": json_type, "description": description}
+    if not binding.is_required and isinstance(binding.value, _PYTHON_TYPES_BY_JSON_TYPE[json_type]):
+        schema["default"] = binding.value
+    return schema

@@ -1,4 +1,4 @@
-"""The server: requests of the protocol become calls of tools and readings of subscriptions, each as its caller."""
+"""The MCP server: it turns requests into tool calls and reads of subscriptions, on behalf of each request's caller."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import logging
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from importlib.metadata import version
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
 import anyio
@@ -46,24 +46,23 @@ from .limits import Limits
 from .link import Addressing
 from .tools import Tools, as_text
 
-if TYPE_CHECKING:
-    Context = ServerRequestContext[Any]
+Context = ServerRequestContext[Any]
 
 logger = logging.getLogger("triplewire.clients.mcp")
 _JSON = "application/json"
 
 
-def _instructions(*, read_only: bool) -> str:
-    changed = "" if read_only else "changed with `update`, "
+def _build_instructions(*, read_only: bool) -> str:
+    updating = "" if read_only else "change it with `update`, "
     return (
-        f"A SPARQL event broker: an RDF dataset that is asked with `query`, {changed}and followed with `subscribe`, which "
-        "tells exactly which rows of an answer were added and removed by each change. Look at what there is before you "
-        "write a query, and use LIMIT."
+        f"A SPARQL event broker with an RDF dataset. Read it with `query`, {updating}and watch it with `subscribe`, "
+        "which reports exactly which rows each change adds to and removes from a query's results. Explore the data "
+        "before you write a query, and use LIMIT."
     )
 
 
 class BrokerServer:
-    """One broker as an MCP server."""
+    """An MCP server for one broker."""
 
     def __init__(
         self,
@@ -75,15 +74,15 @@ class BrokerServer:
         read_only: bool = False,
     ) -> None:
         self.limits = limits
-        self.has_credentials = authorization is not None  # for callers that bring no token
+        self.has_credentials = authorization is not None  # used for callers that send no token
         self.tools = Tools(addressing, limits, read_only=read_only)
-        self._listening = Listeners(limits)
-        self._callers = Callers(settings, authorization, limits, self._listening.publish)
+        self._listeners = Listeners(limits)
+        self._callers = Callers(settings, authorization, limits, self._listeners.publish)
         self.server: Server[None] = Server(
             "triplewire",
             version=version("triplewire"),
             title="Triplewire",
-            instructions=_instructions(read_only=read_only),
+            instructions=_build_instructions(read_only=read_only),
             lifespan=self._lifespan,
             on_list_tools=self._list_tools,
             on_call_tool=self._call_tool,
@@ -96,11 +95,11 @@ class BrokerServer:
         )
 
     def goodbye(self) -> None:
-        """End the streams of updates, so that clients hear of it."""
-        self._listening.close()
+        """End the streams of resource updates, so that clients notice the shutdown."""
+        self._listeners.close()
 
     async def close(self) -> None:
-        """End the streams of updates, every subscription and every connection."""
+        """End the streams of resource updates, all subscriptions and all connections."""
         self.goodbye()
         await self._callers.close()
 
@@ -120,27 +119,27 @@ class BrokerServer:
 
     async def _call_tool(self, ctx: Context, params: CallToolRequestParams) -> CallToolResult:
         try:
-            caller = self._caller(ctx)
+            caller = self._identify_caller(ctx)
             caller.calls += 1
             try:
                 document = await self.tools.call(caller, params.name, params.arguments or {})
             finally:
                 caller.calls -= 1
-        except Exception as error:  # noqa: BLE001 - told as the protocol has it, ours without details
-            return CallToolResult(content=[TextContent(text=_words(error))], is_error=True)
+        except Exception as error:  # noqa: BLE001 - MCP reports errors as results; internal details are hidden
+            return CallToolResult(content=[TextContent(text=_describe_or_log_error(error))], is_error=True)
         return CallToolResult(content=[TextContent(text=as_text(document))], structured_content=document)
 
     async def _list_resources(self, ctx: Context, _: PaginatedRequestParams | None) -> ListResourcesResult:
         return ListResourcesResult(
             resources=[
                 Resource(
-                    uri=followed.uri,
-                    name=followed.name,
-                    title="The answer to a followed query",
-                    description=followed.sparql[:1000],
+                    uri=subscription.uri,
+                    name=subscription.name,
+                    title="The results of a subscription",
+                    description=subscription.sparql[:1000],
                     mime_type=_JSON,
                 )
-                for followed in self._known(ctx).followed
+                for subscription in self._known(ctx).followed
             ]
         )
 
@@ -150,15 +149,15 @@ class BrokerServer:
         template = ResourceTemplate(
             uri_template=f"{SCHEME}{{subscription}}{{?since}}",
             name="subscription",
-            title="The answer to a followed query",
-            description="What has changed since the last reading, or behind change `since`, and the present answer.",
+            title="The results of a subscription",
+            description="The changes since the last read, or after change `since`, and the current results.",
             mime_type=_JSON,
         )
         return ListResourceTemplatesResult(resource_templates=[template])
 
     async def _read_resource(self, ctx: Context, params: ReadResourceRequestParams) -> ReadResourceResult:
         try:
-            name, since = _subscription(params.uri)
+            name, since = _parse_resource_uri(params.uri)
             document = self._known(ctx).find(name).read(since, self.limits.rows)
         except ToolRefused as error:
             raise MCPError(INVALID_PARAMS, str(error), {"uri": params.uri}) from error
@@ -168,38 +167,39 @@ class BrokerServer:
     async def _subscribe_resource(self, ctx: Context, params: SubscribeRequestParams) -> EmptyResult:
         caller = self._known(ctx)
         try:
-            followed = caller.find(params.uri)
+            subscription = caller.find(params.uri)
         except ToolRefused as error:
             raise MCPError(INVALID_PARAMS, str(error), {"uri": params.uri}) from error
-        self._listening.add(followed.uri, ctx.session)
+        self._listeners.add(subscription.uri, ctx.session)
         if ctx.request is None:
-            # It listens as long as it is there.  Over HTTP nothing tells when a session of these revisions is gone.
-            caller.keep(followed.name)
+            # A stdio client listens as long as it runs. Over HTTP, the end of a session of these revisions cannot
+            # be detected, so its subscriptions may become idle.
+            caller.keep(subscription.name)
         return EmptyResult()
 
     async def _unsubscribe_resource(self, ctx: Context, params: UnsubscribeRequestParams) -> EmptyResult:
-        if any(followed.uri == params.uri for followed in self._known(ctx).followed):
-            self._listening.remove(params.uri)
+        if any(subscription.uri == params.uri for subscription in self._known(ctx).followed):
+            self._listeners.remove(params.uri)
         return EmptyResult()
 
     async def _listen(
         self, ctx: Context, params: SubscriptionsListenRequestParams
     ) -> SubscriptionsListenResult:
-        return await self._listening.listen(ctx, params, self._known(ctx))
+        return await self._listeners.listen(ctx, params, self._known(ctx))
 
     def _known(self, ctx: Context) -> Caller:
         try:
-            return self._caller(ctx)
+            return self._identify_caller(ctx)
         except ToolRefused as error:
             raise MCPError(INVALID_PARAMS, str(error)) from error
 
-    def _caller(self, ctx: Context) -> Caller:
+    def _identify_caller(self, ctx: Context) -> Caller:
         header = None if ctx.request is None else ctx.request.headers.get("authorization")
         return self._callers.of(None if header is None else _bearer(header))
 
 
 def _bearer(header: str) -> str:
-    """The token of an Authorization header (RFC 6750, 2.1)."""
+    """Return the token in an Authorization header (RFC 6750, 2.1)."""
     scheme, _, token = header.partition(" ")
     token = token.strip()
     if (
@@ -212,83 +212,83 @@ def _bearer(header: str) -> str:
     return token
 
 
-def _subscription(uri: str) -> tuple[str, int | None]:
-    """The id in a resource's URI, and its `since`."""
+def _parse_resource_uri(uri: str) -> tuple[str, int | None]:
+    """Split a resource URI into the URI of its subscription and its `since` parameter."""
     parts = urlsplit(uri)
-    name = uri.partition("?")[0]
-    if not name.startswith(SCHEME):
+    base_uri = uri.partition("?")[0]
+    if not base_uri.startswith(SCHEME):
         raise ToolRefused(f"expected a URI like {SCHEME}ID, not {uri[:200]!r}")
     since = dict(parse_qsl(parts.query)).get("since")
     if since is None:
-        return name, None
+        return base_uri, None
     if not (since.isascii() and since.isdigit() and len(since) < 16):
         raise ToolRefused(f"since: expected a number, not {since[:50]!r}")
-    return name, int(since)
+    return base_uri, int(since)
 
 
-def _words(error: Exception) -> str:
-    words = told(error)
-    if words is None:
-        logger.error("! a tool failed", exc_info=error)
+def _describe_or_log_error(error: Exception) -> str:
+    message = told(error)
+    if message is None:
+        logger.error("a tool failed", exc_info=error)
         return "The server failed; its log says why."
-    return words
+    return message
 
 
 class Listeners:
-    """Tells who listens that a resource has changed: streams of updates (2026-07-28), and sessions of the revisions before.
+    """The clients that listen for resource updates: update streams (revision 2026-07-28) and sessions of older revisions.
 
-    A resource is told of to those only whose subscription it is.
+    Only the owner of a subscription is notified of its resource.
     """
 
     def __init__(self, limits: Limits) -> None:
         self._bus = InMemorySubscriptionBus()
         self._streams = ListenHandler(self._bus, max_subscriptions=limits.sessions)
-        # By resource, of whose one caller it is the last that asked
+        # By resource URI. A resource has one caller, whose most recent session is notified.
         self._sessions: dict[str, ServerSession] = {}
 
-    async def publish(self, uri: str, gone: bool) -> None:
-        """A resource has changed, or is gone, which is the last that is told of it."""
+    async def publish(self, uri: str, is_gone: bool) -> None:
+        """Notify the listeners that a resource has changed. If it is gone, this is its last notification."""
         await self._bus.publish(ResourceUpdated(uri=uri))
         session = self._sessions.get(uri)
         if session is not None:
             try:
                 await session.send_resource_updated(uri)
-            except Exception as error:  # noqa: BLE001 - the session is gone, in whatever way
-                logger.info("a session is not told any more: %s", type(error).__name__)
-                gone = True
-        if gone:
+            except Exception as error:  # noqa: BLE001 - a closed session can fail in many ways
+                logger.info("cannot notify a session any more: %s", type(error).__name__)
+                is_gone = True
+        if is_gone:
             self.remove(uri)
 
     async def listen(
         self, ctx: ServerRequestContext[Any], params: SubscriptionsListenRequestParams, caller: Caller
     ) -> SubscriptionsListenResult:
-        """Serve one stream of updates until the client ends it; it gets those of its own subscriptions."""
-        names = {followed.uri: followed.name for followed in caller.followed}
-        asked = params.notifications.resource_subscriptions or []
-        own = [uri for uri in asked if uri in names]
-        wanted = params.notifications.model_copy(update={"resource_subscriptions": own})
-        with ExitStack() as listening:
-            for uri in own:
-                listening.enter_context(_listens(caller, names[uri]))
-            return await self._streams(ctx, params.model_copy(update={"notifications": wanted}))
+        """Serve one stream of updates for the caller's own subscriptions, until the client ends it."""
+        ids_by_uri = {subscription.uri: subscription.name for subscription in caller.followed}
+        requested_uris = params.notifications.resource_subscriptions or []
+        owned_uris = [uri for uri in requested_uris if uri in ids_by_uri]
+        allowed = params.notifications.model_copy(update={"resource_subscriptions": owned_uris})
+        with ExitStack() as stack:
+            for uri in owned_uris:
+                stack.enter_context(_count_as_listener(caller, ids_by_uri[uri]))
+            return await self._streams(ctx, params.model_copy(update={"notifications": allowed}))
 
     def add(self, uri: str, session: ServerSession) -> None:
-        """A session of a revision before 2026-07-28 wants to hear of a resource."""
+        """Register a session of a revision before 2026-07-28 for the updates of a resource."""
         self._sessions[uri] = session
 
     def remove(self, uri: str) -> None:
-        """It wants to no more, or the resource is gone."""
+        """Stop notifying the session that is registered for a resource."""
         self._sessions.pop(uri, None)
 
     def close(self) -> None:
-        """End every stream with a goodbye."""
+        """End every stream of updates gracefully."""
         self._streams.close()
 
 
 @contextmanager
-def _listens(caller: Caller, name: str) -> Iterator[None]:
-    caller.listens(name, 1)
+def _count_as_listener(caller: Caller, subscription_id: str) -> Iterator[None]:
+    caller.listens(subscription_id, 1)
     try:
         yield
     finally:
-        caller.listens(name, -1)
+        caller.listens(subscription_id, -1)

@@ -1,4 +1,4 @@
-"""Runs the MCP server: over standard input and output, or as Streamable HTTP on a port of this machine."""
+"""Runs the MCP server over standard input and output, or over Streamable HTTP."""
 
 from __future__ import annotations
 
@@ -17,15 +17,16 @@ from mcp.server.transport_security import TransportSecuritySettings
 
 from .server import BrokerServer
 
-PATH = "/mcp"
-_LOCAL = ("127.0.0.1", "localhost", "[::1]")
+HTTP_PATH = "/mcp"
+_LOOPBACK_HOSTS = ("127.0.0.1", "localhost", "[::1]")
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where it listens, and which Host and Origin headers it answers, besides those of this machine's own names.
+    """The address that the server listens on, and the additional Host and Origin headers that it accepts.
 
-    A page in a browser can have a name of its own resolve to this machine; its requests say that name in Host.
+    The check prevents DNS rebinding: a web page can make its own name resolve to this machine, but its
+    requests then carry that name in the Host header.
     """
 
     host: str
@@ -35,14 +36,14 @@ class Place:
 
     @property
     def is_local(self) -> bool:
-        """Whether it is reached from this machine only."""
+        """Whether the address is reachable only from this machine."""
         return is_loopback(self.host)
 
     def security(self) -> TransportSecuritySettings:
-        """What the headers are checked against; `:*` is any port."""
-        own = _LOCAL if self.is_local else ()
-        named = () if self.host in {"0.0.0.0", "::"} else (_in_url(self.host),)  # noqa: S104 - compared
-        names = tuple(dict.fromkeys((*own, *named)))
+        """Return the allowed Host and Origin headers. `:*` stands for any port."""
+        loopback_names = _LOOPBACK_HOSTS if self.is_local else ()
+        bound_names = () if self.host in {"0.0.0.0", "::"} else (_format_host(self.host),)  # noqa: S104 - only compared, not bound
+        names = tuple(dict.fromkeys((*loopback_names, *bound_names)))
         return TransportSecuritySettings(
             enable_dns_rebinding_protection=True,
             allowed_hosts=[*names, *(f"{name}:*" for name in names), *self.hosts],
@@ -50,29 +51,29 @@ class Place:
         )
 
 
-class _Server(uvicorn.Server):
-    """Ends by a signal as a command does that is meant to be ended so: with 0, and a goodbye to who listens."""
+class _GracefulUvicornServer(uvicorn.Server):
+    """A uvicorn server that notifies its listeners on SIGINT or SIGTERM, and then exits with status 0."""
 
-    def __init__(self, config: uvicorn.Config, goodbye: Callable[[], None]) -> None:
+    def __init__(self, config: uvicorn.Config, on_shutdown: Callable[[], None]) -> None:
         super().__init__(config)
-        self._goodbye = goodbye
+        self._on_shutdown = on_shutdown
 
     @contextmanager
     def capture_signals(self) -> Generator[None]:
-        """As the base class, which would end the process by the same signal once more."""
+        """Install the signal handlers. Unlike the base class, do not raise the signal again after the shutdown."""
         loop = asyncio.get_running_loop()
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, self._end)
+        for signal_number in (signal.SIGINT, signal.SIGTERM):
+            loop.add_signal_handler(signal_number, self._end)
         yield
 
     def _end(self) -> None:
-        self._goodbye()
-        self.force_exit = self.should_exit  # who asks twice does not want to wait
+        self._on_shutdown()
+        self.force_exit = self.should_exit  # a second signal forces the exit
         self.should_exit = True
 
 
 def is_loopback(host: str) -> bool:
-    """Whether an address is one of this machine alone."""
+    """Return whether a host is reachable only from this machine."""
     if host == "localhost":
         return True
     with suppress(ValueError):
@@ -80,43 +81,48 @@ def is_loopback(host: str) -> bool:
     return False
 
 
-def over_stdio(broker: BrokerServer) -> None:
-    """Serve the one client at the other end of standard input and output, until it closes them, or SIGINT or SIGTERM."""
-    ending: set[asyncio.Task[None]] = set()
+def over_stdio(mcp_server: BrokerServer) -> None:
+    """Serve one client on standard input and output, until it closes them or SIGINT or SIGTERM arrives."""
+    shutdown_tasks: set[asyncio.Task[None]] = set()
 
     async def serve() -> None:
         loop = asyncio.get_running_loop()
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, lambda: ending.add(asyncio.create_task(_end(broker))))
-        async with stdio_server() as (reading, writing):
-            await broker.server.run(reading, writing, broker.server.create_initialization_options())
+        for signal_number in (signal.SIGINT, signal.SIGTERM):
+            loop.add_signal_handler(
+                signal_number,
+                lambda: shutdown_tasks.add(asyncio.create_task(_shut_down_and_exit(mcp_server))),
+            )
+        async with stdio_server() as (read_stream, write_stream):
+            await mcp_server.server.run(
+                read_stream, write_stream, mcp_server.server.create_initialization_options()
+            )
 
     asyncio.run(serve())
 
 
-async def _end(broker: BrokerServer) -> None:
+async def _shut_down_and_exit(mcp_server: BrokerServer) -> None:
     try:
         async with asyncio.timeout(3):
-            await broker.close()
+            await mcp_server.close()
     finally:
-        # A thread waits for standard input, and the interpreter would wait for the thread.
+        # A thread is blocked reading standard input, and a normal exit would wait for it.
         os._exit(0)
 
 
-def over_http(broker: BrokerServer, place: Place, ready: Callable[[str], None]) -> None:
-    """Serve until SIGINT or SIGTERM; `ready` is called with the URL.
+def over_http(mcp_server: BrokerServer, address: Place, on_ready: Callable[[str], None]) -> None:
+    """Serve Streamable HTTP until SIGINT or SIGTERM. `on_ready` is called with the URL.
 
     Raises:
-        OSError: the address is not to be had.
+        OSError: The address cannot be bound.
     """
-    limits = broker.limits
-    app = broker.server.streamable_http_app(
-        streamable_http_path=PATH,
+    limits = mcp_server.limits
+    app = mcp_server.server.streamable_http_app(
+        streamable_http_path=HTTP_PATH,
         max_request_body_size=limits.request_bytes,
         session_idle_timeout=limits.idle_s,
         max_sessions=limits.sessions,
-        transport_security=place.security(),
-        host=place.host,
+        transport_security=address.security(),
+        host=address.host,
     )
     config = uvicorn.Config(
         app,
@@ -127,20 +133,20 @@ def over_http(broker: BrokerServer, place: Place, ready: Callable[[str], None]) 
         timeout_graceful_shutdown=2,
         ws="none",
     )
-    listening = _listening(place)
+    listener = _listening(address)
     try:
-        ready(f"http://{_in_url(place.host)}:{listening.getsockname()[1]}{PATH}")
-        _Server(config, broker.goodbye).run(sockets=[listening])
+        on_ready(f"http://{_format_host(address.host)}:{listener.getsockname()[1]}{HTTP_PATH}")
+        _GracefulUvicornServer(config, mcp_server.goodbye).run(sockets=[listener])
     finally:
-        listening.close()
+        listener.close()
 
 
-def _listening(place: Place) -> socket.socket:
+def _listening(listen_address: Place) -> socket.socket:
     family, _, _, _, address = socket.getaddrinfo(
-        place.host, place.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        listen_address.host, listen_address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
     )[0]
     return socket.create_server(address[:2], family=family, backlog=128)
 
 
-def _in_url(host: str) -> str:
+def _format_host(host: str) -> str:
     return f"[{host}]" if ":" in host else host

@@ -1,4 +1,4 @@
-"""What the tools do, by name: checks the arguments, asks the broker as the caller, and gives a JSON object."""
+"""Executes the MCP tools: validates the arguments, calls the broker on the caller's behalf, and returns a JSON object."""
 
 from __future__ import annotations
 
@@ -24,31 +24,33 @@ from .limits import Limits
 from .link import Addressing
 from .schemas import ProfileTool, base_tools, profile_tools
 
-Work = Callable[[Caller, dict[str, Any]], Awaitable[dict[str, Any]]]
-_LONGEST_MISTAKE = 300
+ToolHandler = Callable[[Caller, dict[str, Any]], Awaitable[dict[str, Any]]]
+_MAX_VALIDATION_ERROR_CHARS = 300
 
 
 def explained(query: Query) -> dict[str, Any]:
-    """The way it is followed (`followed`), and the patterns of the quads that touch it (`touched_by`)."""
+    """Return how a subscription to a query is evaluated (`followed`), and which quad patterns affect it (`touched_by`)."""
     config = SparqlConfig()
-    known = partial(analyse, base_iri=config.base_iri, prefixes=config.prefixes)
-    return asdict(explanation(query, known))
+    analyze = partial(analyse, base_iri=config.base_iri, prefixes=config.prefixes)
+    return asdict(explanation(query, analyze))
 
 
 class Tools:
-    """The tools of one broker, and of a profile where there is one."""
+    """The tools of one broker, and of an application profile if there is one."""
 
-    def __init__(self, addressing: Addressing, limits: Limits, *, read_only: bool) -> None:
-        self._addressing = addressing
+    def __init__(self, routing: Addressing, limits: Limits, *, read_only: bool) -> None:
+        self._routing = routing
         self._limits = limits
         base = base_tools(limits, read_only=read_only)
-        profile = addressing.application.profile if addressing.application is not None else None
+        profile = routing.application.profile if routing.application is not None else None
         names = [tool.name for tool in base]
-        own = profile_tools(profile, limits, names, read_only=read_only) if profile is not None else []
-        self.listed: list[Tool] = [*base, *(each.tool for each in own)]
-        self._own = {each.tool.name: each for each in own}
-        self._checks = {tool.name: jsonschema.Draft202012Validator(tool.input_schema) for tool in self.listed}
-        self._work: dict[str, Work] = {
+        generated = profile_tools(profile, limits, names, read_only=read_only) if profile is not None else []
+        self.listed: list[Tool] = [*base, *(generated_tool.tool for generated_tool in generated)]
+        self._own = {generated_tool.tool.name: generated_tool for generated_tool in generated}
+        self._validators = {
+            tool.name: jsonschema.Draft202012Validator(tool.input_schema) for tool in self.listed
+        }
+        self._handlers: dict[str, ToolHandler] = {
             "query": self._query,
             "update": self._update,
             "subscribe": self._subscribe,
@@ -60,97 +62,101 @@ class Tools:
         }
 
     async def call(self, caller: Caller, name: str, arguments: Mapping[str, Any]) -> dict[str, Any]:
-        """What the tool gives.
+        """Run a tool, and return its result.
 
         Raises:
-            ToolRefused: there is no such tool, or the arguments are none of it.
-            ClientError: the broker refused, or is not there.
-            ProfileError: a value is none of its variable.
-            TimeoutError: it took too long.
+            ToolRefused: The tool is unknown, or the arguments are invalid.
+            ClientError: The broker refused the request, or is unreachable.
+            ProfileError: A value does not fit its variable.
+            TimeoutError: The call took too long.
         """
-        if name not in self._checks:
-            raise ToolRefused(f"there is no tool {name[:100]!r}; there are {', '.join(self._checks)}")
-        given = dict(arguments)
-        self._check(name, given)
-        # Waiting for a change is what was asked for, and no delay.
-        async with asyncio.timeout(self._limits.time_s + given.get("wait_s", 0)):
-            own = self._own.get(name)
+        if name not in self._validators:
+            raise ToolRefused(f"there is no tool {name[:100]!r}; there are {', '.join(self._validators)}")
+        values = dict(arguments)
+        self._validate_arguments(name, values)
+        # The time that the caller asked to wait for a change does not count against the limit.
+        async with asyncio.timeout(self._limits.time_s + values.get("wait_s", 0)):
+            profile_tool = self._own.get(name)
             return await (
-                self._work[name](caller, given) if own is None else self._profile(caller, own, given)
+                self._handlers[name](caller, values)
+                if profile_tool is None
+                else self._run_profile_tool(caller, profile_tool, values)
             )
 
-    def _check(self, name: str, given: dict[str, Any]) -> None:
-        mistake = jsonschema.exceptions.best_match(self._checks[name].iter_errors(given))
-        if mistake is not None:
-            where = ".".join(map(str, mistake.absolute_path))
-            raise ToolRefused(f"{name}: {where and f'{where}: '}{mistake.message[:_LONGEST_MISTAKE]}")
-        for argument, value in given.items():
+    def _validate_arguments(self, name: str, arguments: dict[str, Any]) -> None:
+        error = jsonschema.exceptions.best_match(self._validators[name].iter_errors(arguments))
+        if error is not None:
+            path = ".".join(map(str, error.absolute_path))
+            raise ToolRefused(f"{name}: {path and f'{path}: '}{error.message[:_MAX_VALIDATION_ERROR_CHARS]}")
+        for argument, value in arguments.items():
             length = len(value.encode("utf-8", "replace")) if isinstance(value, str) else 0
             if length > self._limits.sparql_bytes:
                 raise ToolRefused(
                     f"{name}: {argument} has {length} bytes, more than the {self._limits.sparql_bytes} allowed"
                 )
 
-    async def _query(self, caller: Caller, given: dict[str, Any]) -> dict[str, Any]:
-        return await caller.link.query(self._addressing.query(given["sparql"]), self._rows(given))
+    async def _query(self, caller: Caller, arguments: dict[str, Any]) -> dict[str, Any]:
+        return await caller.link.query(self._routing.query(arguments["sparql"]), self._rows(arguments))
 
-    async def _update(self, caller: Caller, given: dict[str, Any]) -> dict[str, Any]:
-        return await self._made(caller, self._addressing.update(given["sparql"]))
+    async def _update(self, caller: Caller, arguments: dict[str, Any]) -> dict[str, Any]:
+        return await self._made(caller, self._routing.update(arguments["sparql"]))
 
-    async def _subscribe(self, caller: Caller, given: dict[str, Any]) -> dict[str, Any]:
-        followed = await caller.subscribe(self._addressing.subscription(given["sparql"]))
-        return followed.first(self._rows(given))
+    async def _subscribe(self, caller: Caller, arguments: dict[str, Any]) -> dict[str, Any]:
+        subscription = await caller.subscribe(self._routing.subscription(arguments["sparql"]))
+        return subscription.first(self._rows(arguments))
 
-    async def _read_subscription(self, caller: Caller, given: dict[str, Any]) -> dict[str, Any]:
-        followed = caller.find(given["subscription"])
-        since = given.get("since")
-        if given.get("wait_s"):
-            caller.listens(followed.name, 1)
+    async def _read_subscription(self, caller: Caller, arguments: dict[str, Any]) -> dict[str, Any]:
+        subscription = caller.find(arguments["subscription"])
+        since = arguments.get("since")
+        if arguments.get("wait_s"):
+            caller.listens(subscription.name, 1)
             try:
-                await followed.wait(since, given["wait_s"])
+                await subscription.wait(since, arguments["wait_s"])
             finally:
-                caller.listens(followed.name, -1)
-        return followed.read(since, self._rows(given))
+                caller.listens(subscription.name, -1)
+        return subscription.read(since, self._rows(arguments))
 
-    async def _unsubscribe(self, caller: Caller, given: dict[str, Any]) -> dict[str, Any]:
-        await caller.unsubscribe(given["subscription"])
+    async def _unsubscribe(self, caller: Caller, arguments: dict[str, Any]) -> dict[str, Any]:
+        await caller.unsubscribe(arguments["subscription"])
         return {"unsubscribed": True}
 
-    async def _explain(self, _: Caller, given: dict[str, Any]) -> dict[str, Any]:
-        # With the profile's prefixes, where there is a profile.
-        query = self._addressing.query(given["sparql"]).operation
+    async def _explain(self, _: Caller, arguments: dict[str, Any]) -> dict[str, Any]:
+        # This adds the profile's prefixes, if there is a profile.
+        query = self._routing.query(arguments["sparql"]).operation
         return await asyncio.to_thread(explained, Query(query.sparql))
 
     async def _list_streams(self, caller: Caller, _: dict[str, Any]) -> dict[str, Any]:
-        return {"streams": await caller.link.streams(self._addressing.streams)}
+        return {"streams": await caller.link.streams(self._routing.streams)}
 
-    async def _read_stream(self, caller: Caller, given: dict[str, Any]) -> dict[str, Any]:
-        count = given.get("limit", min(10, self._limits.items))
+    async def _read_stream(self, caller: Caller, arguments: dict[str, Any]) -> dict[str, Any]:
+        count = arguments.get("limit", min(10, self._limits.items))
         return await caller.link.items(
-            self._addressing.streams, given["stream"], count, given.get("last_seen")
+            self._routing.streams, arguments["stream"], count, arguments.get("last_seen")
         )
 
-    async def _profile(self, caller: Caller, own: ProfileTool, given: dict[str, Any]) -> dict[str, Any]:
-        values = {name: given[name] for name in own.entry.forced_bindings if name in given}
-        limit = self._limits.rows if "limit" in own.entry.forced_bindings else self._rows(given)
-        match own.kind:
+    async def _run_profile_tool(
+        self, caller: Caller, profile_tool: ProfileTool, arguments: dict[str, Any]
+    ) -> dict[str, Any]:
+        values = {name: arguments[name] for name in profile_tool.entry.forced_bindings if name in arguments}
+        limit = self._limits.rows if "limit" in profile_tool.entry.forced_bindings else self._rows(arguments)
+        match profile_tool.kind:
             case "query":
-                return await caller.link.query(self._addressing.query(own.entry.id, values), limit)
+                return await caller.link.query(self._routing.query(profile_tool.entry.id, values), limit)
             case "subscribe":
-                to = self._addressing.subscription(own.entry.id, values)
-                return (await caller.subscribe(to)).first(limit)
+                request = self._routing.subscription(profile_tool.entry.id, values)
+                return (await caller.subscribe(request)).first(limit)
             case "update":
-                return await self._made(caller, self._addressing.update(own.entry.id, values))
+                return await self._made(caller, self._routing.update(profile_tool.entry.id, values))
 
-    async def _made(self, caller: Caller, to: Addressed[Update]) -> dict[str, Any]:
-        await caller.link.update(to)
+    async def _made(self, caller: Caller, request: Addressed[Update]) -> dict[str, Any]:
+        await caller.link.update(request)
         return {"updated": True}
 
-    def _rows(self, given: dict[str, Any]) -> int:
-        rows: int = given.get("limit", self._limits.rows)
+    def _rows(self, arguments: dict[str, Any]) -> int:
+        rows: int = arguments.get("limit", self._limits.rows)
         return rows
 
 
 def as_text(document: dict[str, Any]) -> str:
-    """An object as JSON, as it is told beside itself to clients that know texts only."""
+    """Serialize a result as compact JSON, for clients that do not support structured content."""
     return json.dumps(document, ensure_ascii=False, separators=(",", ":"))

@@ -1,1 +1,1 @@
-"""The connection to an MQTT broker: what comes is acknowledged when it has been dealt with."""
+"""An MQTT client that acknowledges each message only after it has been processed."""

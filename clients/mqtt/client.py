@@ -75,9 +75,9 @@ class MqttClient(aiomqtt.Client):
         self.has_session = False
         self.max_packet_bytes = MAX_PACKET_BYTES
         self.disconnect_reason: ReasonCode | None = None
-        self._deliver = on_message
+        self._message_handler = on_message
         self._is_connecting = False
-        self._received = 0
+        self._received_count = 0
         self._acknowledgements: dict[int, asyncio.Future[ReasonCode]] = {}
         self._client.manual_ack_set(True)
         self._read_packet = self._client.loop_read
@@ -116,9 +116,9 @@ class MqttClient(aiomqtt.Client):
         finally:
             await self._close_socket()
 
-    def acknowledge(self, packet: int, qos: int) -> None:
+    def acknowledge(self, packet_id: int, qos: int) -> None:
         """Acknowledge a received message."""
-        self._client.ack(packet, qos)
+        self._client.ack(packet_id, qos)
 
     def send(
         self, topic: str, payload: bytes, properties: Properties | None, *, retain: bool
@@ -127,22 +127,22 @@ class MqttClient(aiomqtt.Client):
 
         The future never completes if the connection ends first, so wait for `closed` as well.
         """
-        packet = self._client.publish(topic, payload, 1, retain, properties).mid
-        acknowledgement = self._acknowledgements[packet] = self._loop.create_future()
+        packet_id = self._client.publish(topic, payload, 1, retain, properties).mid
+        acknowledgement = self._acknowledgements[packet_id] = self._loop.create_future()
         return acknowledgement
 
     async def _close_socket(self) -> None:
         await asyncio.sleep(0)  # aiomqtt registers the socket with the event loop in a callback
         self._client._sock_close()  # noqa: SLF001 - paho has no public way to drop a connection
         if self._disconnected.done() and not self._disconnected.cancelled():
-            self._disconnected.exception()  # or asyncio logs that nobody retrieved it
+            self._disconnected.exception()  # otherwise asyncio logs that the exception was never retrieved
 
     def _read_available(self, max_packets: int = 1) -> MQTTErrorCode:
         """Read the messages that have arrived. paho alone reads one per iteration of the event loop."""
         for _ in range(_MAX_PACKETS_PER_READ):
-            received = self._received
+            previous_count = self._received_count
             result = self._read_packet(max_packets)
-            if result != MQTT_ERR_SUCCESS or self._received == received:
+            if result != MQTT_ERR_SUCCESS or self._received_count == previous_count:
                 break
         return result
 
@@ -163,9 +163,9 @@ class MqttClient(aiomqtt.Client):
             super()._on_disconnect(client, userdata, flags, reason_code, properties)
 
     def _on_message(self, client: Any, userdata: Any, message: MQTTMessage) -> None:  # noqa: ARG002
-        self._received += 1
-        if self._deliver is not None:
-            self._deliver(self, message)
+        self._received_count += 1
+        if self._message_handler is not None:
+            self._message_handler(self, message)
 
     def _on_publish(
         self,
@@ -206,7 +206,7 @@ class Dialer:
             if not self._may_lack_v5(error):
                 raise
             logger.info(
-                "= MQTT 5 failed at %s:%s (%s); trying 3.1.1", self._settings.host, self._settings.port, error
+                "MQTT 5 failed at %s:%s (%s); trying 3.1.1", self._settings.host, self._settings.port, error
             )
             return await self._connect(self._timeout_s, is_v5=False)
         self._has_used_v5 = True

@@ -41,7 +41,7 @@ _UNUSED_TOPIC = "triplewire/unused"
 
 @dataclass(slots=True, eq=False)
 class MqttMessage:
-    """A received message. `connection` is the number of the connection on which it last arrived."""
+    """A received MQTT message. `connection_number` identifies the connection on which it last arrived."""
 
     topic: str
     payload: bytes
@@ -56,11 +56,11 @@ class MqttMessage:
 
 
 class MqttLink:
-    """A subscription that fills `inbox` while `run` runs. The consumer calls `done` for each message, in order.
+    """A subscription that fills `inbox` while `run` runs. The consumer calls `mark_done` for each message, in order.
 
     Args:
         settings: The server, the session and the topic filters.
-        patience: The timeout and the delays between attempts to connect.
+        client_settings: The timeout and the delays between attempts to connect.
         stale_topics: Filters of earlier settings, which the session may still have. The link unsubscribes from them.
         is_subscribed: Whether the session is known to have exactly the current filters.
     """
@@ -68,12 +68,12 @@ class MqttLink:
     def __init__(
         self,
         settings: MqttSettings,
-        patience: ClientSettings | None = None,
+        client_settings: ClientSettings | None = None,
         *,
         stale_topics: Collection[str] = (),
         is_subscribed: bool = False,
     ) -> None:
-        patience = patience or ClientSettings()
+        client_settings = client_settings or ClientSettings()
         self.inbox: asyncio.Queue[MqttMessage] = asyncio.Queue()
         self.connected = asyncio.Event()
         self.is_subscribed = is_subscribed
@@ -84,13 +84,13 @@ class MqttLink:
         self._filters = [without_share(topic) for topic in settings.topics]
         self._stale_topics = list(stale_topics)
         self._has_logged_stale_topic = False
-        self._backoff = create_backoff(patience)
-        self._dialer = Dialer(settings, patience.timeout_s, self._receive)
+        self._backoff = create_backoff(client_settings)
+        self._dialer = Dialer(settings, client_settings.timeout_s, self._receive)
         self._connection = 0
         self._client: MqttClient | None = None
-        self._by_packet: dict[int, MqttMessage] = {}
+        self._messages_by_packet_id: dict[int, MqttMessage] = {}
         # The most recently processed messages, whose acknowledgements may not have arrived.
-        self._done: deque[MqttMessage] = deque()
+        self._recently_processed: deque[MqttMessage] = deque()
 
     async def run(self) -> None:
         """Connect and reconnect until cancelled.
@@ -107,7 +107,7 @@ class MqttLink:
                 # Log a string: a stored log record would keep the error's frames alive, and the socket in them.
                 reason = self.trouble = str(error)
                 logger.warning(
-                    "! no connection to MQTT at %s:%s: %s", self._settings.host, self._settings.port, reason
+                    "no connection to MQTT at %s:%s: %s", self._settings.host, self._settings.port, reason
                 )
             # Only a lasting connection resets the delay, because another client may be using the same session.
             if loop.time() - started_at >= self._backoff.max_s:
@@ -119,11 +119,11 @@ class MqttLink:
         message.is_done = True
         if message.qos == 0:
             return
-        self._done.append(message)
-        if len(self._done) > self._settings.in_flight:
-            oldest = self._done.popleft()
-            if self._by_packet.get(oldest.packet) is oldest:
-                del self._by_packet[oldest.packet]
+        self._recently_processed.append(message)
+        if len(self._recently_processed) > self._settings.in_flight:
+            oldest = self._recently_processed.popleft()
+            if self._messages_by_packet_id.get(oldest.packet) is oldest:
+                del self._messages_by_packet_id[oldest.packet]
         self._acknowledge(message)
 
     async def _stay_connected(self) -> None:
@@ -131,9 +131,9 @@ class MqttLink:
         client = None
         try:
             client = await self._dialer.connect()
-            self._adopt(client)
+            self._set_current_client(client)
             await finish_before_cancel(self._subscribe(client))
-            logger.info("= connected to MQTT at %s:%s", self._settings.host, self._settings.port)
+            logger.info("connected to MQTT at %s:%s", self._settings.host, self._settings.port)
             self.connected.set()
             self.trouble = ""
             await asyncio.wait({client.closed})
@@ -144,14 +144,14 @@ class MqttLink:
                 await self._disconnect(client)
             self._client = None
 
-    def _adopt(self, client: MqttClient) -> None:
+    def _set_current_client(self, client: MqttClient) -> None:
         if client is not self._client and not client.has_session:
-            self._by_packet.clear()  # a new session reuses the packet identifiers
+            self._messages_by_packet_id.clear()  # a new session reuses the packet identifiers
         self._client = client
 
     async def _disconnect(self, client: MqttClient) -> None:
         try:
-            if self._done and not client.closed.done():
+            if self._recently_processed and not client.closed.done():
                 # Closing a socket with unread data discards the last acknowledgements.
                 # The response to this request shows that the server has read them.
                 with contextlib.suppress(aiomqtt.MqttError):
@@ -182,7 +182,7 @@ class MqttLink:
         self.is_subscribed = True
 
     def _receive(self, client: MqttClient, message: MQTTMessage) -> None:
-        self._adopt(client)  # the messages of a session can arrive before `connect` returns
+        self._set_current_client(client)  # the messages of a session can arrive before `connect` returns
         try:
             topic = message.topic
         except UnicodeDecodeError:
@@ -191,7 +191,7 @@ class MqttLink:
             if not self._has_logged_stale_topic:
                 self._has_logged_stale_topic = True
                 logger.warning(
-                    "! dropping messages of topics that the settings do not name, such as %.200r", topic
+                    "dropping messages of topics that the settings do not name, such as %.200r", topic
                 )
             client.acknowledge(message.mid, message.qos)
             return
@@ -211,21 +211,21 @@ class MqttLink:
             is_retained=bool(message.retain),
         )
         if message.qos:
-            self._by_packet[message.mid] = received
+            self._messages_by_packet_id[message.mid] = received
         self.inbox.put_nowait(received)
 
     def _is_repetition(self, topic: str, message: MQTTMessage) -> bool:
         """Recognize a message that still waits in the inbox, or whose acknowledgement was lost."""
-        known = self._by_packet.get(message.mid)
-        if known is None or (known.topic, known.payload) != (topic, message.payload):
+        original = self._messages_by_packet_id.get(message.mid)
+        if original is None or (original.topic, original.payload) != (topic, message.payload):
             return False
         # Some servers omit the DUP flag, but none reuses the identifier of an unacknowledged message.
-        if known.is_acknowledged and not message.dup:
+        if original.is_acknowledged and not message.dup:
             return False
         self.repeated += 1
-        known.connection = self._connection
-        if known.is_done:
-            self._acknowledge(known)
+        original.connection = self._connection
+        if original.is_done:
+            self._acknowledge(original)
         return True
 
     def _acknowledge(self, message: MqttMessage) -> None:

@@ -1,4 +1,4 @@
-"""How to reach the MQTT broker, out of `extended.mqtt`."""
+"""The settings of an MQTT connection, and how they are read from `extended.mqtt` in an application profile."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ from triplewire.jsap.endpoints import port_number
 from triplewire.jsap.shape import at, flag, members, strings, text
 
 PATH = "extended.mqtt"
-_PORT, _TLS_PORT = 1883, 8883
+_DEFAULT_PORT, _DEFAULT_TLS_PORT = 1883, 8883
 _CLIENT = "triplewire-monitoring"
 _SHARE_PREFIX = re.compile(r"^\$(?:share/[^/]+|queue|exclusive)/")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tls:
-    """Files with certificates and the key; without an authority the system's own are trusted."""
+    """The paths of the certificate authority, the client certificate and its key. The default authorities are the system's."""
 
     authority: str | None = None
     certificate: str | None = None
     key: str | None = None
 
     def context(self) -> ssl.SSLContext:
-        """What a connection is made with; raises OSError (ssl.SSLError too) where a file can't be used."""
+        """Create the TLS context. Raise `OSError`, which includes `ssl.SSLError`, if a file is unusable."""
         context = ssl.create_default_context(cafile=self.authority)
         if self.certificate is not None:
             context.load_cert_chain(self.certificate, self.key)
@@ -37,41 +37,41 @@ class Tls:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MqttSettings:
-    """Settings of the MQTT connection; seconds as the names say."""
+    """The settings of an MQTT connection. Names that end in `_s` are seconds."""
 
     host: str = "localhost"
-    port: int = _PORT
-    topics: tuple[str, ...] = ("#",)  # filters with MQTT's wildcards
-    client: str = _CLIENT  # the session's name at the broker: one adapter, one name
+    port: int = _DEFAULT_PORT
+    topics: tuple[str, ...] = ("#",)  # topic filters, which may contain wildcards
+    client: str = _CLIENT  # the client ID, which names the session; each adapter needs its own
     username: str | None = None
     password_file: str | None = None
     tls: Tls | None = None
-    in_flight: int = 100  # messages that the broker may send before we have said that one is done
-    queue: int = 10_000  # messages of QoS 0 that wait here; what comes on top of them is lost, and counted
-    session_s: int = 86_400  # for how long the broker keeps messages for us while we are away
+    in_flight: int = 100  # the maximum number of unacknowledged messages
+    queue: int = 10_000  # the maximum number of waiting QoS 0 messages; more are lost and counted
+    session_s: int = 86_400  # how long the server retains messages for a disconnected client
     version: str = "auto"  # "5", "3.1.1", or "auto": 5 if the server supports it
     clean_session: bool = False  # for 3.1.1, whose sessions never expire: end the session with the connection
 
     @classmethod
     def of(cls, extended: Mapping[str, Any]) -> MqttSettings:
-        """The settings in the `extended` member of a profile.
+        """Read the settings from the `extended` section of an application profile.
 
         Raises:
-            ProfileError: a member is not as it should be.
+            ProfileError: A field is invalid.
         """
-        found = members(extended, "mqtt", "extended")
-        tls = _tls(members(found, "tls", PATH))
+        section = members(extended, "mqtt", "extended")
+        tls = _tls(members(section, "tls", PATH))
         return cls(
-            host=text(found, "host", PATH) or "localhost",
-            port=port_number(found.get("port"), PATH) or (_TLS_PORT if tls else _PORT),
-            topics=strings(found, "topics", PATH) or ("#",),
-            client=text(found, "client", PATH) or _CLIENT,
-            username=text(found, "username", PATH),
-            password_file=text(found, "password-file", PATH),
+            host=text(section, "host", PATH) or "localhost",
+            port=port_number(section.get("port"), PATH) or (_DEFAULT_TLS_PORT if tls else _DEFAULT_PORT),
+            topics=strings(section, "topics", PATH) or ("#",),
+            client=text(section, "client", PATH) or _CLIENT,
+            username=text(section, "username", PATH),
+            password_file=text(section, "password-file", PATH),
             tls=tls,
-            in_flight=_count(found, "in-flight", 100, 65_535),
-            queue=_count(found, "queue", 10_000, 1_000_000_000),
-            session_s=_count(found, "session-s", 86_400, 2**32 - 1),
+            in_flight=_count(section, "in-flight", 100, 65_535),
+            queue=_count(section, "queue", 10_000, 1_000_000_000),
+            session_s=_count(section, "session-s", 86_400, 2**32 - 1),
         )
 
     def password(self) -> str | None:
@@ -86,19 +86,19 @@ def without_share(topic: str) -> str:
     return _SHARE_PREFIX.sub("", topic)
 
 
-def _tls(found: Mapping[str, Any]) -> Tls | None:
+def _tls(section: Mapping[str, Any]) -> Tls | None:
     path = at(PATH, "tls")
-    if not flag(found, "enable", path, default=bool(found)):
+    if not flag(section, "enable", path, default=bool(section)):
         return None
     return Tls(
-        authority=text(found, "authority", path),
-        certificate=text(found, "certificate", path),
-        key=text(found, "key", path),
+        authority=text(section, "authority", path),
+        certificate=text(section, "certificate", path),
+        key=text(section, "key", path),
     )
 
 
-def _count(found: Mapping[str, Any], name: str, default: int, most: int) -> int:
-    value = found.get(name, default)
-    if isinstance(value, bool) or not isinstance(value, int) or not 0 < value <= most:
-        raise ProfileError(at(PATH, name), f"expected a whole number from 1 to {most}, not {value!r}")
+def _count(section: Mapping[str, Any], name: str, default: int, maximum: int) -> int:
+    value = section.get(name, default)
+    if isinstance(value, bool) or not isinstance(value, int) or not 0 < value <= maximum:
+        raise ProfileError(at(PATH, name), f"expected an integer from 1 to {maximum}, not {value!r}")
     return value

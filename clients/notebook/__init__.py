@@ -1,11 +1,11 @@
-"""Answers and live queries as pandas DataFrames, and charts that follow them: for notebooks, and for plain scripts.
+"""Query results and subscriptions as pandas DataFrames, with charts that update. For notebooks and for scripts.
 
-`query` asks once, `Live` stays current, `chart` draws a `Live` and draws it again as it changes, `frame` makes a DataFrame of
-what the other clients answer.  Needs the extra `notebook`.
+`query` runs a query once, `Live` stays up to date, and `chart` redraws a `Live` when it changes. `frame`
+converts the results of the other clients to a DataFrame. Requires the `notebook` extra.
 """
 
 try:
-    import matplotlib as _matplotlib  # noqa: F401, ICN001 - whoever lacks it is to hear of it here
+    import matplotlib as _matplotlib  # noqa: F401, ICN001 - report a missing extra here
     import pandas as _pandas  # noqa: F401, ICN001
 except ModuleNotFoundError as error:
     raise ModuleNotFoundError(

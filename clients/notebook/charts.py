@@ -1,4 +1,4 @@
-"""Charts that follow a live query."""
+"""Charts that are redrawn when a live query changes."""
 
 from __future__ import annotations
 
@@ -23,46 +23,46 @@ from .live import Live
 from .pictures import Choice
 
 logger = logging.getLogger("triplewire.clients")
-_LOOK_S = 0.5  # how often a chart that is not to be drawn sees that it was stopped
+_STOP_POLL_INTERVAL_S = 0.5  # how often an idle chart checks whether it was stopped
 
 
 class CellScreen:
-    """The output of the cell that shows it first; Jupyter's `update_display_data`, so any thread may show."""
+    """The output area of the notebook cell that first shows a chart. Any thread can update it, through its display ID."""
 
     def __init__(self) -> None:
-        self._id = uuid.uuid4().hex
-        self._shown = False
+        self._display_id = uuid.uuid4().hex
+        self._is_displayed = False
 
-    def show(self, picture: bytes, words: str) -> None:
-        """Show this PNG in the place of the one before; `words` are for who can't see it."""
-        from IPython.display import display, update_display  # noqa: PLC0415 - there where a notebook is
+    def show(self, png: bytes, alt_text: str) -> None:
+        """Show a PNG image in place of the previous one."""
+        from IPython.display import display, update_display  # noqa: PLC0415 - only available in a notebook
 
-        data = {"image/png": base64.b64encode(picture).decode("ascii"), "text/plain": words}
-        about = {"image/png": {"alt": words}}
-        tell: Any = update_display if self._shown else display
-        tell(data, raw=True, metadata=about, display_id=self._id)
-        self._shown = True
+        data = {"image/png": base64.b64encode(png).decode("ascii"), "text/plain": alt_text}
+        metadata = {"image/png": {"alt": alt_text}}
+        publish: Any = update_display if self._is_displayed else display
+        publish(data, raw=True, metadata=metadata, display_id=self._display_id)
+        self._is_displayed = True
 
 
 class FileScreen:
-    """A PNG file that is replaced as a whole: who reads it never sees half a picture."""
+    """A PNG file that is replaced atomically, so that a reader never sees a partial image."""
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = Path(path)
 
-    def show(self, picture: bytes, words: str) -> None:  # noqa: ARG002 - a PNG has no place for them
-        """As `CellScreen.show`; raises OSError where the file can't be written."""
-        write_atomically(self._path, picture, sync=False)
+    def show(self, png: bytes, alt_text: str) -> None:  # noqa: ARG002 - the file has no alternative text
+        """Replace the file with a PNG image. Raise `OSError` if it cannot be written."""
+        write_atomically(self._path, png, sync=False)
 
 
 def in_notebook() -> bool:
-    """Whether this process is the kernel of a notebook: Jupyter, VS Code and the like."""
-    ipython: Any = sys.modules.get("IPython")  # a kernel has loaded it
+    """Return whether this process is the kernel of a notebook, such as Jupyter or VS Code."""
+    ipython: Any = sys.modules.get("IPython")  # a kernel has already imported it
     shell = None if ipython is None else ipython.get_ipython()
     return getattr(shell, "kernel", None) is not None
 
 
-def chart(  # noqa: PLR0913 - all but the live query are keywords
+def chart(  # noqa: PLR0913 - all but the live query are keyword-only
     live: Live,
     *,
     y: str | Sequence[str],
@@ -74,34 +74,45 @@ def chart(  # noqa: PLR0913 - all but the live query are keywords
     points: int = 5_000,
     size: tuple[float, float] = (8, 4),
 ) -> Chart:
-    """Draw a live query, and again whenever it changes, but at most once in `every_s` seconds.
+    """Draw a live query, and redraw it whenever it changes.
 
-    `y` is a variable or several, whose values are numbers; `x` one of numbers, of moments (lines) or of texts (bars).
-    Without `x` it shows when each row came, which suits a query for present values.  `by` makes a line for each of its
-    values.  Of each line the last `points` are shown.
+    In a notebook, the chart appears in the cell's output, and updates while other cells run. In a script
+    without `to`, nothing is shown until you call `draw` or `save`.
 
-    In a notebook the picture is in the cell's output, whichever cell runs then; with `to` it is in that PNG file.
-    In a plain script without `to` nothing is shown: `draw` and `save` are yours to call.
+    Args:
+        live: The live query.
+        y: One or more variables with numeric values.
+        x: A variable with numbers or timestamps, for lines, or with text, for bars. The default is the time
+            at which each row arrived, which suits a query for current values.
+        by: A variable with one line for each of its values.
+        title: The chart's title.
+        to: A PNG file to write the chart to.
+        every_s: The minimum interval between two redraws.
+        points: The number of most recent points to show of each line.
+        size: The width and height in inches.
+
+    Returns:
+        The chart, which updates until it is stopped or the live query ends.
 
     Raises:
-        ValueError: a variable is not the query's, or is no number.
-        OSError: the file can't be written.
+        ValueError: A variable is not in the query, or `y` is not numeric.
+        OSError: The file cannot be written.
     """
-    choice = Choice(x, (y,) if isinstance(y, str) else tuple(y), by, points)
-    if not choice.y or points < 1 or every_s <= 0:
+    selection = Choice(x, (y,) if isinstance(y, str) else tuple(y), by, points)
+    if not selection.y or points < 1 or every_s <= 0:
         raise ValueError("y names at least one variable, points is at least 1, and every_s more than 0")
     screen: CellScreen | FileScreen | None = None
     if to is not None:
         screen = FileScreen(to)
     elif in_notebook():
         screen = CellScreen()
-    return Chart(live, choice, screen, title=title, every_s=every_s, size=size)
+    return Chart(live, selection, screen, title=title, every_s=every_s, size=size)
 
 
 class Chart:
-    """A picture of a live query; `chart` makes it.  It ends with the live query, or by `stop`."""
+    """A chart of a live query, as returned by `chart`. It updates until `stop` is called or the live query ends."""
 
-    def __init__(  # noqa: PLR0913 - it is made by `chart` alone
+    def __init__(  # noqa: PLR0913 - only called by `chart`
         self,
         live: Live,
         choice: Choice,
@@ -112,51 +123,52 @@ class Chart:
         size: tuple[float, float],
     ) -> None:
         self._live = live
-        self._choice = choice
+        self._selection = choice
         self._screen = screen
         self._title = title
-        self._every_s = every_s
+        self._min_interval_s = every_s
         self._drawing = threading.Lock()
         self._stopped = threading.Event()
         self._figure = pictures.new_figure(size)
-        self.drawn = 0  # pictures so far
+        self.drawn = 0  # the number of times the chart was drawn
         version = live.version
-        if live.vars:  # an empty answer may not tell them yet
+        if live.vars:  # empty results may not name their variables yet
             choice.check(choice.data(live))
         self.draw()
         self._thread: threading.Thread | None = None
         if screen is not None:
-            # Free-threaded Python would give it this cell's context, and pictures would go out as of a finished cell
+            # Use an empty context. Free-threaded Python would copy this cell's, and the images would be attributed
+            # to a finished cell.
             self._thread = threading.Thread(
                 target=Context().run, args=(self._follow, version), name="triplewire-chart", daemon=True
             )
             self._thread.start()
 
     def draw(self) -> Figure:
-        """Draw what there is now, show it where it is shown, and return it: one figure, which is drawn over each time."""
+        """Draw and show the current data, and return the figure. Each call reuses the same figure."""
         with self._drawing:
-            self._draw()
+            self._render()
             if self._screen is not None:
-                self._screen.show(pictures.png(self._figure), self._words())
+                self._screen.show(pictures.png(self._figure), self._alt_text())
             self.drawn += 1
             return self._figure
 
     def save(self, path: str | os.PathLike[str]) -> None:
-        """Draw what there is now into a file, in the format of its ending: png, svg, pdf.
+        """Draw the current data into a file. The extension selects the format: png, svg or pdf.
 
         Raises:
-            OSError: it can't be written.
+            OSError: The file cannot be written.
         """
         with self._drawing:
-            self._draw()
+            self._render()
             self._figure.savefig(path)
 
     def stop(self) -> None:
-        """Draw no more; the picture stays."""
+        """Stop redrawing. The last image stays."""
         self._stopped.set()
         thread = self._thread
         if thread is not None and thread is not threading.current_thread():
-            thread.join(_LOOK_S * 4)
+            thread.join(_STOP_POLL_INTERVAL_S * 4)
 
     def __enter__(self) -> Self:
         return self
@@ -166,46 +178,48 @@ class Chart:
 
     def __repr__(self) -> str:
         state = "stopped" if self._stopped.is_set() or self._live.closed else "live"
-        return f"<Chart of {', '.join(self._choice.y)}: {state}>"
+        return f"<Chart of {', '.join(self._selection.y)}: {state}>"
 
     def _follow(self, version: int) -> None:
-        """What the thread does: one picture for however many changes came since the last."""
+        """Redraw until the chart is stopped, once for all changes since the previous image."""
         while not self._stopped.is_set():
-            closed = self._live.closed  # asked first: what comes before the end is drawn, too
-            now = self._live.changed(version, _LOOK_S)
-            if now != version:
-                version = now
-                began = time.monotonic()
-                self._draw_again()
-                took = time.monotonic() - began
-                self._stopped.wait(max(self._every_s - took, took))  # half of the time is for others
-            elif closed:
+            was_closed = self._live.closed  # read first, so that the last changes are still drawn
+            latest_version = self._live.changed(version, _STOP_POLL_INTERVAL_S)
+            if latest_version != version:
+                version = latest_version
+                started_at = time.monotonic()
+                self._try_redraw()
+                duration_s = time.monotonic() - started_at
+                self._stopped.wait(
+                    max(self._min_interval_s - duration_s, duration_s)
+                )  # draw at most half of the time
+            elif was_closed:
                 return
 
-    def _draw_again(self) -> None:
+    def _try_redraw(self) -> None:
         try:
             self.draw()
-        except Exception:  # the disk is full, or the notebook gone; the next may do
-            logger.exception("! a chart could not be drawn")
+        except Exception:  # the disk is full or the notebook is gone; the next attempt may succeed
+            logger.exception("a chart could not be drawn")
 
-    def _draw(self) -> None:
-        live, choice = self._live, self._choice
+    def _render(self) -> None:
+        live, selection = self._live, self._selection
         try:
-            data = choice.data(live)
-            series = [] if data.empty else choice.series(data)
-        except ValueError as error:  # rows came that are no numbers; they may go again
+            data = selection.data(live)
+            series = [] if data.empty else selection.series(data)
+        except ValueError as error:  # some rows are not numeric; they may be removed again
             pictures.say(self._figure, str(error))
             return
-        labels = ("heard at (UTC)" if choice.x is None else choice.x, ", ".join(choice.y))
+        labels = ("received at (UTC)" if selection.x is None else selection.x, ", ".join(selection.y))
         pictures.draw(self._figure, series, labels, self._title, self._note())
 
     def _note(self) -> str:
         live = self._live
         if live.error is not None:
             return f"ended: {live.error}"
-        return "" if live.connected or live.closed else "the connection is lost, and tried again"
+        return "" if live.connected or live.closed else "the connection is lost; reconnecting"
 
-    def _words(self) -> str:
+    def _alt_text(self) -> str:
         title = f"{self._title}: " if self._title else ""
-        over = "the moment of hearing" if self._choice.x is None else self._choice.x
-        return f"{title}{', '.join(self._choice.y)} over {over}"
+        x_name = "the time of arrival" if self._selection.x is None else self._selection.x
+        return f"{title}{', '.join(self._selection.y)} over {x_name}"

@@ -1,4 +1,4 @@
-"""What the subscriber's thread tells and the user's threads read: the one place between them, behind one lock."""
+"""The state of a `Live` query that the subscriber's thread writes and the user's threads read, behind one lock."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from triplewire.clients.solutions import Solution, solutions
 
 from .frames import of_solutions
 
-INDEX = ("number", "at", "change")
+CHANGES_INDEX_NAMES = ("number", "at", "change")
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """Rows that came and went at once; number 0 is the first results."""
+    """The rows that one notification added and removed. Number 0 is the initial results."""
 
     number: int
     at: datetime
@@ -31,68 +31,70 @@ class Change:
 
     @property
     def rows(self) -> int:
-        """How many there are of both."""
+        """The number of added and removed rows."""
         return len(self.added) + len(self.removed)
 
 
 class ChangeLog:
-    """Changes in order; the oldest go where their rows would be more than `limit` together."""
+    """The most recent changes, in order. The oldest are dropped when the total number of rows exceeds `max_rows`."""
 
-    def __init__(self, limit: int) -> None:
-        self._limit = limit
+    def __init__(self, max_rows: int) -> None:
+        self._max_rows = max_rows
         self._rows = 0
         self._changes: deque[Change] = deque()
-        self.dropped = 0  # changes that are not held any more
+        self.dropped = 0  # the number of dropped changes
 
     def add(self, change: Change) -> None:
-        """Hold it; one that is larger than the limit is dropped at once, with all before it."""
+        """Append a change. A change that exceeds the limit by itself is dropped immediately, with all earlier ones."""
         self._changes.append(change)
         self._rows += change.rows
-        while self._rows > self._limit:
+        while self._rows > self._max_rows:
             self._rows -= self._changes.popleft().rows
             self.dropped += 1
 
     def held(self) -> tuple[Change, ...]:
-        """Those that are held."""
+        """Return the changes that have not been dropped."""
         return tuple(self._changes)
 
 
 def changes_frame(variables: tuple[str, ...], changes: Iterable[Change]) -> pd.DataFrame:
-    """A row for each row that came (`+`) or went (`-`).
+    """Return a DataFrame with one row for each added (`+`) or removed (`-`) row.
 
-    Number, moment and sign are the index, so that no variable's name can be in their way.
+    The change's number, its time and the sign form the index, so that they cannot clash with a variable's name.
     """
-    signed = [
+    signed_rows = [
         (change.number, change.at, sign, row)
         for change in changes
         for sign, rows in (("+", change.added), ("-", change.removed))
         for row in rows
     ]
-    made = of_solutions(variables, [row for *_, row in signed])
-    made.index = pd.MultiIndex.from_arrays(
+    result = of_solutions(variables, [row for *_, row in signed_rows])
+    result.index = pd.MultiIndex.from_arrays(
         [
-            pd.Index([number for number, *_ in signed], dtype="int64"),
-            pd.DatetimeIndex([at for _, at, *_ in signed], dtype="datetime64[us, UTC]"),
-            pd.Index([sign for *_, sign, _ in signed], dtype=object),
+            pd.Index([number for number, *_ in signed_rows], dtype="int64"),
+            pd.DatetimeIndex(
+                [received_at for _, received_at, *_ in signed_rows], dtype="datetime64[us, UTC]"
+            ),
+            pd.Index([sign for *_, sign, _ in signed_rows], dtype=object),
         ],
-        names=INDEX,
+        names=CHANGES_INDEX_NAMES,
     )
-    return made
+    return result
 
 
 class Feed:
-    """Counts changes, keeps the last of them, and lets threads wait.
+    """The thread-safe state of a `Live` query: it counts and logs changes, and lets threads wait for them.
 
-    `version` is another one whenever there is something new to see: a change, or the state of the connection.
+    `version` increases with every change of the results or of the connection's state.
     """
 
     def __init__(self, rows_limit: int, history: int) -> None:
-        self._news = threading.Condition()
+        self._state_changed = threading.Condition()
         self._log = ChangeLog(history)
         self._rows_limit = rows_limit
         self._rows = 0
-        self._heard = 0
-        self._waited = 0  # changes that a `wait` has counted
+        self._change_count = 0
+        self._awaited_count = 0  # the changes that calls of `wait` have consumed
         self.version = 0
         self.connected = True
         self.closed = False
@@ -100,93 +102,97 @@ class Feed:
         self.hang_up: Callable[[], object] = lambda: None
 
     def callbacks(self) -> CallbackOptions:
-        """Ours, for a subscription."""
+        """Return the subscription callbacks that update this state."""
         return {
             "on_first_results": self._first,
-            "on_notification": self._changed,
+            "on_notification": self._on_notification,
             "on_error": self._failed,
             "on_unsubscribe": lambda _: self.close(),
         }
 
     def lost(self, _: object) -> None:
-        """The connection broke, and is being made again."""
+        """Record that the connection is lost."""
         self._connection(False)
 
     def back(self, _: object) -> None:
-        """It is there again."""
+        """Record that the connection is restored."""
         self._connection(True)
 
     def close(self) -> None:
-        """Nothing more comes."""
-        with self._news:
+        """Mark the subscription as ended, and wake all waiting threads."""
+        with self._state_changed:
             self.closed = True
             self._tell()
 
     def log(self) -> tuple[tuple[Change, ...], int]:
-        """The changes that are held, and how many are not any more."""
-        with self._news:
+        """Return the logged changes and the number of dropped ones."""
+        with self._state_changed:
             return self._log.held(), self._log.dropped
 
     def wait(self, changes: int, timeout_s: float | None) -> None:
-        """Wait until so many changes came that no `wait` has counted yet.
+        """Wait for a number of changes that no earlier `wait` has consumed.
 
         Raises:
-            TimeoutError: they did not come in time; those that came are left for the next.
-            ClientError: they will not come: the subscription has ended.
+            TimeoutError: Too few changes arrived in time. Those that did arrive count for the next call.
+            ClientError: The subscription has ended.
         """
-        with self._news:
-            wanted = self._waited + changes
-            self._news.wait_for(lambda: self._heard >= wanted or self.closed, timeout_s)
-            if self._heard >= wanted:
-                self._waited = wanted
+        with self._state_changed:
+            target_count = self._awaited_count + changes
+            self._state_changed.wait_for(lambda: self._change_count >= target_count or self.closed, timeout_s)
+            if self._change_count >= target_count:
+                self._awaited_count = target_count
                 return
-            came = self._heard - self._waited
+            received = self._change_count - self._awaited_count
             if self.error is not None:
                 raise ClientError(f"the live query has ended: {self.error}") from self.error
             if self.closed:
-                raise ClientError(f"the live query is closed, and {came} of {changes} changes came before")
-            raise TimeoutError(f"{came} of {changes} changes came within {timeout_s:g} s")
+                raise ClientError(
+                    f"the live query is closed, and {received} of {changes} changes arrived before that"
+                )
+            raise TimeoutError(f"{received} of {changes} changes arrived within {timeout_s:g} s")
 
     def changed(self, since: int, timeout_s: float) -> int:
-        """The version, as soon as it is another one, or there will be no other, or the time is over."""
-        with self._news:
-            self._news.wait_for(lambda: self.version != since or self.closed, timeout_s)
+        """Wait until `version` differs from `since`, the subscription ends, or the timeout passes. Return `version`."""
+        with self._state_changed:
+            self._state_changed.wait_for(lambda: self.version != since or self.closed, timeout_s)
             return self.version
 
     def _first(self, rows: list[Solution]) -> None:
         self._take(0, rows, [])
 
-    def _changed(self, notification: Notification) -> None:
+    def _on_notification(self, notification: Notification) -> None:
         delta = notification.delta
         added, removed = (solutions(delta.vars, bag.elements()) for bag in (delta.added, delta.removed))
         self._take(1, added, removed)
 
     def _take(self, changes: int, added: list[Solution], removed: list[Solution]) -> None:
-        with self._news:
-            self._heard += changes
+        with self._state_changed:
+            self._change_count += changes
             self._rows += len(added) - len(removed)
-            self._log.add(Change(self._heard, datetime.now(UTC), added, removed))
-            too_many = self._rows > self._rows_limit
-            if too_many:
-                self._fail(ClientError(f"the answer has more than {self._rows_limit} rows (`rows_limit`)"))
+            self._log.add(Change(self._change_count, datetime.now(UTC), added, removed))
+            exceeds_limit = self._rows > self._rows_limit
+            if exceeds_limit:
+                self._record_error(
+                    ClientError(f"the results have more than {self._rows_limit} rows (`rows_limit`)")
+                )
             self._tell()
-        if too_many:
+        if exceeds_limit:
             self.hang_up()
 
     def _failed(self, error: Exception) -> None:
-        with self._news:
-            self._fail(error)
+        with self._state_changed:
+            self._record_error(error)
             self._tell()
 
-    def _fail(self, error: Exception) -> None:
+    def _record_error(self, error: Exception) -> None:
         self.error = self.error or error
         self.closed = True
 
     def _connection(self, connected: bool) -> None:
-        with self._news:
+        with self._state_changed:
             self.connected = connected
             self._tell()
 
     def _tell(self) -> None:
         self.version += 1
-        self._news.notify_all()
+        self._state_changed.notify_all()

@@ -1,4 +1,4 @@
-"""A live query as a DataFrame that is always current."""
+"""`Live`: the results of a query as a DataFrame that stays up to date."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from triplewire.clients.subscriber import Subscriber
 from .feed import Feed, changes_frame
 from .frames import frame
 
-_SHOWN = 20  # rows, where a notebook shows it
+_MAX_DISPLAYED_ROWS = 20  # when a notebook displays a `Live`
 
 
 class Live(Closing):
-    """Follows the answer to a query until it is closed, or nobody holds it any more.
+    """A subscription whose results are a DataFrame. It ends when it is closed or garbage collected.
 
     ::
 
@@ -33,18 +33,24 @@ class Live(Closing):
             live.wait()
             print(live.frame)
 
-    `url` is a broker's HTTP or WebSocket URL.  The constructor returns with the first results.  A lost connection is made
-    again, and what was missed is then in the frame.  An answer that grows beyond `rows_limit` rows ends the
-    subscription with an error; `history` bounds the rows that `changes` holds.  At a
-    secure broker say an `identity` that `triplewire register` has registered, or where tokens come from (`authorization`).
+    The constructor waits for the initial results. After a lost connection, the frame catches up automatically.
+
+    Args:
+        url: The broker's HTTP or WebSocket URL.
+        sparql: The query.
+        identity: For a secure broker, an identity that `triplewire register` has registered.
+        authorization: A source of tokens, instead of `identity`.
+        settings: Timeouts, limits and TLS options.
+        rows_limit: The subscription ends with an error if its results grow beyond this many rows.
+        history: The maximum number of rows in `changes`.
 
     Raises:
-        BrokerRefused: the broker's own error.
-        ConnectionLost: it can't be reached, or sent no first results in time.
-        ClientError: the answer has more than `rows_limit` rows.
+        BrokerRefused: The broker refused the subscription.
+        ConnectionLost: The broker is unreachable, or sent no initial results in time.
+        ClientError: The initial results have more than `rows_limit` rows.
     """
 
-    def __init__(  # noqa: PLR0913 - all but URL and query are keywords
+    def __init__(  # noqa: PLR0913 - all but the URL and the query are keyword-only
         self,
         url: str,
         sparql: str | Query,
@@ -56,84 +62,89 @@ class Live(Closing):
         history: int = 10_000,
     ) -> None:
         if rows_limit < 1 or history < 0:
-            raise ValueError("rows_limit is at least 1, and history at least 0")
-        feed = Feed(rows_limit, history)
+            raise ValueError("rows_limit must be at least 1, and history at least 0")
+        state = Feed(rows_limit, history)
         subscriber = Subscriber(
             subscribe_url(url),
             settings=settings,
             authorization=tokens_for(url, identity, authorization, settings),
-            on_disconnect=feed.lost,
-            on_reconnect=feed.back,
+            on_disconnect=state.lost,
+            on_reconnect=state.back,
         )
-        feed.hang_up = subscriber.close
-        self._feed = feed
-        self._close = weakref.finalize(self, _end, subscriber, feed)
+        state.hang_up = subscriber.close
+        self._feed = state
+        self._finalizer = weakref.finalize(self, _end, subscriber, state)
         try:
-            self._query = subscriber.subscribe(sparql, **feed.callbacks())
+            self._subscription = subscriber.subscribe(sparql, **state.callbacks())
         except ClientError:
-            self._close()
+            self._finalizer()
             raise
-        if feed.error is not None:  # refused by us: too many rows
-            self._close()
-            raise feed.error
+        if state.error is not None:  # the initial results exceed `rows_limit`
+            self._finalizer()
+            raise state.error
         self._lock = threading.Lock()
         self._made: tuple[int, pd.DataFrame] | None = None
 
     @property
     def frame(self) -> pd.DataFrame:
-        """The answer now: its rows as a bag, new ones last; after the end, as it was last.  It is yours to change."""
-        version = self._feed.version  # read first: rows that come meanwhile are then new once more
+        """A copy of the current results, with the newest rows last. After the subscription ends, the last results."""
+        version = self._feed.version  # read first, so that a concurrent change invalidates the cache
         with self._lock:
             if self._made is None or self._made[0] != version:
-                self._made = version, frame(self._query)
+                self._made = version, frame(self._subscription)
             return self._made[1].copy()
 
     @property
     def changes(self) -> pd.DataFrame:
-        """The rows that came and went, the first results among them, with the index `number`, `at` and `change`.
+        """The added and removed rows, including the initial results, indexed by `number`, `at` and `change`.
 
-        `at` is when we heard of it.  The oldest changes are not held for ever: `dropped` says how many are missing.
-        `live.changes.xs("+", level="change")` is what came.
+        `at` is the time of arrival. `live.changes.xs("+", level="change")` selects the added rows. Old
+        changes are eventually dropped, and `dropped` counts them.
         """
         changes, _ = self._feed.log()
         return changes_frame(self.vars, changes)
 
     @property
     def dropped(self) -> int:
-        """How many of the first changes are not in `changes` any more."""
+        """The number of old changes that are no longer in `changes`."""
         return self._feed.log()[1]
 
     @property
     def vars(self) -> tuple[str, ...]:
         """The variables of the query."""
-        return self._query.vars
+        return self._subscription.vars
 
     @property
     def version(self) -> int:
-        """A number that is another one whenever there is something new to see."""
+        """A counter that increases with every change of the results or of the connection's state."""
         return self._feed.version
 
     @property
     def connected(self) -> bool:
-        """Whether the broker is there; while it is not, the frame is as old as the connection's end."""
+        """Whether the broker is connected. While it is not, the frame shows the results from before the loss."""
         return self._feed.connected and not self._feed.closed
 
     @property
     def closed(self) -> bool:
-        """Whether nothing more comes."""
+        """Whether the subscription has ended."""
         return self._feed.closed
 
     @property
     def error(self) -> Exception | None:
-        """What has ended it, if it was not `close`."""
+        """The error that ended the subscription, or None."""
         return self._feed.error
 
     def wait(self, changes: int = 1, timeout_s: float | None = 30.0) -> pd.DataFrame:
-        """The answer, as soon as so many changes came that no `wait` has counted before: none is missed between two.
+        """Wait until the results have changed, and return them.
+
+        Args:
+            changes: The number of notifications to wait for. Those that arrived since the previous `wait`
+                count, so none is missed.
+            timeout_s: The time limit, or None for no limit.
 
         Raises:
-            TimeoutError: they did not come within `timeout_s` seconds.
-            ClientError: the live query has ended.
+            TimeoutError: Too few notifications arrived in time.
+            ClientError: The subscription has ended.
         """
         if changes < 1:
             raise ValueError(f"there is nothing to wait for: changes={changes}")
@@ -141,30 +152,30 @@ class Live(Closing):
         return self.frame
 
     def changed(self, since: int, timeout_s: float) -> int:
-        """The `version`, once it is not `since` any more, or the live query is closed, or the time is over."""
+        """Wait until `version` differs from `since`, the subscription ends, or the timeout passes. Return `version`."""
         return self._feed.changed(since, timeout_s)
 
     def close(self) -> None:
-        """Let the subscription and its connection go; `frame` and `changes` stay as they are."""
-        self._close()
+        """End the subscription, and close its connection. `frame` and `changes` stay available."""
+        self._finalizer()
 
     def __repr__(self) -> str:
-        return f"<Live {', '.join(f'?{name}' for name in self.vars)}: {self._state()}>"
+        return f"<Live {', '.join(f'?{name}' for name in self.vars)}: {self._describe_state()}>"
 
     def _repr_html_(self) -> str:
-        shown = self.frame
-        table = shown.to_html(max_rows=_SHOWN, border=0)
-        return f"{table}<p>{len(shown)} rows, {escape(self._state())}</p>"
+        results = self.frame
+        table = results.to_html(max_rows=_MAX_DISPLAYED_ROWS, border=0)
+        return f"{table}<p>{len(results)} rows, {escape(self._describe_state())}</p>"
 
-    def _state(self) -> str:
+    def _describe_state(self) -> str:
         if self.error is not None:
             return f"ended: {self.error}"
         if self.closed:
             return "closed"
-        return "live" if self.connected else "the connection is lost, and tried again"
+        return "live" if self.connected else "the connection is lost; reconnecting"
 
 
-def _end(subscriber: Subscriber, feed: Feed) -> None:
-    feed.close()
+def _end(subscriber: Subscriber, state: Feed) -> None:
+    state.close()
     with contextlib.suppress(ClientError):
         subscriber.close()

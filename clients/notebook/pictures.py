@@ -1,6 +1,6 @@
-"""What a chart shows: named series of points out of a DataFrame, and their picture.
+"""Extracts named series of points from a DataFrame, and plots them.
 
-Nothing of matplotlib's global state is touched, so that any thread can draw.
+This module does not use matplotlib's global state, so any thread can draw.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ from matplotlib.figure import Figure
 
 from .live import Live
 
-SERIES: Final = 50  # more than that nobody can tell apart
-AT: Final = "heard at"
-_DOTS: Final = 200  # a line of fewer points shows each
-_NAMES: Final = 12  # a longer legend covers what it explains
-_IRI: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:\S")
-_LONG: Final = 6  # texts that stand upright
+SERIES: Final = 50  # more series cannot be told apart
+ARRIVAL_TIME_COLUMN: Final = "received at"
+_MAX_POINTS_WITH_MARKERS: Final = 200
+_MAX_LEGEND_ENTRIES: Final = 12  # a longer legend would cover the plot
+_IRI_PATTERN: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:\S")
+_MAX_HORIZONTAL_LABELS: Final = 6  # more labels are rotated
 
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """One line: its name, and as many x as y; an x is a number, a moment of UTC without its zone, or a text."""
+    """The name and the points of one line or set of bars. An x value is a number, a naive UTC timestamp, or text."""
 
     name: str
     x: Any
@@ -41,10 +41,10 @@ class Series:
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """What a user wants to see: variables of the answer, without question marks.
+    """The variables that a chart shows, named without question marks.
 
-    Without `x` the rows that came are shown, at the moment when each came.  `by` makes a series for each of its values.
-    `points` is the number of points of each series, of which the last are shown.
+    Without `x`, added rows are plotted at their time of arrival. `by` gives one series for each of its
+    values. Each series shows its last `points` points.
     """
 
     x: str | None
@@ -53,36 +53,38 @@ class Choice:
     points: int = 5_000
 
     def data(self, live: Live) -> pd.DataFrame:
-        """What there is to show now."""
+        """Return the rows of a live query to plot: its current results or, without `x`, the added rows."""
         if self.x is not None:
             return live.frame
-        came = live.changes
-        came = came[came.index.get_level_values("change") == "+"]
-        return came.assign(**{AT: came.index.get_level_values("at")})
+        changes = live.changes
+        changes = changes[changes.index.get_level_values("change") == "+"]
+        return changes.assign(**{ARRIVAL_TIME_COLUMN: changes.index.get_level_values("at")})
 
     def check(self, data: pd.DataFrame) -> None:
-        """Raises ValueError where a variable is not there, or y is no number."""
-        wanted = [name for name in (self.x, *self.y, self.by) if name is not None]
-        unknown = [name for name in wanted if name not in data.columns]
+        """Raise `ValueError` if a variable is missing from the data, or a `y` variable is not numeric."""
+        required = [name for name in (self.x, *self.y, self.by) if name is not None]
+        unknown = [name for name in required if name not in data.columns]
         if unknown:
-            there = ", ".join(name for name in data.columns if name != AT) or "none"
-            raise ValueError(f"{', '.join(unknown)}: not a variable of the query; there are {there}")
+            available = ", ".join(name for name in data.columns if name != ARRIVAL_TIME_COLUMN) or "none"
+            raise ValueError(f"{', '.join(unknown)}: not a variable of the query; there are {available}")
         for name in self.y:
-            _numbers(name, data[name])
+            _to_float_array(name, data[name])
 
     def series(self, data: pd.DataFrame) -> list[Series]:
-        """The points, those of each series in the order of x; points without x or y are left out.  Raises as `check`."""
+        """Return the series to plot, each sorted by x and without incomplete points. Raises like `validate`."""
         self.check(data)
-        x = AT if self.x is None else self.x
-        made = []
-        for value, part in self._parts(data):
+        x = ARRIVAL_TIME_COLUMN if self.x is None else self.x
+        series = []
+        for value, group in self._parts(data):
             for name in self.y:
-                points = pd.DataFrame({"x": part[x].array, "y": _numbers(name, part[name])}).dropna()
-                points = _sorted(points).tail(self.points)
-                made.append(
-                    Series(_name(name, value, len(self.y)), _plain(points["x"]), points["y"].to_numpy())
+                points = pd.DataFrame({"x": group[x].array, "y": _to_float_array(name, group[name])}).dropna()
+                points = _sort_by_x(points).tail(self.points)
+                series.append(
+                    Series(
+                        _name_series(name, value, len(self.y)), _to_numpy(points["x"]), points["y"].to_numpy()
+                    )
                 )
-        return made
+        return series
 
     def _parts(self, data: pd.DataFrame) -> Iterator[tuple[Any, pd.DataFrame]]:
         if self.by is None:
@@ -91,32 +93,32 @@ class Choice:
         yield from data.groupby(self.by, sort=True, observed=True)
 
 
-def _name(variable: str, value: Any, variables: int) -> str:
+def _name_series(variable: str, value: Any, variable_count: int) -> str:
     if value is None:
         return variable
-    return str(value) if variables == 1 else f"{value} {variable}"
+    return str(value) if variable_count == 1 else f"{value} {variable}"
 
 
-def _numbers(name: str, cells: pd.Series[Any]) -> np.ndarray[Any, np.dtype[np.float64]]:
-    """Cells as doubles, which a picture is content with."""
+def _to_float_array(name: str, cells: pd.Series[Any]) -> np.ndarray[Any, np.dtype[np.float64]]:
+    """Convert a column to doubles, which are precise enough for a plot."""
     if not pd.api.types.is_numeric_dtype(cells.dtype):
         for cell in cells.dropna():
             if not isinstance(cell, Number):
                 text = str(cell)[:60]
-                raise ValueError(f"{name} is not a number everywhere: {text!r}")  # noqa: TRY004 - of its value
+                raise ValueError(f"{name} is not a number everywhere: {text!r}")  # noqa: TRY004 - the value is wrong, not the argument's type
     return np.array(
         [np.nan if cell is pd.NA or cell is None else float(cell) for cell in cells], dtype=np.float64
     )
 
 
-def _sorted(points: pd.DataFrame) -> pd.DataFrame:
+def _sort_by_x(points: pd.DataFrame) -> pd.DataFrame:
     if pd.api.types.is_string_dtype(points["x"].dtype):
         return points
     return points.sort_values("x", kind="stable")
 
 
-def _plain(cells: pd.Series[Any]) -> Any:
-    """For matplotlib, which takes no types of pandas' own."""
+def _to_numpy(cells: pd.Series[Any]) -> Any:
+    """Convert a column to a NumPy array, because matplotlib does not accept pandas' own types."""
     if isinstance(cells.dtype, pd.DatetimeTZDtype):
         return cells.dt.tz_convert("UTC").dt.tz_localize(None).to_numpy()
     if pd.api.types.is_datetime64_dtype(cells.dtype):
@@ -130,73 +132,83 @@ def _plain(cells: pd.Series[Any]) -> Any:
 
 
 def new_figure(size: tuple[float, float]) -> Figure:
-    """An empty one of so many inches."""
+    """Create an empty figure with a width and height in inches."""
     figure = Figure(figsize=size, layout="constrained")
     FigureCanvasAgg(figure)
     return figure
 
 
 def draw(figure: Figure, series: Sequence[Series], labels: tuple[str, str], title: str, note: str) -> None:
-    """Lines over numbers and moments, bars over texts; `note` says in small letters how things stand."""
+    """Plot lines over numbers and timestamps, or bars over text. `note` is a status line in small print."""
     figure.clear()
     axes = figure.subplots()
-    shown = [one for one in series if len(one.y)][:SERIES]
-    if any(one.x.dtype == object for one in shown):
-        _bars(axes, shown)
+    visible = [line for line in series if len(line.y)][:SERIES]
+    if any(line.x.dtype == object for line in visible):
+        _draw_bars(axes, visible)
     else:
-        _lines(axes, shown)
+        _draw_lines(axes, visible)
     axes.set_xlabel(labels[0])
     axes.set_ylabel(labels[1])
     axes.set_title(title)
     axes.grid(visible=True, alpha=0.3)
-    if len(shown) > 1 or (shown and shown[0].name != labels[1]):
-        axes.legend(*(part[:_NAMES] for part in axes.get_legend_handles_labels()), fontsize="small")
-    if not shown:
+    if len(visible) > 1 or (visible and visible[0].name != labels[1]):
+        axes.legend(
+            *(part[:_MAX_LEGEND_ENTRIES] for part in axes.get_legend_handles_labels()), fontsize="small"
+        )
+    if not visible:
         axes.text(0.5, 0.5, "no points yet", transform=axes.transAxes, ha="center", va="center", alpha=0.6)
-    more = len([one for one in series if len(one.y)]) - len(shown)
-    notes = [text for text in (note, f"{more} more series are not shown" if more else "") if text]
+    hidden_count = len([line for line in series if len(line.y)]) - len(visible)
+    notes = [
+        text for text in (note, f"{hidden_count} more series are not shown" if hidden_count else "") if text
+    ]
     if notes:
         figure.supxlabel("; ".join(notes), fontsize="small", x=0.01, ha="left")
 
 
 def say(figure: Figure, text: str) -> None:
-    """A sentence instead of a picture."""
+    """Replace the content of a figure with a message."""
     figure.clear()
     figure.text(0.5, 0.5, text, ha="center", va="center", wrap=True)
 
 
 def shortened(names: Sequence[str]) -> list[str]:
-    """IRIs without the beginning that all of them have, up to a `/`, `#` or `:`; other names as they are."""
-    common = re.match(r".*[/#:]", os.path.commonprefix(names))  # noqa: RUF071 - characters are meant
-    if common is None or not all(_IRI.match(name) and len(name) > common.end() for name in names):
+    """Remove the common prefix of IRIs, up to a `/`, `#` or `:`. Other names are returned unchanged."""
+    namespace = re.match(r".*[/#:]", os.path.commonprefix(names))  # noqa: RUF071 - compares characters on purpose
+    if namespace is None or not all(
+        _IRI_PATTERN.match(name) and len(name) > namespace.end() for name in names
+    ):
         return list(names)
-    return [name[common.end() :] for name in names]
+    return [name[namespace.end() :] for name in names]
 
 
 def png(figure: Figure) -> bytes:
-    """The picture's bytes."""
-    into = io.BytesIO()
-    figure.savefig(into, format="png")
-    return into.getvalue()
+    """Render a figure as a PNG image."""
+    buffer = io.BytesIO()
+    figure.savefig(buffer, format="png")
+    return buffer.getvalue()
 
 
-def _lines(axes: Axes, shown: Sequence[Series]) -> None:
-    for one, name in zip(shown, shortened([one.name for one in shown]), strict=True):
-        axes.plot(one.x, one.y, label=name, marker="." if len(one.y) <= _DOTS else None)
-    if any(np.issubdtype(one.x.dtype, np.datetime64) for one in shown):
+def _draw_lines(axes: Axes, series: Sequence[Series]) -> None:
+    for line, name in zip(series, shortened([line.name for line in series]), strict=True):
+        axes.plot(line.x, line.y, label=name, marker="." if len(line.y) <= _MAX_POINTS_WITH_MARKERS else None)
+    if any(np.issubdtype(line.x.dtype, np.datetime64) for line in series):
         locator = AutoDateLocator()  # type: ignore[no-untyped-call]
         axes.xaxis.set_major_locator(locator)
         axes.xaxis.set_major_formatter(ConciseDateFormatter(locator))  # type: ignore[no-untyped-call]
 
 
-def _bars(axes: Axes, shown: Sequence[Series]) -> None:
-    places: dict[Any, int] = {}
-    for one in shown:
-        for text in one.x:
-            places.setdefault(str(text), len(places))
-    width = 0.8 / len(shown)
-    names = shortened([one.name for one in shown])
-    for number, one in enumerate(shown):
-        aside = (number - (len(shown) - 1) / 2) * width
-        axes.bar([places[str(text)] + aside for text in one.x], one.y, width, label=names[number])
-    axes.set_xticks(range(len(places)), shortened(list(places)), rotation=90 if len(places) > _LONG else 0)
+def _draw_bars(axes: Axes, series: Sequence[Series]) -> None:
+    positions: dict[Any, int] = {}
+    for bars in series:
+        for text in bars.x:
+            positions.setdefault(str(text), len(positions))
+    width = 0.8 / len(series)
+    names = shortened([bars.name for bars in series])
+    for index, bars in enumerate(series):
+        offset = (index - (len(series) - 1) / 2) * width
+        axes.bar([positions[str(text)] + offset for text in bars.x], bars.y, width, label=names[index])
+    axes.set_xticks(
+        range(len(positions)),
+        shortened(list(positions)),
+        rotation=90 if len(positions) > _MAX_HORIZONTAL_LABELS else 0,
+    )

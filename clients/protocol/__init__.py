@@ -1,1 +1,1 @@
-"""What clients say and hear, mostly as generators without I/O, and the drivers that run them."""
+"""The client side of the protocols, mostly written without I/O, and the code that runs it over HTTP and WebSocket."""

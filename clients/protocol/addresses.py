@@ -1,4 +1,4 @@
-"""Where a broker answers, worked out from the URL that a user gives; of several brokers, which one is asked."""
+"""Derives a broker's endpoints from the URL that a user gives, and fails over between several brokers."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from urllib.parse import urlsplit, urlunsplit
 
-_SOCKETS = {"http": "ws", "https": "wss", "ws": "ws", "wss": "wss"}
-_NEXT = re.compile(r"\s*,\s*(?=\w+://)")
+_WEBSOCKET_SCHEMES = {"http": "ws", "https": "wss", "ws": "ws", "wss": "wss"}
+_URL_SEPARATOR = re.compile(r"\s*,\s*(?=\w+://)")
 
 
 @dataclass(frozen=True, slots=True)
 class Addresses:
-    """The URLs of one broker, or of one SPARQL endpoint elsewhere."""
+    """The endpoint URLs of one broker or of another SPARQL server."""
 
     query: str
     update: str
@@ -26,12 +26,13 @@ class Addresses:
 
     @classmethod
     def of(cls, url: str) -> Addresses:
-        """A URL that ends with its host or with a slash is a base: `/query`, `/update` and so on are below it.
+        """Derive the endpoints from a base URL, or from the URL of a SPARQL endpoint.
 
-        Any other URL is an endpoint, for queries and updates alike, as SPARQL servers with one path are.
+        A URL without a path, or with a trailing slash, is a base URL: `/query`, `/update` and the others are
+        below it. Any other URL is the endpoint for both queries and updates.
 
         Raises:
-            ValueError: it is not an http or https URL.
+            ValueError: The URL is not an HTTP or HTTPS URL.
         """
         parts = urlsplit(url)
         if parts.scheme not in {"http", "https"} or not parts.hostname:
@@ -39,16 +40,16 @@ class Addresses:
         host = f"{parts.scheme}://{parts.netloc}"
         if parts.path.endswith("/") or not parts.path:
             base = host + parts.path.rstrip("/")
-            return cls(f"{base}/query", f"{base}/update", socket_url(url), *_others(base))
-        return cls(url, url, socket_url(host), *_others(host))
+            return cls(f"{base}/query", f"{base}/update", socket_url(url), *_graph_store_and_oauth_urls(base))
+        return cls(url, url, socket_url(host), *_graph_store_and_oauth_urls(host))
 
 
 def subscribe_url(url: str) -> str:
-    """Where to subscribe at a broker that is given by its HTTP or WebSocket URL.  Raises ValueError as `Addresses.of` does."""
+    """Return the subscription URL of a broker, given its HTTP or WebSocket URL. Raise `ValueError` for other URLs."""
     return url if url.startswith(("ws://", "wss://")) else Addresses.of(url).subscribe
 
 
-def _others(base: str) -> tuple[str, str, str, str]:
+def _graph_store_and_oauth_urls(base: str) -> tuple[str, str, str, str]:
     return (
         f"{base}/rdf-graph-store",
         f"{base}/oauth/register",
@@ -58,45 +59,46 @@ def _others(base: str) -> tuple[str, str, str, str]:
 
 
 def socket_url(url: str) -> str:
-    """The WebSocket URL to subscribe at: an http URL's own port, where the path is `/subscribe` unless it has one.
+    """Convert a URL to a WebSocket URL on the same port. The path defaults to `/subscribe`.
 
     Raises:
-        ValueError: the scheme is none of ws, wss, http and https.
+        ValueError: The scheme is not ws, wss, http or https.
     """
     parts = urlsplit(url)
-    if parts.scheme not in _SOCKETS or not parts.hostname:
+    if parts.scheme not in _WEBSOCKET_SCHEMES or not parts.hostname:
         raise ValueError(f"a WebSocket URL starts with ws:// or wss:// and a host; {url!r} does not")
     path = f"{parts.path}subscribe" if parts.path.endswith("/") else parts.path or "/subscribe"
-    return urlunsplit((_SOCKETS[parts.scheme], parts.netloc, path, parts.query, ""))
+    return urlunsplit((_WEBSOCKET_SCHEMES[parts.scheme], parts.netloc, path, parts.query, ""))
 
 
 class Failover:
-    """Takes turns among brokers that share a dataset, of which any one will do.
+    """A rotation of brokers that share a dataset. The first in `urls` is the current one.
 
-    Their URLs are given with commas in between; the first is that of the broker that is asked.
+    Args:
+        urls: The brokers' URLs, separated by commas.
     """
 
     def __init__(self, urls: str) -> None:
-        self.urls = deque(_NEXT.split(urls.strip()))
+        self.urls = deque(_URL_SEPARATOR.split(urls.strip()))
 
     def __iter__(self) -> Iterator[str]:
-        """Each once; where a loop ends early, that one stays the first."""
+        """Yield each URL once. If the loop ends early, the last URL yielded stays the current one."""
         for _ in range(len(self.urls)):
             yield self.urls[0]
             self.go_on()
 
     def go_on(self) -> None:
-        """That one is away: ask the next."""
+        """Switch to the next broker, because the current one is unavailable."""
         self.urls.rotate(-1)
 
     def there(self, url: str) -> str:
-        """A URL of one of them, at the one that is asked."""
+        """Return `url` with the host and port of the current broker."""
         return _at(self.urls[0], url) if len(self.urls) > 1 else url
 
     def everywhere(self, url: str) -> str:
-        """A URL of one of them, at all of them."""
-        return ",".join(_at(each, url) for each in self.urls) if len(self.urls) > 1 else url
+        """Return `url` with the host and port of each broker, separated by commas."""
+        return ",".join(_at(broker_url, url) for broker_url in self.urls) if len(self.urls) > 1 else url
 
 
-def _at(place: str, url: str) -> str:
-    return urlunsplit(urlsplit(url)._replace(netloc=urlsplit(place).netloc))
+def _at(broker_url: str, url: str) -> str:
+    return urlunsplit(urlsplit(url)._replace(netloc=urlsplit(broker_url).netloc))

@@ -1,8 +1,8 @@
-"""Where a client's bearer tokens come from, and which of them a subscriber's session has told the broker.
+"""Sources of bearer tokens, and the token state of a subscriber's session.
 
-They come from a function of the user's, or from credentials that are exchanged for them.  A flow or session asks
-`known()`, which does no I/O; where that has no token, it yields `Authorize`, which the driver carries out: `token()`
-where it may block, `token_async()` under asyncio.
+Tokens come from a user's function or from `ClientCredentials`. Protocol code first calls `known()`, which
+does no I/O. If that returns no token, the code that does the I/O calls `token()`, or `token_async()` under
+asyncio. An HTTP flow requests this by yielding `FetchToken`.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from typing import Protocol, TypeAlias
 
 from triplewire.broker.wire.subscribe import RenewMessage, encode_client
 
-# The alias of our renews; no live query has it as its label.
+# The alias of renewal requests. No subscription gets it as its wire alias.
 RENEW = "renew#"
-_REFUSALS = 3
+_MAX_REFUSED_RENEWALS = 3
 
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """A bearer token, None for none, until when it is good and from when on another should be had.
+    """A bearer token with its renewal and expiry times. `text` is None for an anonymous client.
 
-    Both are seconds of `time.monotonic()`, as the system's clock can be set while we run.
+    The times are values of `time.monotonic()`, because the system clock can jump.
     """
 
     text: str | None = field(repr=False)
@@ -32,23 +32,23 @@ class Token:
 
 
 class TokenSource(Protocol):
-    """What gives tokens, and other ones for those that the broker refused."""
+    """A provider of bearer tokens that can replace a token which the broker refused."""
 
     def known(self, refused: str | None = None) -> Token | None:
-        """A token that needs no renewal and is not the refused one; None where one must be fetched."""
+        """Return the cached token, or None if it is due for renewal or equals `refused`."""
         ...
 
     def token(self, refused: str | None = None) -> Token:
-        """A token, fetched where it must be; of many threads that wait for it, one asks.
+        """Return a token, and fetch one if necessary. Of several waiting threads, only one sends the request.
 
         Raises:
-            BrokerRefused: we are given none.
-            ConnectionLost: nobody is there to give one.
+            BrokerRefused: The token endpoint refused the client.
+            ConnectionLost: The token endpoint is unreachable.
         """
         ...
 
     async def token_async(self, refused: str | None = None) -> Token:
-        """The same under asyncio."""
+        """Return a token like `token`, without blocking the event loop."""
         ...
 
 
@@ -56,138 +56,141 @@ Authorization: TypeAlias = Callable[[], str | None] | TokenSource
 
 
 class FunctionTokens:
-    """The tokens of a function, which is asked each time; it must not block."""
+    """A token source that calls a function for every token. The function must not block."""
 
     def __init__(self, function: Callable[[], str | None]) -> None:
         self._function = function
 
-    def known(self, refused: str | None = None) -> Token | None:  # noqa: ARG002 - it knows no more than it says
-        """See `TokenSource`."""
+    def known(self, refused: str | None = None) -> Token | None:  # noqa: ARG002 - the function takes no arguments
+        """Return the function's token."""
         return Token(self._function())
 
-    def token(self, refused: str | None = None) -> Token:  # noqa: ARG002 - as in `known`
-        """See `TokenSource`."""
+    def token(self, refused: str | None = None) -> Token:  # noqa: ARG002 - the function takes no arguments
+        """Return the function's token."""
         return Token(self._function())
 
-    async def token_async(self, refused: str | None = None) -> Token:  # noqa: ARG002 - as in `known`
-        """See `TokenSource`."""
+    async def token_async(self, refused: str | None = None) -> Token:  # noqa: ARG002 - the function takes no arguments
+        """Return the function's token."""
         return Token(self._function())
 
 
 @dataclass(frozen=True, slots=True)
 class Authorize:
-    """A step of a flow or a connection: have a token fetched, other than the refused one."""
+    """A step of a flow that asks the driver to fetch a token other than `refused`."""
 
     source: TokenSource
     refused: str | None = field(default=None, repr=False)
 
 
 def source_of(authorization: Authorization | None) -> TokenSource:
-    """What a user gave as a source; None gives no tokens."""
+    """Convert a user's `authorization` argument to a token source. None becomes an anonymous source."""
     if authorization is None:
         return FunctionTokens(lambda: None)
     return FunctionTokens(authorization) if callable(authorization) else authorization
 
 
 def token_from(source: TokenSource, refused: str | None = None) -> Generator[Authorize, Token, Token]:
-    """A token for a flow, which yields only where one has to be fetched."""
-    known = source.known(refused)
-    return known if known is not None else (yield Authorize(source, refused))
+    """Return a token within a flow. Yield `FetchToken` only if the source has no cached token."""
+    cached = source.known(refused)
+    return cached if cached is not None else (yield Authorize(source, refused))
 
 
 class Bearer:
-    """The tokens of one session: which one the broker was told, whether another is wanted, and what came of renewing it.
+    """The token state of one session: the last token sent, the need for a new one, and the progress of a renewal.
 
-    No I/O and no clock: where a token must be fetched, `wanted` says so, and the driver brings it.  `Renewed` answers a
-    renew of ours; a broker that does not know it is asked anew for everything instead (`understood`).  What the broker
-    was told holds for the connection that is open now.
+    This class does no I/O and has no clock. If a token must be fetched, it sets `needs_token`, and the runner
+    supplies one. The broker confirms a renewal with `Renewed`. If the broker does not support renewals, the
+    session resubscribes instead. All of this state applies to the current connection only.
     """
 
     def __init__(self, source: TokenSource) -> None:
         self.source = source
-        # Something is to be said, or the last token ends, and another one must be fetched
+        # A message is waiting for a token, or the current token is about to expire.
         self.wanted = False
-        self.refused: str | None = None  # the token that the broker did not take
-        self.pending = False  # a renew is on its way
-        self.owed = False  # its answer may still come, even where we no longer wait for it
-        self.understood = True  # whether the broker knows what renewing is
-        self._told: Token | None = None
-        self._brought: Token | None = None
+        self.refused: str | None = None
+        self.pending = False
+        self.owed = False  # stays set after the renewal has timed out
+        self.understood = True
+        self._sent_token: Token | None = None
+        self._fetched_token: Token | None = None
         self._refusals = 0
 
     @property
     def renew_at(self) -> float | None:
-        """When the token that the broker was told should be followed by another; None where there is none."""
-        return self._told.renew_at if self._told is not None and not self.wanted else None
+        """The time at which to renew the token that the broker has, or None if no renewal needs to be scheduled."""
+        return self._sent_token.renew_at if self._sent_token is not None and not self.wanted else None
 
     @property
     def told_text(self) -> str | None:
-        """The token that the broker was told last on this connection."""
-        return self._told.text if self._told is not None else None
+        """The last token that was sent to the broker on this connection."""
+        return self._sent_token.text if self._sent_token is not None else None
 
     @property
     def speaks_by_name(self) -> bool:
-        """Whether the broker was told a token at all."""
+        """Whether any token was sent to the broker on this connection."""
         return self.told_text is not None
 
     def denied(self) -> None:
-        """There is no token; what waited for one waits no more."""
+        """Stop waiting for a token, because none can be obtained."""
         self.wanted = False
-        self.refused = self._brought = None
+        self.refused = self._fetched_token = None
 
     def lost(self) -> None:
-        """The connection is gone, and all that was said on it."""
+        """Reset all state after the connection was lost."""
         self.wanted = self.pending = self.owed = False
         self.understood = True
-        self.refused = self._told = self._brought = None
+        self.refused = self._sent_token = self._fetched_token = None
         self._refusals = 0
 
     def speaks(self) -> Token | None:
-        """The token for a message; None where the message must wait for `brings`."""
-        token = self._brought
+        """Return the token to send with a message, or None if the message must wait for `set_fetched_token`."""
+        token = self._fetched_token
         if token is None and self.refused is None:
             token = self.source.known()
         if token is None:
             self.wanted = True
         else:
-            self._told = token
+            self._sent_token = token
         return token
 
     def brings(self, token: Token | None) -> bool:
-        """A token was fetched, and is used until None is brought; False where it is the one that was refused."""
-        self._brought = token
+        """Use a fetched token until this is called with None. Return False if it is the token that was refused."""
+        self._fetched_token = token
         if token is None:
             return True
-        same = self.refused is not None and token.text == self.refused
+        was_refused = self.refused is not None and token.text == self.refused
         self.wanted, self.refused = False, None
-        return not same
+        return not was_refused
 
     def refuse(self, text: str | None) -> bool:
-        """The broker did not take a token; False where there is none that could be better."""
+        """Record that the broker refused a token. Return whether another token could help."""
         if text is None:
             return False
-        if self._told is None or self._told.text == text:
+        if self._sent_token is None or self._sent_token.text == text:
             self.refused, self.wanted = text, True
         return True
 
     def renew(self, *, muted: bool) -> str | None:
-        """The message that tells the broker the token that was brought, where it does not know it or does not speak."""
-        token, told = self._brought, self._told
+        """Return the message that sends the fetched token to the broker, or None if no renewal is needed.
+
+        A token that the broker already has is sent again only if the broker has suspended a subscription.
+        """
+        token, previous = self._fetched_token, self._sent_token
         if token is None or token.text is None:
             return None
-        self._told = token
-        if self.pending or (not muted and told is not None and told.text == token.text):
+        self._sent_token = token
+        if self.pending or (not muted and previous is not None and previous.text == token.text):
             return None
         self.pending = self.owed = True
         return encode_client(RenewMessage(token.text, RENEW))
 
     def renewed(self) -> None:
-        """The broker has taken it."""
+        """Record that the broker accepted the renewal."""
         self.pending = self.owed = False
         self._refusals = 0
 
     def renewal_refused(self) -> bool:
-        """The broker has not taken it; False where that was once too often."""
+        """Record that the broker refused the renewal. Return whether to retry with another token."""
         self.pending = self.owed = False
         self._refusals += 1
-        return self._refusals < _REFUSALS and self.refuse(self.told_text)
+        return self._refusals < _MAX_REFUSED_RENEWALS and self.refuse(self.told_text)

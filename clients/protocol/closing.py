@@ -1,6 +1,6 @@
-"""How clients end: base classes that give one with a `close` method its `with` or `async with`.
+"""Base classes that turn a client with a `close` method into a context manager.
 
-The classes are no ABCs: their metaclass would clash with those of users' other base classes.
+They are not ABCs, because that metaclass could conflict with those of a user's other base classes.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from typing import Self
 
 
 class Closing:
-    """Closed at the end of a `with`."""
+    """A mixin that calls `close` at the end of a `with` block."""
 
     def close(self) -> None:
         """Close the connections."""
@@ -23,7 +23,7 @@ class Closing:
 
 
 class AsyncClosing:
-    """Closed at the end of an `async with`."""
+    """A mixin that awaits `close` at the end of an `async with` block."""
 
     async def close(self) -> None:
         """Close the connections."""

@@ -1,6 +1,6 @@
 """Runs a subscriber's session over one WebSocket after another.
 
-`Session` decides what to send and what a message means, but does no I/O and has no clock. `SessionRunner` supplies
+`SubscriberSession` decides what to send and what a message means, but does no I/O and has no clock. `SessionRunner` supplies
 both. Its `run` method is the only reader of the WebSocket, and repeats these steps:
 
 1. Fetch a token if the session needs one, and send the session's outgoing messages.
@@ -109,8 +109,10 @@ class SessionRunner:
             events = self._session.lost(error)
             await self.close_socket()
             await self._invoke(self._on_disconnect, error)
-            for live in self._session.followed:
-                await self._invoke(live.callbacks.on_disconnect, error, live.callbacks.on_error)
+            for subscription in self._session.followed:
+                await self._invoke(
+                    subscription.callbacks.on_disconnect, error, subscription.callbacks.on_error
+                )
             await self.deliver(events)
             if self.is_closed or not self._session.reconnect:
                 return
@@ -120,8 +122,8 @@ class SessionRunner:
             await self._reconnect()
             logger.info("connected again")
             await self._invoke(self._on_reconnect, None)
-            for live in self._session.followed:
-                await self._invoke(live.callbacks.on_reconnect, None, live.callbacks.on_error)
+            for subscription in self._session.followed:
+                await self._invoke(subscription.callbacks.on_reconnect, None, subscription.callbacks.on_error)
 
     async def close_socket(self) -> None:
         """Close the current WebSocket, if there is one."""
@@ -142,17 +144,17 @@ class SessionRunner:
     async def deliver(self, events: Iterable[Event]) -> None:
         """Call the callbacks of each event in order, then wake the caller that waits for its subscription."""
         for event in events:
-            live = event.live
+            subscription = event.live
             if self.is_closed:
-                live.settle(ConnectionLost("the subscriber was closed"))
+                subscription.settle(ConnectionLost("the subscriber was closed"))
                 continue
-            if isinstance(event, Failed) and live.settle(event.error):
+            if isinstance(event, Failed) and subscription.settle(event.error):
                 continue  # the waiting caller raises the error, so `on_error` is not called
             # An exception in `on_error` is not passed to `on_error` again.
-            on_error = None if isinstance(event, Failed) else live.callbacks.on_error
-            for callback, argument in live.callbacks.told(event):
+            on_error = None if isinstance(event, Failed) else subscription.callbacks.on_error
+            for callback, argument in subscription.callbacks.told(event):
                 await self._invoke(callback, argument, on_error)
-            live.settle()
+            subscription.settle()
 
     async def _invoke(self, callback: Callback, argument: Any, on_error: Callback | None = None) -> None:
         """Call a callback. If it raises an exception, log the exception and pass it to `on_error`."""

@@ -45,14 +45,14 @@ class Verdict(Enum):
 
 def confirms_update(status: int, body: bytes) -> bool:
     """Return whether a response is the broker's confirmation of an update."""
-    return status == 200 and isinstance(_json_object(body).get("response"), dict)
+    return status == 200 and isinstance(_parse_json_object(body).get("response"), dict)
 
 
 def judge(reply: Reply) -> Verdict:
     """Classify a response to an update that was sent to a broker."""
     if confirms_update(reply.status, reply.body):
         return Verdict.APPLIED
-    error = _json_object(reply.body)
+    error = _parse_json_object(reply.body)
     code = error.get("error")
     is_brokers_error = (
         isinstance(code, str) and "error_description" in error and error.get("status_code") == reply.status
@@ -60,7 +60,8 @@ def judge(reply: Reply) -> Verdict:
     if reply.status < 400 or not is_brokers_error:
         return Verdict.UNKNOWN
     if code == KeyOutOfOrder.code:
-        # An outbox counts up, so it has finished this update before; a power failure has brought the entry back
+        # An outbox numbers its updates in ascending order, so the broker has already finished this one. A power
+        # failure restored the entry.
         return Verdict.APPLIED
     if code == "store_error":  # a full disk
         return Verdict.UNAVAILABLE
@@ -108,7 +109,7 @@ def detect_other_server(flows: SparqlFlows, query_url: str) -> Flow[bool]:
     return True
 
 
-def _json_object(body: bytes) -> dict[str, Any]:
+def _parse_json_object(body: bytes) -> dict[str, Any]:
     try:
         document = json.loads(body)
     except (ValueError, RecursionError):

@@ -1,4 +1,4 @@
-"""Runs the flows of `flows.py` over httpx: once blocking, once under asyncio.  Everything with a socket is here."""
+"""The two drivers that run the flows of `flows.py` over httpx: one blocking, and one for asyncio."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 
 class HttpDriver:
-    """Blocking; connections are pooled.  `transport` and `sleep` are for tests."""
+    """A blocking driver that performs the steps of HTTP flows, with pooled connections. `sleep` is for tests."""
 
     def __init__(
         self,
@@ -37,26 +37,26 @@ class HttpDriver:
         self._sleep = sleep
 
     def run(self, flow: Flow[T]) -> T:
-        """Do what the flow asks for until it returns.
+        """Perform the steps of a flow, and return its result.
 
         Raises:
-            ClientError: what the flow raises.
+            ClientError: The flow failed.
         """
         try:
             step = next(flow)
             while True:
                 try:
-                    result = self._perform(step)
+                    result = self._perform_step(step)
                 except ClientError as error:
                     step = flow.throw(error)
                 else:
                     step = flow.send(result)
-        except StopIteration as end:
-            value: T = end.value
+        except StopIteration as stop:
+            value: T = stop.value
             return value
 
     def chunks(self, reply: Reply) -> Generator[bytes]:
-        """The body of a streamed call; exhausting or closing this closes the response."""
+        """Yield the body of a streamed response in chunks. Exhausting or closing the generator closes the response."""
         response: httpx.Response = reply.stream
         try:
             yield from response.iter_bytes()
@@ -69,7 +69,7 @@ class HttpDriver:
         """Close every pooled connection."""
         self._http.close()
 
-    def _perform(self, step: Call | Wait | Authorize) -> Reply | Token | None:
+    def _perform_step(self, step: Call | Wait | Authorize) -> Reply | Token | None:
         if isinstance(step, Wait):
             self._sleep(step.seconds)
             return None
@@ -88,7 +88,7 @@ class HttpDriver:
 
 
 class AsyncHttpDriver:
-    """Under asyncio; connections are pooled.  `transport` and `sleep` are for tests."""
+    """An asyncio driver that performs the steps of HTTP flows, with pooled connections. `sleep` is for tests."""
 
     def __init__(
         self,
@@ -105,26 +105,26 @@ class AsyncHttpDriver:
         self._sleep = sleep
 
     async def run(self, flow: Flow[T]) -> T:
-        """Do what the flow asks for until it returns.
+        """Perform the steps of a flow, and return its result.
 
         Raises:
-            ClientError: what the flow raises.
+            ClientError: The flow failed.
         """
         try:
             step = next(flow)
             while True:
                 try:
-                    result = await self._perform(step)
+                    result = await self._perform_step(step)
                 except ClientError as error:
                     step = flow.throw(error)
                 else:
                     step = flow.send(result)
-        except StopIteration as end:
-            value: T = end.value
+        except StopIteration as stop:
+            value: T = stop.value
             return value
 
     async def chunks(self, reply: Reply) -> AsyncGenerator[bytes]:
-        """The body of a streamed call; exhausting or closing this closes the response."""
+        """Yield the body of a streamed response in chunks. Exhausting or closing the generator closes the response."""
         response: httpx.Response = reply.stream
         try:
             async for chunk in response.aiter_bytes():
@@ -138,7 +138,7 @@ class AsyncHttpDriver:
         """Close every pooled connection."""
         await self._http.aclose()
 
-    async def _perform(self, step: Call | Wait | Authorize) -> Reply | Token | None:
+    async def _perform_step(self, step: Call | Wait | Authorize) -> Reply | Token | None:
         if isinstance(step, Wait):
             await self._sleep(step.seconds)
             return None
@@ -157,8 +157,9 @@ class AsyncHttpDriver:
 
 
 def request_of(http: httpx.Client | httpx.AsyncClient, call: Call) -> httpx.Request:
-    """The request that a flow asks for."""
-    # httpx replaces the query of a URL by params, even by empty ones: an endpoint may have a query of its own.
+    """Build the httpx request for a flow's `HttpCall`."""
+    # Merge the parameters, because an endpoint may have a query string, which httpx would replace even with empty
+    # `params`.
     url = httpx.URL(call.url)
     return http.build_request(
         call.method,
@@ -170,17 +171,17 @@ def request_of(http: httpx.Client | httpx.AsyncClient, call: Call) -> httpx.Requ
 
 
 def reply_of(response: httpx.Response, body: bytes = b"", *, streamed: bool = False) -> Reply:
-    """The response as flows take it; of one that is `streamed`, more can be read."""
+    """Convert an httpx response to an `HttpReply`. If `streamed`, the reply keeps the response for reading its body."""
     headers = {name.lower(): value for name, value in response.headers.items()}
     return Reply(response.status_code, headers, body, stream=response if streamed else None)
 
 
 def translated(error: httpx.HTTPError, url: str) -> ClientError:
-    """What an error of httpx is to our users."""
+    """Translate an httpx exception to the corresponding `ClientError`."""
     if isinstance(error, httpx.ConnectError | httpx.ConnectTimeout):
         return ConnectionLost(f"can't reach {url}: {error or 'no connection in time'}")
     if isinstance(error, httpx.TimeoutException):
-        return ConnectionLost(f"no answer from {url} in time")
+        return ConnectionLost(f"no response from {url} in time")
     if isinstance(error, httpx.NetworkError | httpx.RemoteProtocolError):
         return Dropped(f"the connection to {url} broke: {error or type(error).__name__}")
     return BrokerMisbehaved(f"{url} did not speak HTTP: {error or type(error).__name__}")

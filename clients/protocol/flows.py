@@ -1,13 +1,13 @@
-"""SPARQL 1.1 Protocol and Graph Store Protocol from the client's side, as generators without I/O.
+"""The client side of the SPARQL 1.1 Protocol and the Graph Store Protocol, as generators without I/O.
 
-A flow yields what must be done and is sent what came of it::
+Such a generator is a *flow*. It yields steps, is sent their outcomes, and returns its result::
 
-    Call   -> Reply      one HTTP request; ConnectionLost is thrown in where none came back
-    Wait   -> None       let this many seconds pass
-    Authorize -> Token   have a token fetched (`authorization.py`)
+    HttpCall   -> HttpReply     send a request; `ConnectionLost` is thrown in if no response arrives
+    Wait       -> None          sleep
+    FetchToken -> BearerToken   fetch a token (see `authorization.py`)
 
-and returns the result.  The blocking and the asyncio driver (`exchange.py`) run the same flows, and a test runs one by
-hand: `next(flow)`, `flow.send(Reply(...))`.
+The blocking and the asyncio driver in `http_drivers.py` run the same flows. A test can run a flow by hand,
+with `next(flow)` and `flow.send(HttpReply(...))`.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from .authorization import Authorization, Authorize, Token, source_of, token_fro
 T = TypeVar("T")
 Answer: TypeAlias = Bindings | list[Triple]
 
-# One Accept for all four forms: a broker can make only one of the two of any answer.
+# One Accept header serves all four query forms, because only one of the two formats fits any given results.
 ANSWERS = f"{JSON.media_type}, {N_TRIPLES.media_type};q=0.9"
 BUSY = {429, 503}
 _FIRST_RETRY_DELAY_S = 0.5
@@ -42,7 +42,10 @@ _FORM = "application/x-www-form-urlencoded"
 
 
 class Method(Enum):
-    """How a query or update travels (SPARQL 1.1 Protocol, 2.1.1 to 2.1.3), by JSAP's names; GET is for queries."""
+    """The way to send a query or update over HTTP (SPARQL 1.1 Protocol, 2.1.1 to 2.1.3). GET is only for queries.
+
+    The names are those that JSAP uses.
+    """
 
     POST = "POST"
     URL_ENCODED_POST = "URL_ENCODED_POST"
@@ -50,20 +53,24 @@ class Method(Enum):
 
 
 class Dropped(ConnectionLost):
-    """The connection broke before the answer came, as a kept-alive one does that the broker has just closed."""
+    """The connection broke before the response arrived, for example because the broker closed it while it was idle."""
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One HTTP request; `safe` tells that it can be repeated, `streamed` that its answer is read piece by piece.
+    """A step of a flow that sends one HTTP request.
 
-    `head_s` is how long a connection, and the head of a streamed answer, are waited for; None for as long as ever.
+    Attributes:
+        is_repeatable: Whether the request changes nothing, so that it can be sent again.
+        streamed: Whether the response body is read in chunks.
+        response_timeout_s: The time limit for connecting and for the headers of a streamed response. None
+            means the driver's limit.
     """
 
     method: str
     url: str
     params: tuple[tuple[str, str], ...] = ()
-    headers: Mapping[str, str] = field(default_factory=dict, repr=False)  # secrets and tokens are in there
+    headers: Mapping[str, str] = field(default_factory=dict, repr=False)  # may contain secrets and tokens
     body: bytes = field(default=b"", repr=False)
     safe: bool = False
     streamed: bool = False
@@ -72,7 +79,7 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """An HTTP response; header names are in lower case.  `stream` is the driver's, for a streamed call."""
+    """An HTTP response, with header names in lowercase. For a streamed call, `stream` is the driver's response object."""
 
     status: int
     headers: Mapping[str, str] = field(default_factory=dict)
@@ -82,7 +89,7 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """Let this many seconds pass."""
+    """A step of a flow that sleeps for a number of seconds."""
 
     seconds: float
 
@@ -91,13 +98,13 @@ Flow: TypeAlias = Generator[Call | Wait | Authorize, Any, T]
 
 
 class Flows:
-    """Makes flows of requests that carry a token and are repeated where that is safe; it holds no connection."""
+    """A factory of flows that send a request with a token, and retry it if that is safe. It holds no connection."""
 
     def __init__(
         self, settings: ClientSettings | None = None, authorization: Authorization | None = None
     ) -> None:
         self._settings = settings or ClientSettings()
-        self._source = source_of(authorization)
+        self._token_source = source_of(authorization)
 
     def exchange(self, call: Call, accept: str) -> Flow[Reply]:
         """Send a request as `request` does, and return its successful response.
@@ -116,30 +123,30 @@ class Flows:
         The request is retried if the broker is busy, once if it is a query and its connection broke, and once with a new
         token after a 401.
         """
-        repeats, refused_token = 0, None
+        retries, refused_token = 0, None
         backoff = create_retry_backoff(self._settings)
         while True:
-            # Asked for at each attempt: it may have run out while we waited.
-            token = yield from token_from(self._source, refused_token)
+            # Get the token for each attempt, because it may have expired during the wait.
+            token = yield from token_from(self._token_source, refused_token)
             if refused_token is not None and token.text == refused_token:
                 break
             try:
-                reply: Reply = yield self._signed(call, accept, token)
+                reply: Reply = yield self._add_headers(call, accept, token)
             except Dropped:
-                if not call.safe or repeats:
+                if not call.safe or retries:
                     raise
-                repeats += 1
+                retries += 1
                 continue
             if reply.status == 401 and token.text is not None and refused_token is None:
                 refused_token = token.text
                 continue
-            if reply.status not in BUSY or repeats >= self._settings.retries:
+            if reply.status not in BUSY or retries >= self._settings.retries:
                 break
             yield Wait(wait_s(reply, backoff.next_s(), self._settings))
-            repeats += 1
+            retries += 1
         return reply
 
-    def _signed(self, call: Call, accept: str, token: Token) -> Call:
+    def _add_headers(self, call: Call, accept: str, token: Token) -> Call:
         headers = {**call.headers, "accept": accept}
         if token.text is not None:
             headers["authorization"] = f"Bearer {token.text}"
@@ -149,24 +156,24 @@ class Flows:
 
 
 class SparqlFlows(Flows):
-    """Makes the flows of the SPARQL protocols."""
+    """A factory of flows for SPARQL queries, updates and Graph Store requests."""
 
     def query(self, url: str, query: Query, method: Method = Method.POST) -> Flow[Answer]:
-        """The answer: Bindings for SELECT and ASK, triples for CONSTRUCT and DESCRIBE."""
+        """Run a query. Return `Bindings` for SELECT and ASK, or triples for CONSTRUCT and DESCRIBE."""
         reply = yield from self.exchange(query_call(url, query, method), ANSWERS)
         return answer(reply)
 
     def download(self, url: str, query: Query, accept: str) -> Flow[Reply]:
-        """The answer as the broker wrote it, to be read piece by piece."""
+        """Run a query, and return the response with its body unread, for streaming."""
         call = query_call(url, query, Method.POST, streamed=True)
         return (yield from self.exchange(call, accept))
 
     def update(self, url: str, update: Update, method: Method = Method.POST) -> Flow[None]:
-        """Change the dataset; returns when the broker has told its subscribers."""
+        """Send an update. The flow ends when the broker has applied it and notified its subscribers."""
         yield from self.exchange(update_call(url, update, method), "application/json")
 
     def add_to_graph(self, url: str, graph: str | None, triples: bytes) -> Flow[None]:
-        """Add N-Triples to a graph, None being the default graph (Graph Store Protocol, 5.5)."""
+        """Add N-Triples to a graph, or to the default graph if `graph` is None (Graph Store Protocol, 5.5)."""
         params = (("default", ""),) if graph is None else (("graph", graph),)
         call = Call("POST", url, params, {"content-type": N_TRIPLES.media_type}, triples)
         yield from self.exchange(call, "application/json")
@@ -186,7 +193,7 @@ def wait_s(reply: Reply, default_s: float, settings: ClientSettings) -> float:
 
 
 def query_call(url: str, query: Query, method: Method, *, streamed: bool = False) -> Call:
-    """The HTTP request that asks `query` (SPARQL 1.1 Protocol, 2.1)."""
+    """Build the HTTP request for a query (SPARQL 1.1 Protocol, 2.1)."""
     graphs = (
         *(("default-graph-uri", graph) for graph in query.default_graphs),
         *(("named-graph-uri", graph) for graph in query.named_graphs),
@@ -201,13 +208,13 @@ def query_call(url: str, query: Query, method: Method, *, streamed: bool = False
 
 
 def update_call(url: str, update: Update, method: Method) -> Call:
-    """The HTTP request that makes `update` (SPARQL 1.1 Protocol, 2.2).
+    """Build the HTTP request for an update (SPARQL 1.1 Protocol, 2.2).
 
     Raises:
-        ValueError: the method is GET, which must not change anything.
+        ValueError: The method is GET, which must not change anything.
     """
     if method is Method.GET:
-        raise ValueError("an update can't travel by GET (SPARQL 1.1 Protocol, 2.2)")
+        raise ValueError("an update cannot be sent with GET (SPARQL 1.1 Protocol, 2.2)")
     graphs = (
         *(("using-graph-uri", graph) for graph in update.using_graphs),
         *(("using-named-graph-uri", graph) for graph in update.using_named_graphs),
@@ -221,10 +228,10 @@ def update_call(url: str, update: Update, method: Method) -> Call:
 
 
 def answer(reply: Reply) -> Answer:
-    """What a successful reply to a query says, by its media type.
+    """Parse the successful response to a query, according to its media type.
 
     Raises:
-        BrokerMisbehaved: it is neither Results JSON nor N-Triples.
+        BrokerMisbehaved: The body is neither valid Results JSON nor valid N-Triples.
     """
     media_type = essence(reply.headers.get("content-type"))
     try:
@@ -233,12 +240,14 @@ def answer(reply: Reply) -> Answer:
         if media_type == JSON.media_type or media_type in JSON.names:
             return parse_results(reply.body)
     except (ProtocolError, SyntaxError) as error:
-        raise BrokerMisbehaved(f"the answer is not the {media_type} that it says it is: {error}") from error
-    raise BrokerMisbehaved(f"the answer is neither Results JSON nor N-Triples, but {media_type or 'untyped'}")
+        raise BrokerMisbehaved(f"the response is not valid {media_type}: {error}") from error
+    raise BrokerMisbehaved(
+        f"the response is neither Results JSON nor N-Triples, but {media_type or 'untyped'}"
+    )
 
 
 def refused(reply: Reply) -> BrokerRefused:
-    """The error that a reply tells: SEPA's flat JSON object, or whatever text a server sent."""
+    """Convert an error response to `BrokerRefused`. The body is SEPA's flat JSON object, or any text."""
     text = reply.body.decode("utf-8", "replace").strip()
     try:
         document = json.loads(text)

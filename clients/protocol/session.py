@@ -1,22 +1,24 @@
-"""What a subscriber must say and what it hears, without I/O: the SE Protocol's state machine on the client's side.
+"""The client's state machine for the SPARQL 1.1 Secure Event Protocol, without I/O.
 
-A session outlives its connections.  Its driver tells it `opened`, `received(text)` and `lost`; each returns events for
-the users, and `outgoing()` hands out the texts that must be sent on the connection that is open now.
+A session outlives its connections. The runner calls `handle_connected`, `handle_message` and
+`handle_disconnected`. The last two return events for the user's callbacks. `pop_outgoing` returns the
+messages to send on the current connection.
 
-The invariant: for each live query, first results plus every change told since is the answer at the broker as of the
-last message that was taken in.  A reconnection keeps it: the broker is told what was heard last, and tells all that
-was missed as one change; where it can't, or knows nothing of that, the new first results are told as their difference
-from the kept answer.
+The invariant: for each subscription, the initial results plus all reported changes equal the broker's results
+as of the last message received. After reconnecting, the session sends the last sequence number that it
+received, and the broker responds with all missed changes as one notification. A broker that cannot resume
+sends new initial results, and the session reports their difference from the current results.
 
-Aliases on the wire are ours and unique in the session, so that an answer finds its question even where a user gives one alias
-to two queries, or none; users see their own.
+The session chooses a unique *wire alias* for each subscription, so that it can match responses to requests
+even if the user gives the same alias twice, or none. Users see only their own aliases.
 
-Where tokens end (`Bearer`), a new one is told to the broker before that.  A subscription that the broker holds back
-for want of a good token goes on with the next one, with all that it missed as one change; where the broker has let it
-go, or does not know renewals, it is asked for again, and the difference to the kept answer is told.
+The session sends a new token before the old one expires (see `SessionTokenState`). If the broker has
+*suspended* a subscription for lack of a valid token, the subscription continues with the next token, and its
+missed changes arrive as one notification. If the broker has dropped the subscription, or does not support
+renewals, the session *replaces* it: it subscribes again, unsubscribes the old ID, and reports the difference.
 
-At most `WINDOW` subscribes are on their way at a time: first results can be large, and a broker closes the connection
-of a client that asks faster than it reads.
+At most `MAX_SUBSCRIBES_IN_FLIGHT` subscribe requests are unanswered at a time. Initial results can be large,
+and a broker disconnects a client that subscribes faster than it reads.
 """
 
 from __future__ import annotations
@@ -39,402 +41,467 @@ from triplewire.clients.live_query import LiveQuery, State
 
 from .authorization import RENEW, Authorization, Bearer, Token, TokenSource, source_of
 
-# SEPA sends too_many_requests with status 500 on WebSockets, so the code counts as well.
-WINDOW = 64
-# The alias of goodbyes to what is asked for anew: nobody waits for their answers.
+MAX_SUBSCRIBES_IN_FLIGHT = 64
+# The alias of unsubscribe requests for replaced subscriptions. Their responses are ignored.
 LEFT = "left#"
 
-_BUSY_STATUS = {429, 503, 504}
+_BUSY_STATUSES = {429, 503, 504}
+# On a WebSocket, SEPA sends too_many_requests with status 500, so the error code counts as well.
 _BUSY_CODES = {"too_many_requests", "overloaded", "shutting_down", "timeout"}
 
 
 class Session:
-    """The live queries of one socket.  Not thread-safe: a driver with threads holds a lock around each call."""
+    """The protocol state of all subscriptions of one subscriber. It is not thread-safe."""
 
     def __init__(
-        self, *, reconnect: bool = True, authorization: Authorization | None = None, window: int = WINDOW
+        self,
+        *,
+        reconnect: bool = True,
+        authorization: Authorization | None = None,
+        window: int = MAX_SUBSCRIBES_IN_FLIGHT,
     ) -> None:
         self.reconnect = reconnect
         self.connected = False
-        self._trusted = True  # whether what we know is what the broker said
+        self._can_resume = True  # false after an invalid message, which may have been a notification
         self._bearer = Bearer(source_of(authorization))
-        self._window = window
-        self._live: dict[str, LiveQuery] = {}  # by label, in the order they were made
+        self._max_in_flight = window
+        self._subscriptions: dict[str, LiveQuery] = {}  # by wire alias, in the order of creation
         self._by_spuid: dict[str, LiveQuery] = {}
-        self._queued: dict[str, LiveQuery] = {}  # to be asked for when the window has room
-        self._asked: dict[str, str | None] = {}  # labels of those on their way, and the tokens they went with
-        self._goodbyes: dict[str, LiveQuery] = {}  # to be said when there is a token
-        self._left: list[str] = []  # spuids of what was asked for anew, whose goodbyes wait for a token
-        self._muted: dict[str, LiveQuery] = {}  # of which the broker tells nothing until it is told a token
-        self._retried: set[str] = set()  # labels of those that were refused for their token's sake
-        self._refusal: Failure | None = None  # the last of these
-        self._postponed: dict[str, LiveQuery] = {}
+        self._queued_subscribes: dict[
+            str, LiveQuery
+        ] = {}  # waiting for a token, or for other requests to be answered
+        self._asked: dict[str, str | None] = {}  # the token sent, by wire alias
+        self._queued_unsubscribes: dict[str, LiveQuery] = {}  # waiting for a token
+        self._left: list[str] = []  # to be unsubscribed when there is a token
+        self._suspended: dict[str, LiveQuery] = {}  # the broker sends nothing for these until it gets a token
+        self._retried: set[str] = set()  # wire aliases of requests whose token was refused
+        self._last_token_refusal: Failure | None = None
+        self._postponed_subscribes: dict[str, LiveQuery] = {}
         self._outgoing: list[str] = []
-        self._numbers = count(1)
+        self._alias_numbers = count(1)
 
     def subscribe(self, query: Query, alias: str | None, callbacks: Callbacks) -> LiveQuery:
-        """A new live query; asked for now, or as soon as there is a connection."""
-        live = LiveQuery(query, alias, callbacks)
-        live.label = self._label(alias)
-        self._live[live.label] = live
-        self._ask(live)
-        return live
+        """Create a subscription, and request it now or as soon as there is a connection."""
+        subscription = LiveQuery(query, alias, callbacks)
+        subscription.label = self._choose_wire_alias(alias)
+        self._subscriptions[subscription.label] = subscription
+        self._queue_subscribe(subscription)
+        return subscription
 
-    def unsubscribe(self, live: LiveQuery) -> list[Event]:
-        """Let it go; nothing is told of its answer any more.  The events are those that no broker is needed for.
+    def unsubscribe(self, subscription: LiveQuery) -> list[Event]:
+        """Start to end a subscription, and report no more of its changes. Return the events that need no response.
 
-        A live query of another session, or one that has ended, is let be.
+        A subscription that has ended, or that belongs to another session, is ignored.
         """
-        if self._live.get(live.label) is not live or live.state is State.LEAVING:
+        if (
+            self._subscriptions.get(subscription.label) is not subscription
+            or subscription.state is State.LEAVING
+        ):
             return []
-        if not self.connected or live.label in self._postponed or live.label in self._queued:
-            return [self._end(live)]
-        if live.state is State.LIVE:
-            self._say_goodbye(live)
-        self._arrived(live)
-        # Where first results have yet to come, the spuid to say goodbye with comes with them.
-        live.state = State.LEAVING
+        if (
+            not self.connected
+            or subscription.label in self._postponed_subscribes
+            or subscription.label in self._queued_subscribes
+        ):
+            return [self._end(subscription)]
+        if subscription.state is State.LIVE:
+            self._send_unsubscribe(subscription)
+        self._release_request_slot(subscription)
+        # If the initial results have not arrived yet, the unsubscribe request waits for the ID that they carry.
+        subscription.state = State.LEAVING
         return []
 
-    def forget(self, live: LiveQuery) -> None:
-        """It could not be asked for; nobody is told, as whoever asked knows."""
-        if self._live.get(live.label) is live:
-            self._forget(live)
+    def forget(self, subscription: LiveQuery) -> None:
+        """Remove a subscription whose request could not be sent. There is no event, because the caller has the error."""
+        if self._subscriptions.get(subscription.label) is subscription:
+            self._remove_subscription(subscription)
 
     def opened(self) -> None:
-        """There is a connection: every live query is asked for."""
-        self.connected = self._trusted = True
-        for waiting in (self._queued, self._asked, self._postponed, self._goodbyes, self._muted):
-            waiting.clear()
+        """Request every subscription on a new connection."""
+        self.connected = self._can_resume = True
+        for collection in (
+            self._queued_subscribes,
+            self._asked,
+            self._postponed_subscribes,
+            self._queued_unsubscribes,
+            self._suspended,
+        ):
+            collection.clear()
         self._retried.clear()
         self._left.clear()
-        for live in self._live.values():
-            self._ask(live)
+        for subscription in self._subscriptions.values():
+            self._queue_subscribe(subscription)
 
     def lost(self, error: ConnectionLost) -> list[Event]:
-        """The connection is gone; the broker may keep the subscriptions for a while, or end them with it."""
+        """Prepare the subscriptions to resume after a lost connection, or fail them if reconnecting is disabled."""
         self.connected = False
         self._bearer.lost()
         self._by_spuid.clear()
         self._outgoing.clear()
         events: list[Event] = []
-        for live in tuple(self._live.values()):
-            if live.state is State.LEAVING:
-                events.append(self._end(live))
+        for subscription in tuple(self._subscriptions.values()):
+            if subscription.state is State.LEAVING:
+                events.append(self._end(subscription))
             elif self.reconnect:
-                if live.state is State.LIVE and live.spuid is not None:
-                    live.heard = Resume(live.spuid, live.sequence)
-                if not self._trusted:
-                    live.heard = None
-                live.state = State.WAITING
+                if subscription.state is State.LIVE and subscription.spuid is not None:
+                    subscription.heard = Resume(subscription.spuid, subscription.sequence)
+                if not self._can_resume:
+                    subscription.heard = None
+                subscription.state = State.WAITING
             else:
-                events.append(self._fail(live, error))
+                events.append(self._fail_subscription(subscription, error))
         return events
 
     def abandon(self, error: Exception) -> list[Failed]:
-        """Every live query fails: the driver will not connect again."""
+        """Fail every subscription, because the runner will not connect again."""
         self.connected = False
         self._outgoing.clear()
-        return [self._fail(live, error) for live in tuple(self._live.values())]
+        return [
+            self._fail_subscription(subscription, error)
+            for subscription in tuple(self._subscriptions.values())
+        ]
 
     @property
     def followed(self) -> list[LiveQuery]:
-        """The live queries, in the order they were made."""
-        return list(self._live.values())
+        """The subscriptions, in the order of their creation."""
+        return list(self._subscriptions.values())
 
     @property
     def postponed(self) -> bool:
-        """Whether a live query that was there before waits for a broker with time; call `ask_again` after a while."""
-        return bool(self._postponed)
+        """Whether the broker was too busy to restore a subscription, so that `retry_postponed` is due after a delay."""
+        return bool(self._postponed_subscribes)
 
     def ask_again(self) -> None:
-        """Ask for the postponed ones."""
-        postponed, self._postponed = self._postponed, {}
-        for live in postponed.values():
-            self._ask(live)
+        """Request again the subscriptions that the broker was too busy for."""
+        postponed, self._postponed_subscribes = self._postponed_subscribes, {}
+        for subscription in postponed.values():
+            self._queue_subscribe(subscription)
 
     @property
     def tokens(self) -> TokenSource:
-        """Where its tokens come from."""
+        """The source of the session's tokens."""
         return self._bearer.source
 
     @property
     def refused_token(self) -> str | None:
-        """The token that the broker did not take."""
+        """The token that the broker refused, if any."""
         return self._bearer.refused
 
     @property
     def token_wanted(self) -> bool:
-        """Whether there is something to say that must wait for `authorized`, or `denied`."""
+        """Whether the runner must fetch a token, and then call `handle_token` or `handle_token_denied`."""
         return self.connected and self._bearer.wanted
 
     @property
     def renew_at(self) -> float | None:
-        """When `want_token` should be called, as the broker's knowledge of us ends; by `Token.renew_at`'s clock."""
+        """The monotonic time at which to call `request_new_token`, or None if no token needs renewing."""
         return self._bearer.renew_at if self._by_spuid else None
 
     @property
     def renewing(self) -> bool:
-        """Whether the broker was told a new token and has not answered; call `renew_unanswered` after a while."""
+        """Whether a renewal is unanswered. If it stays so, the runner calls `handle_unsupported_renewal`."""
         return self._bearer.pending
 
     def want_token(self) -> None:
-        """The last token ends."""
+        """Mark the current token as due for renewal."""
         self._bearer.wanted = True
 
     def authorized(self, token: Token) -> list[Event]:
-        """Here is a token: what waited for it is said, and the broker is told where it does not know it."""
+        """Send the requests that waited for a token, and a renewal if the broker does not have this token yet."""
         if not self._bearer.brings(token):
-            assert self._refusal is not None  # that is how it was refused
-            concerned = [*self._muted.values(), *self._queued.values(), *self._goodbyes.values()]
-            return self._deny(concerned, refusal(self._refusal))
+            assert (
+                self._last_token_refusal is not None
+            )  # a token is only marked as refused after such a failure
+            affected = [
+                *self._suspended.values(),
+                *self._queued_subscribes.values(),
+                *self._queued_unsubscribes.values(),
+            ]
+            return self._fail_without_token(affected, refusal(self._last_token_refusal))
         if self.connected:
-            self._renew()
-            self._leave()
-            goodbyes, self._goodbyes = self._goodbyes, {}
-            for live in goodbyes.values():
-                self._say_goodbye(live)
-            self._fill()
+            self._send_renewal()
+            self._unsubscribe_replaced()
+            goodbyes, self._queued_unsubscribes = self._queued_unsubscribes, {}
+            for subscription in goodbyes.values():
+                self._send_unsubscribe(subscription)
+            self._send_queued_subscribes()
         self._bearer.brings(None)
         return []
 
     def denied(self, error: Exception) -> list[Event]:
-        """There is no token to be had: no live query can go on."""
-        return self._deny(list(self._live.values()), error)
+        """Fail every subscription, because no token can be obtained."""
+        return self._fail_without_token(list(self._subscriptions.values()), error)
 
     def renew_unanswered(self) -> None:
-        """The broker does not seem to know what a renewal is."""
+        """Replace all subscriptions, because the broker does not seem to support renewals."""
         self._bearer.pending = self._bearer.understood = False
-        self._begin_again(list(self._by_spuid.values()))
+        self._replace_subscriptions(list(self._by_spuid.values()))
 
     def outgoing(self) -> list[str]:
-        """The texts to send now, in this order; each is handed out once."""
+        """Remove and return the messages to send, in order."""
         outgoing, self._outgoing = self._outgoing, []
         return outgoing
 
     def received(self, text: str | bytes) -> list[Event]:
-        """What a message from the broker means.
+        """Process a message from the broker, and return the resulting events.
 
         Raises:
-            BrokerMisbehaved: it is no message of the protocol, so what we know can't be trusted; reconnect.
+            BrokerMisbehaved: The message is invalid. The results may now be wrong, so the runner must reconnect.
         """
         try:
             message = decode_broker(text)
         except ProtocolError as error:
-            self._trusted = False
+            self._can_resume = False
             raise BrokerMisbehaved(str(error)) from error
         match message:
             case Notification():
-                return self._notified(message)
+                return self._handle_notification(message)
             case Unsubscribed(spuid):
-                live = self._by_spuid.get(spuid)
-                return [self._end(live)] if live is not None else []
+                subscription = self._by_spuid.get(spuid)
+                return [self._end(subscription)] if subscription is not None else []
             case Renewed():
                 self._bearer.renewed()
-                self._muted.clear()
+                self._suspended.clear()
                 return []
             case Failure():
                 return self._failed(message)
 
-    def _notified(self, message: Notification) -> list[Event]:
-        live = self._by_spuid.get(message.spuid)
-        if live is None:
-            live = self._answered(message)
-        if live is None:
+    def _handle_notification(self, message: Notification) -> list[Event]:
+        subscription = self._by_spuid.get(message.spuid)
+        if subscription is None:
+            subscription = self._match_subscribe_response(message)
+        if subscription is None:
             return []
-        if live.state is State.LEAVING:
-            if live.spuid is None:
-                live.spuid = message.spuid
-                self._say_goodbye(live)
+        if subscription.state is State.LEAVING:
+            if subscription.spuid is None:
+                subscription.spuid = message.spuid
+                self._send_unsubscribe(subscription)
             return []
-        live.state = State.LIVE
-        live.heard = None
-        live.spuid = message.spuid
-        self._retried.discard(live.label)
-        self._muted.pop(live.label, None)
-        self._arrived(live)
-        return self._taken_in(live, message)
+        subscription.state = State.LIVE
+        subscription.heard = None
+        subscription.spuid = message.spuid
+        self._retried.discard(subscription.label)
+        self._suspended.pop(subscription.label, None)
+        self._release_request_slot(subscription)
+        return self._apply_notification(subscription, message)
 
-    def _answered(self, message: Notification) -> LiveQuery | None:
-        """The live query whose subscribe this answers; a stray notification of one that has ended answers none."""
-        live = self._live.get(message.alias or "")
-        if live is None or live.state is State.LIVE:
+    def _match_subscribe_response(self, message: Notification) -> LiveQuery | None:
+        """Return the subscription whose request a notification answers, or None for a late one of an ended subscription."""
+        subscription = self._subscriptions.get(message.alias or "")
+        if subscription is None or subscription.state is State.LIVE:
             return None
-        if message.sequence != 0 and Resume(message.spuid, message.sequence - 1) != live.heard:
+        if message.sequence != 0 and Resume(message.spuid, message.sequence - 1) != subscription.heard:
             return None
-        self._by_spuid[message.spuid] = live
-        return live
+        self._by_spuid[message.spuid] = subscription
+        return subscription
 
-    def _taken_in(self, live: LiveQuery, message: Notification) -> list[Event]:
-        live.sequence = message.sequence
-        if not live.answered:
-            live.answered = True
-            change = live.kept.apply(message.delta)
-            return [FirstResults(live, replace(message, alias=live.alias, delta=change))]
-        # Sequence 0 again: this is the whole answer, as after a reconnection the broker did not know us any more.
-        change = live.kept.apply(message.delta) if message.sequence else live.kept.replace(message.delta)
-        return [Changed(live, replace(message, alias=live.alias, delta=change))] if change else []
+    def _apply_notification(self, subscription: LiveQuery, message: Notification) -> list[Event]:
+        subscription.sequence = message.sequence
+        if not subscription.answered:
+            subscription.answered = True
+            change = subscription.kept.apply(message.delta)
+            return [FirstResults(subscription, replace(message, alias=subscription.alias, delta=change))]
+        # Sequence 0 means new initial results: the broker could not resume the subscription.
+        change = (
+            subscription.kept.apply(message.delta)
+            if message.sequence
+            else subscription.kept.replace(message.delta)
+        )
+        return (
+            [Changed(subscription, replace(message, alias=subscription.alias, delta=change))]
+            if change
+            else []
+        )
 
     def _failed(self, failure: Failure) -> list[Event]:
-        nameless = failure.alias is None and failure.spuid is None
-        if failure.alias == RENEW or (self._bearer.owed and nameless):
-            return self._renew_failed(failure)
-        live = self._concerned(failure)
-        if live is None:
-            # Nobody's: a message of ours that the broker could not read.  The connection is as good as before.
+        has_no_id = failure.alias is None and failure.spuid is None
+        if failure.alias == RENEW or (self._bearer.owed and has_no_id):
+            return self._handle_renewal_failure(failure)
+        subscription = self._find_failed_subscription(failure)
+        if subscription is None:
+            # The broker could not parse one of the client's messages. No subscription is affected, and the
+            # connection is still usable.
             return []
-        if failure.status == 401 and self._waits_for_token(live, failure):
+        if failure.status == 401 and self._retry_with_new_token(subscription, failure):
             return []
-        if live.state is State.LEAVING:
-            return [self._end(live)]
-        if live.state is State.WAITING and live.answered and _busy(failure):
-            self._postponed[live.label] = live
-            self._arrived(live)
+        if subscription.state is State.LEAVING:
+            return [self._end(subscription)]
+        if subscription.state is State.WAITING and subscription.answered and _is_busy_error(failure):
+            self._postponed_subscribes[subscription.label] = subscription
+            self._release_request_slot(subscription)
             return []
-        return [self._fail(live, refusal(failure))]
+        return [self._fail_subscription(subscription, refusal(failure))]
 
-    def _waits_for_token(self, live: LiveQuery, failure: Failure) -> bool:
-        """Whether another token may help where the broker did not take the last one, or that one has run out."""
-        self._refusal = failure
-        if live.state is State.LIVE:
-            return self._bearer.speaks_by_name and self._hold(live)
-        if live.state is State.LEAVING and failure.spuid is not None:
-            return True  # not the answer to our goodbye, which is on its way
-        if live.state is State.LEAVING and live.spuid is None:
-            return False  # the broker never held it
-        asked_with = self._asked.get(live.label, self._bearer.told_text)
-        if live.label in self._retried or not self._bearer.refuse(asked_with):
+    def _retry_with_new_token(self, subscription: LiveQuery, failure: Failure) -> bool:
+        """Handle a 401 by waiting for another token. Return False if another token cannot help."""
+        self._last_token_refusal = failure
+        if subscription.state is State.LIVE:
+            return self._bearer.speaks_by_name and self._suspend(subscription)
+        if subscription.state is State.LEAVING and failure.spuid is not None:
+            return True  # the response to the unsubscribe request is still to come
+        if subscription.state is State.LEAVING and subscription.spuid is None:
+            return False  # the broker never had this subscription
+        sent_token = self._asked.get(subscription.label, self._bearer.told_text)
+        if subscription.label in self._retried or not self._bearer.refuse(sent_token):
             return False
-        self._retried.add(live.label)
-        (self._queued if live.state is State.WAITING else self._goodbyes)[live.label] = live
-        self._arrived(live)
+        self._retried.add(subscription.label)
+        (self._queued_subscribes if subscription.state is State.WAITING else self._queued_unsubscribes)[
+            subscription.label
+        ] = subscription
+        self._release_request_slot(subscription)
         return True
 
-    def _hold(self, live: LiveQuery) -> bool:
-        if live.label in self._muted:  # told so a second time: the broker has let it go
-            self._begin_again([live])
+    def _suspend(self, subscription: LiveQuery) -> bool:
+        if (
+            subscription.label in self._suspended
+        ):  # a second 401 means that the broker has dropped the subscription
+            self._replace_subscriptions([subscription])
         else:
-            self._muted[live.label] = live
+            self._suspended[subscription.label] = subscription
             self._bearer.wanted = True
         return True
 
-    def _renew_failed(self, failure: Failure) -> list[Event]:
+    def _handle_renewal_failure(self, failure: Failure) -> list[Event]:
         if not self._bearer.pending:
             self._bearer.owed = False
-            return []  # too late: we have helped ourselves
+            return []  # a late response: the subscriptions have already been replaced
         if failure.status != 401:
             self.renew_unanswered()
             self._bearer.owed = False
             return []
         return [] if self._bearer.renewal_refused() else self.denied(refusal(failure))
 
-    def _renew(self) -> None:
+    def _send_renewal(self) -> None:
         if not self._by_spuid:
             return
-        text = self._bearer.renew(muted=bool(self._muted))
+        text = self._bearer.renew(muted=bool(self._suspended))
         if text is not None and self._bearer.understood:
             self._outgoing.append(text)
         elif text is not None:
             self.renew_unanswered()
 
-    def _begin_again(self, lives: list[LiveQuery]) -> None:
-        """Ask anew for what the broker holds; it may tell of it until it hears our goodbye, which is passed over."""
-        for live in lives:
-            self._muted.pop(live.label, None)
-            if live.state is not State.LIVE or live.spuid is None:
+    def _replace_subscriptions(self, subscriptions: list[LiveQuery]) -> None:
+        """Subscribe again, and unsubscribe the old IDs. Notifications for the old IDs are ignored from now on."""
+        for subscription in subscriptions:
+            self._suspended.pop(subscription.label, None)
+            if subscription.state is not State.LIVE or subscription.spuid is None:
                 continue
-            self._by_spuid.pop(live.spuid, None)
-            self._left.append(live.spuid)
-            live.state, live.heard = State.WAITING, None
-            self._ask(live)
-        self._leave()
+            self._by_spuid.pop(subscription.spuid, None)
+            self._left.append(subscription.spuid)
+            subscription.state, subscription.heard = State.WAITING, None
+            self._queue_subscribe(subscription)
+        self._unsubscribe_replaced()
 
-    def _leave(self) -> None:
+    def _unsubscribe_replaced(self) -> None:
         while self._left:
             token = self._bearer.speaks()
             if token is None:
                 return
             self._outgoing.append(encode_client(UnsubscribeMessage(self._left.pop(), LEFT, token.text)))
 
-    def _concerned(self, failure: Failure) -> LiveQuery | None:
+    def _find_failed_subscription(self, failure: Failure) -> LiveQuery | None:
         if failure.spuid is not None and failure.spuid in self._by_spuid:
             return self._by_spuid[failure.spuid]
         if failure.alias is not None:
-            live = self._live.get(failure.alias)
-            return None if live is not None and _of_before(live, failure) else live
-        # SEPA's engine forgets the alias of a query that it can't parse: where only one waits, it is that one.
-        waiting = [live for live in self._live.values() if live.state is State.WAITING]
+            subscription = self._subscriptions.get(failure.alias)
+            return (
+                None
+                if subscription is not None and _concerns_replaced_subscription(subscription, failure)
+                else subscription
+            )
+        # SEPA's engine omits the alias of a query that it cannot parse. If only one subscription is waiting, the
+        # failure is for that one.
+        waiting = [
+            subscription
+            for subscription in self._subscriptions.values()
+            if subscription.state is State.WAITING
+        ]
         return waiting[0] if len(waiting) == 1 else None
 
-    def _label(self, alias: str | None) -> str:
-        label = alias or f"q{next(self._numbers)}"
-        while label in self._live or label in {LEFT, RENEW}:
-            label = f"{alias or 'q'}#{next(self._numbers)}"
-        return label
+    def _choose_wire_alias(self, alias: str | None) -> str:
+        wire_alias = alias or f"q{next(self._alias_numbers)}"
+        while wire_alias in self._subscriptions or wire_alias in {LEFT, RENEW}:
+            wire_alias = f"{alias or 'q'}#{next(self._alias_numbers)}"
+        return wire_alias
 
-    def _ask(self, live: LiveQuery) -> None:
-        live.spuid = None
+    def _queue_subscribe(self, subscription: LiveQuery) -> None:
+        subscription.spuid = None
         if self.connected:
-            self._queued[live.label] = live
-            self._fill()
+            self._queued_subscribes[subscription.label] = subscription
+            self._send_queued_subscribes()
 
-    def _fill(self) -> None:
-        while self._queued and len(self._asked) < self._window:
+    def _send_queued_subscribes(self) -> None:
+        while self._queued_subscribes and len(self._asked) < self._max_in_flight:
             token = self._bearer.speaks()
             if token is None:
                 return
-            label = next(iter(self._queued))
-            live = self._queued.pop(label)
-            self._asked[label] = token.text
-            said = SubscribeMessage(live.query, label, token.text, self.reconnect, live.heard)
-            self._outgoing.append(encode_client(said))
+            wire_alias = next(iter(self._queued_subscribes))
+            subscription = self._queued_subscribes.pop(wire_alias)
+            self._asked[wire_alias] = token.text
+            message = SubscribeMessage(
+                subscription.query, wire_alias, token.text, self.reconnect, subscription.heard
+            )
+            self._outgoing.append(encode_client(message))
 
-    def _arrived(self, live: LiveQuery) -> None:
-        """Its subscribe is no longer on its way, or nobody waits for it any more."""
-        self._asked.pop(live.label, None)
-        self._fill()
+    def _release_request_slot(self, subscription: LiveQuery) -> None:
+        """Stop counting a subscription's request as in flight, and send the next queued request."""
+        self._asked.pop(subscription.label, None)
+        self._send_queued_subscribes()
 
-    def _say_goodbye(self, live: LiveQuery) -> None:
-        assert live.spuid is not None
+    def _send_unsubscribe(self, subscription: LiveQuery) -> None:
+        assert subscription.spuid is not None
         token = self._bearer.speaks()
         if token is None:
-            self._goodbyes[live.label] = live
+            self._queued_unsubscribes[subscription.label] = subscription
         else:
-            self._outgoing.append(encode_client(UnsubscribeMessage(live.spuid, live.label, token.text)))
+            self._outgoing.append(
+                encode_client(UnsubscribeMessage(subscription.spuid, subscription.label, token.text))
+            )
 
-    def _deny(self, lives: list[LiveQuery], error: Exception) -> list[Event]:
+    def _fail_without_token(self, subscriptions: list[LiveQuery], error: Exception) -> list[Event]:
         events: list[Event] = [
-            self._end(live) if live.state is State.LEAVING else self._fail(live, error)
-            for live in dict.fromkeys(lives)
+            self._end(subscription)
+            if subscription.state is State.LEAVING
+            else self._fail_subscription(subscription, error)
+            for subscription in dict.fromkeys(subscriptions)
         ]
         self._bearer.denied()
         return events
 
-    def _end(self, live: LiveQuery) -> Ended:
-        self._forget(live)
-        return Ended(live, live.spuid)
+    def _end(self, subscription: LiveQuery) -> Ended:
+        self._remove_subscription(subscription)
+        return Ended(subscription, subscription.spuid)
 
-    def _fail(self, live: LiveQuery, error: Exception) -> Failed:
-        self._forget(live)
-        return Failed(live, error)
+    def _fail_subscription(self, subscription: LiveQuery, error: Exception) -> Failed:
+        self._remove_subscription(subscription)
+        return Failed(subscription, error)
 
-    def _forget(self, live: LiveQuery) -> None:
-        live.state = State.ENDED
-        self._live.pop(live.label, None)
-        if live.spuid is not None:
-            self._by_spuid.pop(live.spuid, None)
-        for waiting in (self._queued, self._postponed, self._goodbyes, self._muted):
-            waiting.pop(live.label, None)
-        self._retried.discard(live.label)
+    def _remove_subscription(self, subscription: LiveQuery) -> None:
+        subscription.state = State.ENDED
+        self._subscriptions.pop(subscription.label, None)
+        if subscription.spuid is not None:
+            self._by_spuid.pop(subscription.spuid, None)
+        for collection in (
+            self._queued_subscribes,
+            self._postponed_subscribes,
+            self._queued_unsubscribes,
+            self._suspended,
+        ):
+            collection.pop(subscription.label, None)
+        self._retried.discard(subscription.label)
         if self.connected:
-            self._arrived(live)
+            self._release_request_slot(subscription)
 
 
-def _of_before(live: LiveQuery, failure: Failure) -> bool:
-    """Whether it tells of a subscription that we have left, and asked anew for."""
-    heard = live.heard.spuid if live.heard is not None else None
-    return live.answered and live.state is State.WAITING and failure.spuid not in {None, heard}
+def _concerns_replaced_subscription(subscription: LiveQuery, failure: Failure) -> bool:
+    """Return whether a failure refers to the old ID of a subscription that has been replaced."""
+    resumed_spuid = subscription.heard.spuid if subscription.heard is not None else None
+    return (
+        subscription.answered
+        and subscription.state is State.WAITING
+        and failure.spuid not in {None, resumed_spuid}
+    )
 
 
-def _busy(failure: Failure) -> bool:
-    return failure.status in _BUSY_STATUS or failure.code in _BUSY_CODES
+def _is_busy_error(failure: Failure) -> bool:
+    return failure.status in _BUSY_STATUSES or failure.code in _BUSY_CODES

@@ -13,52 +13,52 @@ from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.runtime.tls import client_context
 from triplewire.clients.settings import ClientSettings
 
-# The library logs what travels, and tokens do; our own lines (`connection.py`) are without them.
-_without_frames = logging.getLogger("triplewire.clients.sockets")
-_without_frames.setLevel(logging.INFO)
+# At debug level, websockets logs every frame, including tokens. `session_runner.py` logs the messages without them.
+_websockets_logger = logging.getLogger("triplewire.clients.sockets")
+_websockets_logger.setLevel(logging.INFO)
 
 
 class AsyncSocket:
-    """One open WebSocket under asyncio."""
+    """An open asyncio WebSocket whose methods raise `ConnectionLost`."""
 
     def __init__(self, connection: ClientConnection) -> None:
         self._connection = connection
 
     @classmethod
     async def open(cls, url: str, settings: ClientSettings) -> AsyncSocket:
-        """Connect.
+        """Open a WebSocket.
 
         Raises:
-            ConnectionLost: nobody is there, or it is not a WebSocket.
+            ConnectionLost: The server is unreachable, or does not accept WebSockets at this URL.
         """
         try:
-            return cls(await connect(url, **_options(url, settings)))
+            return cls(await connect(url, **_connect_options(url, settings)))
         except (OSError, WebSocketException, EOFError) as error:
-            raise _unreachable(url, error) from error
+            raise _translate_connect_error(url, error) from error
 
     async def send(self, text: str) -> None:
-        """Send one text message; raises ConnectionLost."""
+        """Send one text message, or raise `ConnectionLost`."""
         try:
             await self._connection.send(text)
         except ConnectionClosed as error:
-            raise _broken(error) from error
+            raise _translate_closed_error(error) from error
 
-    async def receive(self, within_s: float | None) -> str | bytes | None:
-        """The next message, or None after `within_s` seconds; raises ConnectionLost."""
+    async def receive(self, timeout_s: float | None) -> str | bytes | None:
+        """Return the next message, or None after `timeout_s` seconds. Raise `ConnectionLost` if the connection ends."""
         try:
-            async with asyncio.timeout(within_s):
+            async with asyncio.timeout(timeout_s):
                 return await self._connection.recv()
         except TimeoutError:
             return None
         except ConnectionClosed as error:
-            raise _broken(error) from error
+            raise _translate_closed_error(error) from error
 
     async def close(self) -> None:
-        """Say goodbye and close; a `receive` that waits ends with ConnectionLost."""
+        """Perform the closing handshake. A pending `receive` raises `ConnectionLost`."""
         await self._connection.close()
 
 
-def _options(url: str, settings: ClientSettings) -> dict[str, Any]:
+def _connect_options(url: str, settings: ClientSettings) -> dict[str, Any]:
     return {
         "ssl": client_context(settings.ca_file, verify=settings.verify) if url.startswith("wss:") else None,
         "open_timeout": settings.timeout_s,
@@ -66,15 +66,17 @@ def _options(url: str, settings: ClientSettings) -> dict[str, Any]:
         "ping_interval": settings.ping_interval_s,
         "ping_timeout": settings.ping_timeout_s,
         "max_size": settings.max_message_bytes,
-        "logger": _without_frames,
+        "logger": _websockets_logger,
     }
 
 
-def _unreachable(url: str, error: Exception) -> ConnectionLost:
+def _translate_connect_error(url: str, error: Exception) -> ConnectionLost:
     return ConnectionLost(f"can't connect to {url}: {error or type(error).__name__}")
 
 
-def _broken(error: ConnectionClosed) -> ConnectionLost:
-    close = error.rcvd or error.sent
-    reason = f"{close.code} {close.reason}".strip() if close is not None else "no goodbye"
+def _translate_closed_error(error: ConnectionClosed) -> ConnectionLost:
+    close_frame = error.rcvd or error.sent
+    reason = (
+        f"{close_frame.code} {close_frame.reason}".strip() if close_frame is not None else "no close frame"
+    )
     return ConnectionLost(f"the connection was closed ({reason})")
