@@ -76,7 +76,7 @@ __all__ = [
     "solutions_of",
 ]
 
-_MODULES = {
+_NAMES_BY_MODULE = {
     "triplewire.jsap.values": ("Iri",),
     ".aggregator": ("Aggregator", "AsyncAggregator"),
     ".connections.asynchronous": ("AsyncConnection",),
@@ -96,16 +96,16 @@ _MODULES = {
     ".sparql": ("AsyncSparqlClient", "SparqlClient"),
     ".subscriber": ("Subscriber",),
 }
-_MODULE_OF = {name: module for module, names in _MODULES.items() for name in names}
+_MODULE_BY_NAME = {name: module for module, names in _NAMES_BY_MODULE.items() for name in names}
 
-if not TYPE_CHECKING:  # or mypy would believe in any name
+if not TYPE_CHECKING:  # otherwise mypy would accept any attribute
 
     def __getattr__(name: str) -> object:
-        if name not in _MODULE_OF:
+        if name not in _MODULE_BY_NAME:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        found = getattr(import_module(_MODULE_OF[name], __name__), name)
-        globals()[name] = found
-        return found
+        value = getattr(import_module(_MODULE_BY_NAME[name], __name__), name)
+        globals()[name] = value
+        return value
 
     def __dir__() -> list[str]:
         return sorted({*globals(), *__all__})

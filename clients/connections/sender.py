@@ -2,7 +2,7 @@
 
 An update leaves the outbox when the broker confirms it or refuses it (`clients/protocol/delivery.py`). After any other
 outcome it is sent again with the same idempotency key. There is one exception: if the broker denies the client access,
-callers that wait for their updates get that error instead of waiting forever. Updates that nobody waits for stay.
+callers that wait for their updates get that error instead of waiting forever. Updates from `put` stay queued.
 """
 
 from __future__ import annotations
@@ -211,7 +211,7 @@ class Sender:
                 result.set_exception(error)
 
     def _report_outcome(self, queued: QueuedUpdate, error: Exception | None) -> None:
-        """Pass the outcome of an update to its caller or, if nobody waits for a refusal, to the log and `on_refused`."""
+        """Pass the outcome of an update to its caller or, if no caller waits, log a refusal and call `on_refused`."""
         _, result = self._waiters.get(queued.place, ("", None))
         if result is not None and not result.done():
             result.set_result(None) if error is None else result.set_exception(error)

@@ -72,9 +72,9 @@ class Caller:
         )
         self._last_used_at[subscription_id] = time.monotonic()
         # Use a separate task, so that a caller that disconnects meanwhile does not leave a half-made subscription.
-        task_of_subscribe = asyncio.create_task(self._follow(request, subscription))
-        task_of_subscribe.add_done_callback(lambda task: task.cancelled() or task.exception())
-        await asyncio.shield(task_of_subscribe)
+        subscribe_task = asyncio.create_task(self._follow(request, subscription))
+        subscribe_task.add_done_callback(lambda task: task.cancelled() or task.exception())
+        await asyncio.shield(subscribe_task)
         if subscription.over:
             await self.unsubscribe(subscription_id)
             raise ToolRefused(_describe_row_limit(self._limits))

@@ -33,7 +33,7 @@ SCHEME = "triplewire://subscriptions/"
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class FormattedChange:
     """The rows that one notification added and removed, formatted for display."""
 
     number: int
@@ -43,7 +43,7 @@ class Change:
     after_loss: bool = False  # combines all changes made while the connection was lost
 
     @property
-    def rows(self) -> int:
+    def row_count(self) -> int:
         """The number of added and removed rows."""
         return len(self.added) + len(self.removed)
 
@@ -59,18 +59,18 @@ class History:
     def __init__(self, max_changes: int, max_rows: int) -> None:
         self._max_changes = max_changes
         self._max_rows = max_rows
-        self._changes: deque[Change] = deque()
+        self._changes: deque[FormattedChange] = deque()
         self._rows = 0
         self.number = 0
 
-    def add(self, change: Change) -> None:
+    def add(self, change: FormattedChange) -> None:
         """Append the change with the next number, and drop the oldest changes beyond the limits."""
         assert change.number == self.number + 1
         self.number = change.number
         self._changes.append(change)
-        self._rows += change.rows
+        self._rows += change.row_count
         while self._changes and (len(self._changes) > self._max_changes or self._rows > self._max_rows):
-            self._rows -= self._changes.popleft().rows
+            self._rows -= self._changes.popleft().row_count
 
     def lost(self) -> None:
         """Count a change that is too large to store, and drop all earlier ones. Readers see a gap."""
@@ -78,7 +78,7 @@ class History:
         self._rows = 0
         self.number += 1
 
-    def since(self, number: int) -> Iterator[Change]:
+    def since(self, number: int) -> Iterator[FormattedChange]:
         """Return the stored changes after a number, in order."""
         return (change for change in self._changes if change.number > number)
 
@@ -146,7 +146,9 @@ class Followed(Callbacks):
             self._history.lost()
         else:
             added, removed = _rows(delta.added.elements()), _rows(delta.removed.elements())
-            self._history.add(Change(number, _now(), added, removed, after_loss=self._has_reconnected))
+            self._history.add(
+                FormattedChange(number, _now(), added, removed, after_loss=self._has_reconnected)
+            )
         self._has_reconnected = False
         self._tell()
 
@@ -229,12 +231,12 @@ class Followed(Callbacks):
         documents: list[dict[str, Any]] = []
         for change in self._history.since(start_after):
             document, used_bytes = _build_change_document(change, remaining_rows, remaining_bytes)
-            is_complete = len(document["added"]) + len(document["removed"]) == change.rows
+            is_complete = len(document["added"]) + len(document["removed"]) == change.row_count
             if documents and not is_complete:
                 break  # the next read starts with this change
             documents.append(document)
             remaining_bytes -= used_bytes
-            remaining_rows -= change.rows
+            remaining_rows -= change.row_count
         return documents, gap
 
     def _answer(self, max_rows: int, max_bytes: int) -> dict[str, Any]:
@@ -273,7 +275,9 @@ def _rows(rows: Iterable[Row]) -> list[list[str | None]]:
     return [shown_row(row) for row in rows]
 
 
-def _build_change_document(change: Change, max_rows: int, max_bytes: int) -> tuple[dict[str, Any], int]:
+def _build_change_document(
+    change: FormattedChange, max_rows: int, max_bytes: int
+) -> tuple[dict[str, Any], int]:
     """Return the JSON object for a change, with its rows truncated to the limits, and the object's size in bytes."""
     document: dict[str, Any] = {"number": change.number, "at": change.at, "added": [], "removed": []}
     if change.after_loss:
@@ -283,7 +287,7 @@ def _build_change_document(change: Change, max_rows: int, max_bytes: int) -> tup
     document["removed"], _ = fitting(
         change.removed, max_rows - len(document["added"]), max_bytes - used_bytes
     )
-    if len(document["added"]) + len(document["removed"]) < change.rows:
+    if len(document["added"]) + len(document["removed"]) < change.row_count:
         document["note"] = f"Cut: {len(change.added)} rows were added and {len(change.removed)} removed."
     return document, size(document) + 1
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from .limits import Limits
 
-Row = list[str | None]
+FormattedRow = list[str | None]
 
 
 def size(value: object) -> int:
@@ -102,7 +102,7 @@ class CutAnswer:
         else:
             self._kept.append(row)
 
-    def _parse_row(self, line: str) -> str | Row:
+    def _parse_row(self, line: str) -> str | FormattedRow:
         if self._is_triples:
             return line
         return [cell or None for cell in line.split("\t")] if self._vars else []

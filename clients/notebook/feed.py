@@ -21,7 +21,7 @@ CHANGES_INDEX_NAMES = ("number", "at", "change")
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class LoggedChange:
     """The rows that one notification added and removed. Number 0 is the initial results."""
 
     number: int
@@ -30,7 +30,7 @@ class Change:
     removed: list[Solution]
 
     @property
-    def rows(self) -> int:
+    def row_count(self) -> int:
         """The number of added and removed rows."""
         return len(self.added) + len(self.removed)
 
@@ -41,23 +41,23 @@ class ChangeLog:
     def __init__(self, max_rows: int) -> None:
         self._max_rows = max_rows
         self._rows = 0
-        self._changes: deque[Change] = deque()
+        self._changes: deque[LoggedChange] = deque()
         self.dropped = 0  # the number of dropped changes
 
-    def add(self, change: Change) -> None:
+    def add(self, change: LoggedChange) -> None:
         """Append a change. A change that exceeds the limit by itself is dropped immediately, with all earlier ones."""
         self._changes.append(change)
-        self._rows += change.rows
+        self._rows += change.row_count
         while self._rows > self._max_rows:
-            self._rows -= self._changes.popleft().rows
+            self._rows -= self._changes.popleft().row_count
             self.dropped += 1
 
-    def held(self) -> tuple[Change, ...]:
+    def held(self) -> tuple[LoggedChange, ...]:
         """Return the changes that have not been dropped."""
         return tuple(self._changes)
 
 
-def changes_frame(variables: tuple[str, ...], changes: Iterable[Change]) -> pd.DataFrame:
+def changes_frame(variables: tuple[str, ...], changes: Iterable[LoggedChange]) -> pd.DataFrame:
     """Return a DataFrame with one row for each added (`+`) or removed (`-`) row.
 
     The change's number, its time and the sign form the index, so that they cannot clash with a variable's name.
@@ -124,7 +124,7 @@ class Feed:
             self.closed = True
             self._tell()
 
-    def log(self) -> tuple[tuple[Change, ...], int]:
+    def log(self) -> tuple[tuple[LoggedChange, ...], int]:
         """Return the logged changes and the number of dropped ones."""
         with self._state_changed:
             return self._log.held(), self._log.dropped
@@ -169,7 +169,7 @@ class Feed:
         with self._state_changed:
             self._change_count += changes
             self._rows += len(added) - len(removed)
-            self._log.add(Change(self._change_count, datetime.now(UTC), added, removed))
+            self._log.add(LoggedChange(self._change_count, datetime.now(UTC), added, removed))
             exceeds_limit = self._rows > self._rows_limit
             if exceeds_limit:
                 self._record_error(

@@ -1,4 +1,4 @@
-"""A small broker in this process, whose connections a test can break and whose answers it can script."""
+"""A small in-process broker whose connections a test can break and whose responses it can script."""
 
 from __future__ import annotations
 
@@ -24,27 +24,27 @@ from triplewire.broker.wire.subscribe import SubscribeMessage, decode_client, en
 
 @pytest.fixture(autouse=True)
 def configuration(tmp_path, monkeypatch):
-    """The user's configuration directory: never the real one."""
+    """Redirect the user's configuration directory to a temporary folder."""
     folder = tmp_path / "configuration"
     monkeypatch.setenv("XDG_CONFIG_HOME", str(folder))
     return folder
 
 
 class FakeBroker:
-    """SPARQL over HTTP and the SE Protocol over WebSocket, naive and on a store in memory."""
+    """A naive in-memory broker that serves SPARQL over HTTP and subscriptions over WebSocket."""
 
     def __init__(self) -> None:
         self.store = Store()
         self.lock = threading.RLock()
         self.requests: list[dict] = []
-        self.replies: deque[tuple[int, dict[str, str], bytes]] = deque()  # sent instead of an answer, in turn
-        self.refusals: deque[Failure] = deque()  # sent instead of first results, in turn
+        self.replies: deque[tuple[int, dict[str, str], bytes]] = deque()  # scripted HTTP responses, in order
+        self.refusals: deque[Failure] = deque()  # scripted responses to subscribes, in order
         self.silent = False  # whether subscribes are ignored
-        self.said: list = []  # what clients said on WebSockets
+        self.said: list = []  # the WebSocket messages received from clients
         self._sockets: dict = {}
-        self._numbers = count(1)
+        self._spuid_numbers = count(1)
         self._ws_port = 0
-        self._http = QuietServer(("127.0.0.1", 0), self._handler())
+        self._http = QuietServer(("127.0.0.1", 0), self._create_handler_class())
         self._http_thread = threading.Thread(target=self._http.serve_forever, args=(0.01,))
         self._http_thread.start()
         self.start()
@@ -60,23 +60,23 @@ class FakeBroker:
     @property
     def subscriptions(self) -> int:
         with self.lock:
-            return sum(len(held) for held in self._sockets.values())
+            return sum(len(subscriptions_by_id) for subscriptions_by_id in self._sockets.values())
 
     def start(self) -> None:
-        """Listen for WebSockets, at the same port again."""
-        self._server = serve(self._converse, "127.0.0.1", self._ws_port, ping_interval=None)
+        """Listen for WebSockets, on the same port as before."""
+        self._server = serve(self._serve_websocket, "127.0.0.1", self._ws_port, ping_interval=None)
         self._ws_port = self._server.socket.getsockname()[1]
         self._thread = threading.Thread(target=self._server.serve_forever)
         self._thread.start()
 
     def stop(self) -> None:
-        """Listen no more, and break what is open."""
+        """Stop listening for WebSockets, and break the open ones."""
         self._server.shutdown()
         self._thread.join()
         self.drop()
 
     def drop(self) -> None:
-        """Break every WebSocket without a goodbye."""
+        """Break every WebSocket without a close frame."""
         with self.lock:
             for connection in tuple(self._sockets):
                 self._sockets.pop(connection)
@@ -89,12 +89,14 @@ class FakeBroker:
         self._http.server_close()
 
     def update(self, sparql: str) -> None:
-        """Make an update and tell subscribers."""
+        """Apply an update, and notify the subscribers."""
         with self.lock:
-            held = [(c, s) for c, subscriptions in self._sockets.items() for s in subscriptions.values()]
-            before = [self.evaluate(s["query"].sparql) for _, s in held]
+            subscriptions_by_id = [
+                (c, s) for c, subscriptions in self._sockets.items() for s in subscriptions.values()
+            ]
+            old_results = [self.evaluate(s["query"].sparql) for _, s in subscriptions_by_id]
             self.store.update(sparql)
-            for (connection, subscription), old in zip(held, before, strict=True):
+            for (connection, subscription), old in zip(subscriptions_by_id, old_results, strict=True):
                 new = self.evaluate(subscription["query"].sparql)
                 delta = BindingsDelta.between(new.vars, old.bag(), new.bag())
                 if delta:
@@ -104,66 +106,66 @@ class FakeBroker:
                     )
 
     def evaluate(self, sparql: str) -> Bindings:
-        found = self.store.query(sparql)
-        if isinstance(found, QueryBoolean):
-            return Bindings(("boolean",), ((Literal(bool(found)),),))
-        if isinstance(found, QueryTriples):
-            triples = {(triple.subject, triple.predicate, triple.object) for triple in found}
+        results = self.store.query(sparql)
+        if isinstance(results, QueryBoolean):
+            return Bindings(("boolean",), ((Literal(bool(results)),),))
+        if isinstance(results, QueryTriples):
+            triples = {(triple.subject, triple.predicate, triple.object) for triple in results}
             return Bindings(("subject", "predicate", "object"), tuple(triples))
-        names = tuple(variable.value for variable in found.variables)
-        return Bindings(names, tuple(tuple(row) for row in found))
+        names = tuple(variable.value for variable in results.variables)
+        return Bindings(names, tuple(tuple(row) for row in results))
 
     def until(self, condition) -> None:
-        """Wait for what other threads do."""
+        """Poll until a condition holds, for at most 30 seconds."""
         deadline = time.monotonic() + 30
         while not condition():
             assert time.monotonic() < deadline
             time.sleep(0.002)
 
     def tell_all(self, text: str) -> None:
-        """Send any text on every WebSocket."""
+        """Send a raw text message on every WebSocket."""
         with self.lock:
             for connection in self._sockets:
                 connection.send(text)
 
-    def _converse(self, connection) -> None:
+    def _serve_websocket(self, connection) -> None:
         with self.lock:
             self._sockets[connection] = {}
         try:
             for text in connection:
                 with self.lock:
-                    self._heard(connection, decode_client(text))
+                    self._handle_message(connection, decode_client(text))
         except (ConnectionClosed, OSError, KeyError):
             pass
         finally:
             with self.lock:
                 self._sockets.pop(connection, None)
 
-    def _heard(self, connection, message) -> None:
+    def _handle_message(self, connection, message) -> None:
         self.said.append(message)
-        held = self._sockets[connection]
+        subscriptions_by_id = self._sockets[connection]
         if not isinstance(message, SubscribeMessage):
-            known = held.pop(message.spuid, None) is not None
+            existed = subscriptions_by_id.pop(message.spuid, None) is not None
             self._tell(
                 connection,
                 Unsubscribed(message.spuid)
-                if known
+                if existed
                 else Failure("sid_not_found", 500, "no such subscription", message.alias),
             )
         elif self.refusals:
             refusal = self.refusals.popleft()
             self._tell(connection, Failure(refusal.code, refusal.status, refusal.description, message.alias))
         elif not self.silent:
-            spuid = f"sepa://subscription/{next(self._numbers)}"
-            held[spuid] = {"spuid": spuid, "query": message.query, "sequence": 0}
-            first = BindingsDelta.first(self.evaluate(message.query.sparql))
-            self._tell(connection, Notification(spuid, message.alias, 0, first))
+            spuid = f"sepa://subscription/{next(self._spuid_numbers)}"
+            subscriptions_by_id[spuid] = {"spuid": spuid, "query": message.query, "sequence": 0}
+            initial_results = BindingsDelta.first(self.evaluate(message.query.sparql))
+            self._tell(connection, Notification(spuid, message.alias, 0, initial_results))
 
     def _tell(self, connection, message) -> None:
         with contextlib.suppress(ConnectionClosed):
             connection.send(encode_broker(message))
 
-    def _handler(broker) -> type[BaseHTTPRequestHandler]:  # noqa: N805 - `self` is the handler's here
+    def _create_handler_class(broker) -> type[BaseHTTPRequestHandler]:  # noqa: N805 - `self` is the handler in the nested class
         class Handler(BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
 
@@ -183,7 +185,7 @@ class FakeBroker:
                 request["params"] = parse_qs(url.query, keep_blank_values=True)
                 request["form"] = parse_qs(body.decode(), keep_blank_values=True)
                 broker.requests.append(request)
-                status, headers, content = broker._reply(request)
+                status, headers, content = broker._respond(request)
                 self.send_response(status)
                 for name, value in headers.items():
                     self.send_header(name, value)
@@ -193,7 +195,7 @@ class FakeBroker:
 
         return Handler
 
-    def _reply(self, request: dict) -> tuple[int, dict[str, str], bytes]:
+    def _respond(self, request: dict) -> tuple[int, dict[str, str], bytes]:
         if self.replies:
             return self.replies.popleft()
         try:
@@ -213,24 +215,26 @@ class FakeBroker:
 
     def _answer(self, text: str, accept: str) -> tuple[dict[str, str], bytes]:
         with self.lock:
-            found = self.store.query(text)
-            if isinstance(found, QueryTriples):
-                return {"Content-Type": "application/n-triples"}, found.serialize(format=RdfFormat.N_TRIPLES)
+            results = self.store.query(text)
+            if isinstance(results, QueryTriples):
+                return {"Content-Type": "application/n-triples"}, results.serialize(
+                    format=RdfFormat.N_TRIPLES
+                )
             format_ = QueryResultsFormat.TSV if "tab-separated" in accept else QueryResultsFormat.JSON
-            return {"Content-Type": f"{format_.media_type}; charset=utf-8"}, found.serialize(format=format_)
+            return {"Content-Type": f"{format_.media_type}; charset=utf-8"}, results.serialize(format=format_)
 
 
 @pytest.fixture
 def fake():
-    """A broker whose doings the test controls."""
-    running = FakeBroker()
-    yield running
-    running.close()
+    """Provide a `FakeBroker`."""
+    broker = FakeBroker()
+    yield broker
+    broker.close()
 
 
 @pytest.fixture
 def profile(fake, tmp_path):
-    """The path of a profile for the fake broker."""
+    """Provide the path of an application profile for the fake broker."""
     document = {
         "host": "127.0.0.1",
         "sparql11protocol": {

@@ -1,13 +1,14 @@
+"""Tests of `Aggregator` and `AsyncAggregator`."""
+
 import asyncio
 
 from triplewire.clients import Aggregator, AsyncAggregator
 
-NINE = "INSERT DATA { <http://example.org/one> <http://example.org/value> 9 }"
-ALARM = "ASK { <http://example.org/one> <http://example.org/alarm> 9 }"
+INSERT_NINE = "INSERT DATA { <http://example.org/one> <http://example.org/value> 9 }"
+ASK_ALARM = "ASK { <http://example.org/one> <http://example.org/alarm> 9 }"
 
 
-def test_it_turns_events_into_others(fake, profile):
-    """It updates from its own callbacks."""
+def test_aggregator_can_update_from_its_callbacks(fake, profile):
 
     class Alarm(Aggregator):
         def on_added(self, rows):
@@ -16,13 +17,12 @@ def test_it_turns_events_into_others(fake, profile):
 
     with Alarm(profile, "ALL", "ALARM") as aggregator:
         aggregator.subscribe()
-        fake.update(NINE)
+        fake.update(INSERT_NINE)
 
-        fake.until(lambda: fake.store.query(ALARM))
+        fake.until(lambda: fake.store.query(ASK_ALARM))
 
 
-async def test_it_does_the_same_under_asyncio(fake, profile):
-    """With coroutine functions."""
+async def test_async_aggregator_can_update_from_its_callbacks(fake, profile):
     errors = []
 
     class Alarm(AsyncAggregator):
@@ -32,7 +32,7 @@ async def test_it_does_the_same_under_asyncio(fake, profile):
 
     async with Alarm(profile, "ALL", "ALARM", on_error=errors.append) as aggregator:
         await aggregator.subscribe()
-        await asyncio.to_thread(fake.update, NINE)
+        await asyncio.to_thread(fake.update, INSERT_NINE)
 
-        await asyncio.to_thread(fake.until, lambda: fake.store.query(ALARM))
+        await asyncio.to_thread(fake.until, lambda: fake.store.query(ASK_ALARM))
     assert errors == []

@@ -1,3 +1,5 @@
+"""Tests of how requests, settings and token sources are built from an application profile."""
+
 import json
 from pathlib import Path
 
@@ -16,67 +18,59 @@ def application(profile):
     return Application(profile)
 
 
-def test_a_query_knows_where_it_goes_and_how(application, fake):
-    """As the profile says."""
-    asked = application.query("VALUES", {"sensor": "ex:two"})
+def test_named_query_gets_url_and_method_from_profile(application, fake):
+    request = application.query("VALUES", {"sensor": "ex:two"})
 
-    assert asked.url == f"{fake.http}/query"
-    assert asked.method is Method.POST
-    assert "<http://example.org/two>" in asked.operation.sparql
-
-
-def test_an_update_knows_where_it_goes_and_how(application, fake):
-    """As the profile says."""
-    made = application.update("MEASURE", {"value": 7})
-
-    assert made.url == f"{fake.http}/update"
-    assert made.method is Method.URL_ENCODED_POST
-    assert "<http://example.org/one>" in made.operation.sparql
+    assert request.url == f"{fake.http}/query"
+    assert request.method is Method.POST
+    assert "<http://example.org/two>" in request.operation.sparql
 
 
-def test_a_subscription_goes_to_the_websocket(application, fake):
-    """With the same text as a query."""
-    followed = application.subscription("VALUES", {})
+def test_named_update_gets_url_and_method_from_profile(application, fake):
+    request = application.update("MEASURE", {"value": 7})
 
-    assert followed.url == fake.ws
-    assert followed.operation == application.query("VALUES", {}).operation
-
-
-def test_a_text_is_taken_for_sparql(application, fake):
-    """With the profile's prefixes and addresses, and values for any of its variables."""
-    asked = application.query("SELECT ?v { ?s ex:value ?v }", {"s": NamedNode("http://example.org/two")})
-    made = application.update("INSERT DATA { ex:a ex:b ?c }", {"c": "it's"})
-    followed = application.subscription("SELECT ?v { ?s ex:value ?v }", {})
-
-    assert asked.url == f"{fake.http}/query"
-    assert "<http://example.org/two>" in asked.operation.sparql
-    assert "PREFIX ex:" in asked.operation.sparql
-    assert '"it\'s"' in made.operation.sparql
-    assert followed.url == fake.ws
+    assert request.url == f"{fake.http}/update"
+    assert request.method is Method.URL_ENCODED_POST
+    assert "<http://example.org/one>" in request.operation.sparql
 
 
-def test_a_single_word_is_an_id(application):
-    """A misspelt one is told, and not sent as SPARQL."""
+def test_subscription_gets_websocket_url_and_same_query_text(application, fake):
+    request = application.subscription("VALUES", {})
+
+    assert request.url == fake.ws
+    assert request.operation == application.query("VALUES", {}).operation
+
+
+def test_sparql_text_gets_prefixes_urls_and_values(application, fake):
+    query = application.query("SELECT ?v { ?s ex:value ?v }", {"s": NamedNode("http://example.org/two")})
+    update = application.update("INSERT DATA { ex:a ex:b ?c }", {"c": "it's"})
+    subscription = application.subscription("SELECT ?v { ?s ex:value ?v }", {})
+
+    assert query.url == f"{fake.http}/query"
+    assert "<http://example.org/two>" in query.operation.sparql
+    assert "PREFIX ex:" in query.operation.sparql
+    assert '"it\'s"' in update.operation.sparql
+    assert subscription.url == fake.ws
+
+
+def test_misspelled_name_raises_instead_of_being_sent_as_sparql(application):
     with pytest.raises(ProfileError, match="VALUES"):
         application.query("VALUE", {})
     with pytest.raises(ProfileError, match="MEASURE"):
         application.update("MEASURES", {})
 
 
-def test_an_update_needs_no_braces(application):
-    """`CLEAR ALL` is a text."""
+def test_update_without_braces_is_recognized_as_sparql(application):
     assert application.update("CLEAR ALL", {}).operation.sparql.endswith("CLEAR ALL")
 
 
-def test_a_profile_that_is_loaded_already_will_do(profile):
-    """It is read once."""
+def test_loaded_profile_is_not_read_again(profile):
     loaded = Profile.load(profile)
 
     assert Application(loaded).profile is loaded
 
 
-def test_the_profile_may_wish_not_to_reconnect(profile):
-    """Settings that are given have the last word."""
+def test_profile_disables_reconnect_unless_settings_are_given(profile):
     profile.write_text(profile.read_text().replace('"reconnect": true', '"reconnect": false'))
     application = Application(str(profile))
 
@@ -86,7 +80,7 @@ def test_the_profile_may_wish_not_to_reconnect(profile):
 
 @pytest.fixture
 def secure(profile):
-    """Makes applications of profiles with such an `oauth`."""
+    """Provide a factory of resolvers for profiles with OAuth enabled."""
 
     def make(**oauth):
         document = json.loads(Path(profile).read_text())
@@ -100,36 +94,32 @@ def secure(profile):
     return make
 
 
-def test_a_profile_says_where_tokens_come_from(secure):
-    """For an identity."""
-    found = secure().authorization(None, "Ann", ClientSettings())
+def test_profile_oauth_section_gives_credentials_for_identity(secure):
+    credentials = secure().authorization(None, "Ann", ClientSettings())
 
-    assert isinstance(found, ClientCredentials)
-    assert (found.identity, found.at) == ("Ann", "https://b/token")
+    assert isinstance(credentials, ClientCredentials)
+    assert (credentials.identity, credentials.at) == ("Ann", "https://b/token")
 
 
-def test_what_is_given_counts_more_than_the_profile(secure):
-    """So does a profile without OAuth."""
+def test_explicit_authorization_overrides_profile(secure):
     given = ClientCredentials("Bob", token_url="https://c/token")
 
     assert secure().authorization(given, "Ann", ClientSettings()) is given
     assert secure(enable=False).authorization(None, "Ann", ClientSettings()) is None
 
 
-def test_without_oauth_an_identity_is_the_one_at_the_broker(profile, fake, caplog):
-    """Where it is registered there; else it is told that nobody will hear of it."""
+def test_identity_without_oauth_is_used_only_if_registered_at_broker(profile, fake, caplog):
     application = Application(profile)
     assert application.authorization(None, "Ann", ClientSettings()) is None
     assert "identity 'Ann' is not used" in caplog.text
 
     CredentialsFile().keep(f"{fake.http}/oauth/token", Credentials("Ann", "a", "s"))
-    found = application.authorization(None, "Ann", ClientSettings())
-    assert isinstance(found, ClientCredentials)
-    assert (found.identity, found.at) == ("Ann", f"{fake.http}/oauth/token")
+    credentials = application.authorization(None, "Ann", ClientSettings())
+    assert isinstance(credentials, ClientCredentials)
+    assert (credentials.identity, credentials.at) == ("Ann", f"{fake.http}/oauth/token")
 
 
-def test_without_an_identity_it_is_the_only_one_that_is_known(secure, caplog):
-    """Two are none, and that is told."""
+def test_identity_defaults_to_the_only_registered_one(secure, caplog):
     file = CredentialsFile()
     assert secure().authorization(None, None, ClientSettings()) is None
     assert "no identity is given" in caplog.text
@@ -139,23 +129,21 @@ def test_without_an_identity_it_is_the_only_one_that_is_known(secure, caplog):
     assert secure().authorization(None, None, ClientSettings()) is None
 
 
-def test_a_profile_without_a_token_url_is_told(secure):
-    """As OAuth is enabled."""
+def test_oauth_without_token_url_raises_profile_error(secure):
     with pytest.raises(ProfileError, match="no URL to get tokens from"):
         secure(tokenRequest=None).authorization(None, "Ann", ClientSettings())
 
 
-def test_keycloak_is_asked_by_a_form_and_nobody_registers_there(secure):
-    """Its secrets are given by its administrators."""
-    found = secure(provider="keycloak").authorization(None, "Ann", ClientSettings())
+def test_keycloak_credentials_use_form_and_never_register(secure):
+    """Keycloak's administrators issue the secrets."""
+    credentials = secure(provider="keycloak").authorization(None, "Ann", ClientSettings())
 
     with pytest.raises(ClientError, match="register it first"):
-        found.token()
-    assert found._form
+        credentials.token()
+    assert credentials._form
 
 
-def test_trusting_anybody_is_the_profiles_wish_and_told(secure, caplog):
-    """Settings that are given count more."""
+def test_trustall_disables_verification_with_warning_unless_settings_are_given(secure, caplog):
     assert secure().settings(None).verify
     assert not secure(trustall=True).settings(None).verify
     assert caplog.text.count("oauth.trustall") == 1

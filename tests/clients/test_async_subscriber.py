@@ -1,3 +1,5 @@
+"""Tests of `AsyncSubscriber` against a fake broker."""
+
 import asyncio
 from random import Random
 
@@ -10,11 +12,11 @@ from triplewire.clients import AsyncSubscriber, ClientSettings
 from triplewire.clients.live_query import State
 
 SELECT = "SELECT ?n { <a:b> <a:c> ?n }"
-QUICK = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
+FAST_RECONNECT = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
 
 
-class Heard:
-    """What callbacks were told, in order."""
+class CallbackRecorder:
+    """A queue of callback calls. Any attribute is a callback that records its name and argument."""
 
     def __init__(self):
         self._queue = asyncio.Queue()
@@ -35,24 +37,24 @@ class Heard:
 
 
 @pytest.fixture
-async def heard():
-    return Heard()
+async def recorded():
+    return CallbackRecorder()
 
 
 @pytest.fixture
-async def subscriber(fake, heard):
+async def subscriber(fake, recorded):
     async with AsyncSubscriber(
         fake.ws,
-        settings=QUICK,
+        settings=FAST_RECONNECT,
         rng=Random(1),
-        on_disconnect=heard.on_disconnect,
-        on_reconnect=heard.on_reconnect,
+        on_disconnect=recorded.on_disconnect,
+        on_reconnect=recorded.on_reconnect,
     ) as subscriber:
         yield subscriber
 
 
 async def update(fake, sparql):
-    # The fake broker blocks: not on our loop.
+    # The fake broker blocks, so keep it off the event loop.
     await asyncio.to_thread(fake.update, sparql)
 
 
@@ -60,111 +62,109 @@ def insert(*numbers):
     return f"INSERT DATA {{ <a:b> <a:c> {', '.join(map(str, numbers))} }}"
 
 
-def ns(*numbers):
+def rows_with(*numbers):
     return [{"n": Literal(number)} for number in numbers]
 
 
-async def test_first_results_and_changes_are_called_back(fake, subscriber, heard):
-    """First results before `subscribe` returns."""
+async def test_callbacks_receive_initial_results_and_changes(fake, subscriber, recorded):
     await update(fake, insert(1))
 
-    live = await subscriber.subscribe(SELECT, **heard.callbacks("on_first_results", "on_added", "on_removed"))
-    assert not heard.nothing_more
-    assert await heard.next() == ("on_first_results", ns(1))
+    live = await subscriber.subscribe(
+        SELECT, **recorded.callbacks("on_first_results", "on_added", "on_removed")
+    )
+    assert not recorded.nothing_more
+    assert await recorded.next() == ("on_first_results", rows_with(1))
     await update(fake, insert(2))
     await update(fake, "DELETE DATA { <a:b> <a:c> 1 }")
 
-    assert await heard.next() == ("on_added", ns(2))
-    assert await heard.next() == ("on_removed", ns(1))
-    assert live.answer == ns(2)
+    assert await recorded.next() == ("on_added", rows_with(2))
+    assert await recorded.next() == ("on_removed", rows_with(1))
+    assert live.answer == rows_with(2)
 
 
-async def test_callbacks_may_be_coroutine_functions(fake, subscriber, heard):
-    """Each is awaited before the next."""
+async def test_coroutine_callbacks_are_awaited_one_at_a_time(fake, subscriber, recorded):
 
     async def slow(rows):
-        heard.begin(rows)
+        recorded.begin(rows)
         await asyncio.sleep(0)
-        heard.end(rows)
+        recorded.end(rows)
 
     await subscriber.subscribe(SELECT, on_added=slow)
     for number in range(3):
         await update(fake, insert(number))
 
-    told = [await heard.next() for _ in range(6)]
-    assert [name for name, _ in told] == ["begin", "end"] * 3
+    calls = [await recorded.next() for _ in range(6)]
+    assert [name for name, _ in calls] == ["begin", "end"] * 3
 
 
-async def test_a_refused_subscribe_raises(fake, subscriber, heard):
-    """Where it was asked for, and nowhere else."""
+async def test_refused_subscribe_raises_without_calling_on_error(fake, subscriber, recorded):
     fake.refusals.append(Failure("parsing failed", 400, "no such word"))
 
     with pytest.raises(BrokerRefused, match="no such word"):
-        await subscriber.subscribe("SELEKT", on_error=heard.on_error)
+        await subscriber.subscribe("SELEKT", on_error=recorded.on_error)
 
-    assert heard.nothing_more
+    assert recorded.nothing_more
     await subscriber.subscribe(SELECT)
 
 
-async def test_after_a_lost_connection_only_the_difference_is_called_back(fake, subscriber, heard):
-    """What was missed, and what comes after."""
+async def test_callbacks_receive_only_the_difference_after_reconnect(fake, subscriber, recorded):
     await update(fake, insert(1, 2))
-    await subscriber.subscribe(SELECT, **heard.callbacks("on_first_results", "on_added", "on_removed"))
-    await heard.next()
+    await subscriber.subscribe(SELECT, **recorded.callbacks("on_first_results", "on_added", "on_removed"))
+    await recorded.next()
     await asyncio.to_thread(fake.stop)
-    assert (await heard.next())[0] == "on_disconnect"
+    assert (await recorded.next())[0] == "on_disconnect"
     await update(fake, "DELETE DATA { <a:b> <a:c> 1 } ; " + insert(3))
     fake.start()
 
-    assert (await heard.next())[0] == "on_reconnect"
-    assert await heard.next() == ("on_removed", ns(1))
-    assert await heard.next() == ("on_added", ns(3))
+    assert (await recorded.next())[0] == "on_reconnect"
+    assert await recorded.next() == ("on_removed", rows_with(1))
+    assert await recorded.next() == ("on_added", rows_with(3))
     await update(fake, insert(4))
-    assert await heard.next() == ("on_added", ns(4))
+    assert await recorded.next() == ("on_added", rows_with(4))
 
 
-async def test_an_unsubscribed_query_is_told_no_more(fake, subscriber, heard):
-    """And the broker no longer holds it."""
-    live = await subscriber.subscribe(SELECT, **heard.callbacks("on_added", "on_unsubscribe"))
+async def test_unsubscribe_stops_callbacks_and_removes_subscription_at_broker(fake, subscriber, recorded):
+    live = await subscriber.subscribe(SELECT, **recorded.callbacks("on_added", "on_unsubscribe"))
     spuid = live.spuid
 
     await subscriber.unsubscribe(live)
     await update(fake, insert(1))
 
-    assert await heard.next() == ("on_unsubscribe", spuid)
-    assert heard.nothing_more
+    assert await recorded.next() == ("on_unsubscribe", spuid)
+    assert recorded.nothing_more
     assert fake.subscriptions == 0
 
 
-async def test_callbacks_may_subscribe_and_unsubscribe(fake, subscriber, heard):
-    """They do not wait for what only they could let happen."""
-    lives = []
+async def test_callback_can_subscribe_and_unsubscribe_without_deadlock(fake, subscriber, recorded):
+    subscriptions = []
 
-    async def more(_):
-        lives.append(await subscriber.subscribe("SELECT ?s { ?s <a:d> ?o }", on_first_results=heard.second))
-        await subscriber.unsubscribe(lives[0])
+    async def resubscribe(_):
+        subscriptions.append(
+            await subscriber.subscribe("SELECT ?s { ?s <a:d> ?o }", on_first_results=recorded.second)
+        )
+        await subscriber.unsubscribe(subscriptions[0])
 
-    lives.append(await subscriber.subscribe(SELECT, on_added=more, on_unsubscribe=heard.left))
+    subscriptions.append(
+        await subscriber.subscribe(SELECT, on_added=resubscribe, on_unsubscribe=recorded.left)
+    )
     await update(fake, insert(1))
 
-    assert {(await heard.next())[0], (await heard.next())[0]} == {"second", "left"}
+    assert {(await recorded.next())[0], (await recorded.next())[0]} == {"second", "left"}
 
 
-async def test_a_callback_that_is_cancelled_does_not_end_the_connection(fake, subscriber, heard):
-    """Something it awaited was, which is its own affair."""
+async def test_cancelled_callback_does_not_end_connection(fake, subscriber, recorded):
 
     async def fail(_):
         raise asyncio.CancelledError
 
-    await subscriber.subscribe(SELECT, on_first_results=fail, **heard.callbacks("on_error", "on_added"))
+    await subscriber.subscribe(SELECT, on_first_results=fail, **recorded.callbacks("on_error", "on_added"))
     await update(fake, insert(1))
 
-    assert "was cancelled" in str((await heard.next())[1])
-    assert await heard.next() == ("on_added", ns(1))
+    assert "was cancelled" in str((await recorded.next())[1])
+    assert await recorded.next() == ("on_added", rows_with(1))
 
 
-async def test_whoever_stops_waiting_leaves_nothing_behind(fake, subscriber):
-    """As by `asyncio.timeout`."""
+async def test_cancelled_subscribe_leaves_no_subscription(fake, subscriber):
     fake.silent = True
     subscribing = asyncio.create_task(subscriber.subscribe(SELECT))
     await asyncio.to_thread(fake.until, lambda: fake.said)
@@ -180,18 +180,16 @@ async def test_whoever_stops_waiting_leaves_nothing_behind(fake, subscriber):
     assert fake.subscriptions == 1
 
 
-async def test_a_silent_broker_is_not_waited_for_for_ever(fake):
-    """The bound is a setting."""
+async def test_subscribe_times_out_if_broker_does_not_respond(fake):
     fake.silent = True
     async with AsyncSubscriber(fake.ws, settings=ClientSettings(timeout_s=1)) as subscriber:
         with pytest.raises(ConnectionLost, match=r"within 1 s|can't connect"):
             await subscriber.subscribe(SELECT)
 
 
-async def test_a_broker_that_was_never_there_is_told_at_once(fake):
-    """And may be there the next time."""
+async def test_first_connection_failure_raises_and_can_be_retried(fake):
     await asyncio.to_thread(fake.stop)
-    subscriber = AsyncSubscriber(fake.ws, settings=QUICK)
+    subscriber = AsyncSubscriber(fake.ws, settings=FAST_RECONNECT)
 
     with pytest.raises(ConnectionLost, match="can't connect"):
         await subscriber.subscribe(SELECT)
@@ -201,30 +199,28 @@ async def test_a_broker_that_was_never_there_is_told_at_once(fake):
     await subscriber.close()
 
 
-async def test_without_reconnection_a_lost_connection_ends_everything(fake, heard):
-    """By on_error; a later subscribe begins anew."""
+async def test_lost_connection_fails_subscriptions_if_reconnect_is_disabled(fake, recorded):
     settings = ClientSettings(reconnect=False)
     async with AsyncSubscriber(fake.ws, settings=settings) as subscriber:
-        live = await subscriber.subscribe(SELECT, on_error=heard.on_error)
+        live = await subscriber.subscribe(SELECT, on_error=recorded.on_error)
         task = subscriber._reader_task
         fake.drop()
 
-        assert isinstance((await heard.next())[1], ConnectionLost)
+        assert isinstance((await recorded.next())[1], ConnectionLost)
         assert live.state is State.ENDED
         await asyncio.wait({task}, timeout=30)
         await subscriber.subscribe(SELECT)
 
 
-async def test_closing_ends_the_task_and_the_connection(fake, heard):
-    """Also while it waits to connect again."""
+async def test_close_ends_reader_task_during_reconnect_delay(fake, recorded):
     subscriber = AsyncSubscriber(
         fake.ws,
         settings=ClientSettings(backoff_first_s=3600, backoff_longest_s=3600),
-        on_disconnect=heard.on_disconnect,
+        on_disconnect=recorded.on_disconnect,
     )
     await subscriber.subscribe(SELECT)
     fake.drop()
-    await heard.next()
+    await recorded.next()
 
     await subscriber.close()
     await subscriber.close()
@@ -234,28 +230,26 @@ async def test_closing_ends_the_task_and_the_connection(fake, heard):
         await subscriber.subscribe(SELECT)
 
 
-async def test_closing_lets_a_running_callback_end(fake, heard):
-    """It is not cancelled in its middle."""
-    going = asyncio.Event()
+async def test_close_lets_running_callback_finish(fake, recorded):
+    started = asyncio.Event()
 
     async def slow(_):
-        going.set()
+        started.set()
         await asyncio.sleep(0.05)
-        heard.finished(None)
+        recorded.finished(None)
 
-    subscriber = AsyncSubscriber(fake.ws, settings=QUICK)
+    subscriber = AsyncSubscriber(fake.ws, settings=FAST_RECONNECT)
     subscribing = asyncio.ensure_future(subscriber.subscribe(SELECT, on_first_results=slow))
-    await going.wait()
+    await started.wait()
 
     await subscriber.close()
 
-    assert (await heard.next())[0] == "finished"
+    assert (await recorded.next())[0] == "finished"
     await subscribing
 
 
-async def test_a_callback_may_close(fake):
-    """It does not wait for itself."""
-    subscriber = AsyncSubscriber(fake.ws, settings=QUICK)
+async def test_callback_can_close_subscriber(fake):
+    subscriber = AsyncSubscriber(fake.ws, settings=FAST_RECONNECT)
 
     async def close(_):
         await subscriber.close()
@@ -266,10 +260,9 @@ async def test_a_callback_may_close(fake):
     assert subscriber._reader_task.done()
 
 
-async def test_closing_lets_go_whoever_waits(fake):
-    """With an error."""
+async def test_close_fails_pending_subscribe(fake):
     fake.silent = True
-    subscriber = await AsyncSubscriber(fake.ws, settings=QUICK).open()
+    subscriber = await AsyncSubscriber(fake.ws, settings=FAST_RECONNECT).open()
     waiting = asyncio.ensure_future(subscriber.subscribe(SELECT))
     await asyncio.to_thread(fake.until, lambda: fake.said)
 

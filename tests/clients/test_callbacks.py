@@ -1,3 +1,5 @@
+"""Tests of which callbacks an event calls, and in which order."""
+
 from collections import Counter
 
 import pytest
@@ -9,17 +11,26 @@ from triplewire.clients.callbacks import Callbacks, Changed, Ended, Failed, Firs
 from triplewire.clients.live_query import LiveQuery
 
 ONE, TWO = Literal(1), Literal(2)
-NAMES = ("on_first_results", "on_notification", "on_added", "on_removed", "on_error", "on_unsubscribe")
+CALLBACK_NAMES = (
+    "on_first_results",
+    "on_notification",
+    "on_added",
+    "on_removed",
+    "on_error",
+    "on_unsubscribe",
+)
 
 
 @pytest.fixture
-def heard():
+def recorded():
     return []
 
 
 @pytest.fixture
-def callbacks(heard):
-    return Callbacks(**{name: lambda argument, name=name: heard.append((name, argument)) for name in NAMES})
+def callbacks(recorded):
+    return Callbacks(
+        **{name: lambda argument, name=name: recorded.append((name, argument)) for name in CALLBACK_NAMES}
+    )
 
 
 def notification(added=(), removed=(), sequence=1):
@@ -27,75 +38,70 @@ def notification(added=(), removed=(), sequence=1):
     return Notification("sepa://subscription/1", None, sequence, delta)
 
 
-def tell(callbacks, kind, *parts):
+def dispatch(callbacks, kind, *parts):
     live = LiveQuery(Query("SELECT"), None, callbacks)
     for function, argument in callbacks.told(kind(live, *parts)):
         function(argument)
 
 
-def test_first_results_are_told_alone(callbacks, heard):
-    """As SEPA's clients do."""
-    tell(callbacks, FirstResults, notification([(ONE,), (ONE,)], sequence=0))
+def test_initial_results_call_only_on_first_results(callbacks, recorded):
+    """SEPA's clients do the same."""
+    dispatch(callbacks, FirstResults, notification([(ONE,), (ONE,)], sequence=0))
 
-    assert heard == [("on_first_results", [{"x": ONE}, {"x": ONE}])]
+    assert recorded == [("on_first_results", [{"x": ONE}, {"x": ONE}])]
 
 
-def test_a_change_is_told_whole_and_then_by_its_sides(callbacks, heard):
-    """What goes comes first: a dict from which it is taken, and into which the other is put, is right then."""
+def test_change_calls_on_notification_then_on_removed_then_on_added(callbacks, recorded):
+    """In this order, a dict that the callbacks maintain is correct after a value is replaced."""
     change = notification([(ONE,)], [(TWO,), (None,)])
 
-    tell(callbacks, Changed, change)
+    dispatch(callbacks, Changed, change)
 
-    assert heard == [
+    assert recorded == [
         ("on_notification", change),
         ("on_removed", [{"x": TWO}, {}]),
         ("on_added", [{"x": ONE}]),
     ]
 
 
-def test_an_empty_side_is_not_told(callbacks, heard):
-    """Nobody wants an empty list."""
-    tell(callbacks, Changed, notification([(ONE,)]))
-    tell(callbacks, Changed, notification([], [(ONE,)]))
+def test_on_added_and_on_removed_are_not_called_without_rows(callbacks, recorded):
+    dispatch(callbacks, Changed, notification([(ONE,)]))
+    dispatch(callbacks, Changed, notification([], [(ONE,)]))
 
-    assert [name for name, _ in heard] == ["on_notification", "on_added", "on_notification", "on_removed"]
+    assert [name for name, _ in recorded] == ["on_notification", "on_added", "on_notification", "on_removed"]
 
 
-def test_the_end_is_told(callbacks, heard):
-    """With its reason."""
+def test_failure_calls_on_error_and_end_calls_on_unsubscribe(callbacks, recorded):
     error = BrokerRefused("sid_not_found", 500, "what?")
 
-    tell(callbacks, Failed, error)
-    tell(callbacks, Ended, "sepa://subscription/1")
+    dispatch(callbacks, Failed, error)
+    dispatch(callbacks, Ended, "sepa://subscription/1")
 
-    assert heard == [("on_error", error), ("on_unsubscribe", "sepa://subscription/1")]
+    assert recorded == [("on_error", error), ("on_unsubscribe", "sepa://subscription/1")]
 
 
-def test_methods_can_be_overridden(heard):
-    """In a subclass."""
+def test_subclass_can_override_callback_methods(recorded):
 
     class Mine(Callbacks):
         def on_added(self, rows):
-            heard.append(rows)
+            recorded.append(rows)
 
-    tell(Mine(), Changed, notification([(ONE,)], [(TWO,)]))
+    dispatch(Mine(), Changed, notification([(ONE,)], [(TWO,)]))
 
-    assert heard == [[{"x": ONE}]]
+    assert recorded == [[{"x": ONE}]]
 
 
-def test_a_keyword_wins_over_a_method(heard):
-    """It is nearer to the call."""
+def test_keyword_callback_overrides_method(recorded):
 
     class Mine(Callbacks):
         def on_added(self, rows):
             raise AssertionError(rows)
 
-    tell(Mine(on_added=heard.append), Changed, notification([(ONE,)]))
+    dispatch(Mine(on_added=recorded.append), Changed, notification([(ONE,)]))
 
-    assert heard == [[{"x": ONE}]]
+    assert recorded == [[{"x": ONE}]]
 
 
-def test_a_misspelt_callback_is_refused():
-    """It would never be called."""
+def test_misspelled_callback_name_raises_type_error():
     with pytest.raises(TypeError, match=r"on_add.*on_added"):
         Callbacks(on_add=print)

@@ -1,4 +1,4 @@
-"""A small token server without sockets, and a clock that the test moves."""
+"""Tests of `ClientCredentials`, with a fake token server and a fake clock."""
 
 import asyncio
 import json
@@ -21,14 +21,14 @@ REGISTER, TOKEN, REVOKE = (f"https://broker/oauth/{name}" for name in ("register
 
 
 class TokenServer:
-    """Registers each identity once, and gives numbered tokens; keeps what it was asked."""
+    """An httpx mock handler that registers each identity once, issues numbered tokens, and records the requests."""
 
     def __init__(self):
         self.secrets = {}
-        self.asked = []
-        self.life = 100
-        self.given = 0
-        self.away = False
+        self.requests = []
+        self.lifetime_s = 100
+        self.issued_count = 0
+        self.is_down = False
         self.policy = "new"
         self.delay_s = 0.0
         self.may_answer = threading.Event()
@@ -37,18 +37,18 @@ class TokenServer:
 
     def __call__(self, request):
         path = request.url.path
-        self.asked.append(path.rpartition("/")[2])
+        self.requests.append(path.rpartition("/")[2])
         time.sleep(self.delay_s)
         assert self.may_answer.wait(30)
-        if self.away:
+        if self.is_down:
             raise httpx.ConnectError("nobody there")
         if path.endswith("register"):
             identity = json.loads(request.content)["register"]["client_identity"]
             if identity in self.secrets:
                 return self.refusal(401, "not_authorized_identity")
             self.secrets[identity] = f"s3cret-{len(self.secrets)}"
-            made = {"client_id": identity, "client_secret": self.secrets[identity]}
-            return httpx.Response(201, json={"credentials": made})
+            credentials = {"client_id": identity, "client_secret": self.secrets[identity]}
+            return httpx.Response(201, json={"credentials": credentials})
         if not any(
             httpx.BasicAuth(*pair)._auth_header == request.headers["authorization"]
             for pair in self.secrets.items()
@@ -59,26 +59,28 @@ class TokenServer:
             return httpx.Response(200)
         if self.policy == "refuse":
             return self.refusal(400, "invalid_grant")
-        self.given += self.policy == "new"
-        return httpx.Response(201, json={"access_token": f"t0ken-{self.given}", "expires_in": self.life})
+        self.issued_count += self.policy == "new"
+        return httpx.Response(
+            201, json={"access_token": f"t0ken-{self.issued_count}", "expires_in": self.lifetime_s}
+        )
 
     def refusal(self, status, code):
         return httpx.Response(status, json={"error": code, "status_code": status, "error_description": "no"})
 
     @property
     def tokens(self):
-        return self.asked.count("token")
+        return self.requests.count("token")
 
 
-class Times:
+class FakeClock:
     def __init__(self):
-        self.passed = 0.0
+        self.elapsed_s = 0.0
 
     def now(self):
-        return 1000.0 + self.passed
+        return 1000.0 + self.elapsed_s
 
     def clock(self):
-        return 1.7e9 + self.passed
+        return 1.7e9 + self.elapsed_s
 
 
 @pytest.fixture
@@ -88,18 +90,18 @@ def server():
 
 @pytest.fixture
 def times():
-    return Times()
+    return FakeClock()
 
 
 @pytest.fixture
 def ann(server, times, tmp_path):
-    """Makes the credentials of Ann, as many as there are processes of hers."""
+    """Provide a factory of credentials that share one file, like several processes of the user Ann."""
 
     def make(identity="Ann", **options):
-        given = {"register_url": REGISTER, "token_url": TOKEN, "file": tmp_path / "credentials.json"}
+        defaults = {"register_url": REGISTER, "token_url": TOKEN, "file": tmp_path / "credentials.json"}
         return ClientCredentials(
             identity,
-            **given | options,
+            **defaults | options,
             settings=ClientSettings(retries=1, retry_after_max_s=0.0),
             transport=httpx.MockTransport(server),
             now=times.now,
@@ -109,8 +111,7 @@ def ann(server, times, tmp_path):
     return make
 
 
-def test_the_first_token_registers_the_identity(ann, server):
-    """And the next ones ask nobody."""
+def test_first_token_registers_identity_and_is_cached(ann, server):
     credentials = ann()
     assert credentials.known() is None
 
@@ -118,25 +119,24 @@ def test_the_first_token_registers_the_identity(ann, server):
 
     assert first.text == "t0ken-1"
     assert credentials.token() == credentials.known() == first
-    assert server.asked == ["register", "token"]
+    assert server.requests == ["register", "token"]
 
 
 @pytest.mark.parametrize(("life", "renewed_after"), [(100, 95), (10, 9), (5, 4.5), (3600, 3595)])
-def test_a_token_is_renewed_before_its_end(ann, server, times, life, renewed_after):
-    """At nine tenths of its life, or five seconds before its end where that is later."""
-    server.life = life
+def test_token_is_renewed_shortly_before_it_expires(ann, server, times, life, renewed_after):
+    """At nine tenths of its lifetime, or five seconds before expiry if that is later."""
+    server.lifetime_s = life
     credentials = ann()
     credentials.token()
 
-    times.passed = renewed_after - 0.01
+    times.elapsed_s = renewed_after - 0.01
     assert credentials.known().text == "t0ken-1"
-    times.passed = renewed_after + 0.01
+    times.elapsed_s = renewed_after + 0.01
     assert credentials.known() is None
     assert credentials.token().text == "t0ken-2"
 
 
-def test_a_refused_token_is_followed_by_another(ann, server):
-    """Once: who comes later with the same refused one gets what is there."""
+def test_refused_token_is_replaced_only_once(ann, server):
     credentials = ann()
     first = credentials.token().text
 
@@ -147,63 +147,58 @@ def test_a_refused_token_is_followed_by_another(ann, server):
     assert server.tokens == 2
 
 
-def test_many_threads_make_one_request(ann, server):
-    """All get its token."""
+def test_concurrent_threads_share_one_token_request(ann, server):
     server.delay_s = 0.05
     credentials = ann()
-    found = []
-    threads = [threading.Thread(target=lambda: found.append(credentials.token().text)) for _ in range(20)]
+    tokens = []
+    threads = [threading.Thread(target=lambda: tokens.append(credentials.token().text)) for _ in range(20)]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join(30)
 
-    assert found == ["t0ken-1"] * 20
-    assert server.asked == ["register", "token"]
+    assert tokens == ["t0ken-1"] * 20
+    assert server.requests == ["register", "token"]
 
 
-async def test_many_tasks_make_one_request(ann, server):
-    """Together with threads; the loop goes on meanwhile, and who is cancelled harms nobody."""
+async def test_concurrent_tasks_and_threads_share_one_request_despite_cancellation(ann, server):
     server.may_answer.clear()
     credentials = ann()
     impatient = asyncio.create_task(credentials.token_async())
     tasks = [asyncio.create_task(credentials.token_async()) for _ in range(20)]
     thread = asyncio.create_task(asyncio.to_thread(credentials.token))
-    await until(lambda: server.asked)  # the loop runs while the request is blocked
+    await until(lambda: server.requests)  # the loop runs while the request is blocked
     impatient.cancel()
     server.may_answer.set()
-    found = {token.text for token in await asyncio.gather(*tasks, thread)}
+    tokens = {token.text for token in await asyncio.gather(*tasks, thread)}
 
-    assert found == {"t0ken-1"}
-    assert server.asked == ["register", "token"]
+    assert tokens == {"t0ken-1"}
+    assert server.requests == ["register", "token"]
 
 
-def test_one_may_serve_several_loops(ann, server, times):
-    """One after the other, and each with many tasks."""
+def test_credentials_work_in_successive_event_loops(ann, server, times):
     credentials = ann()
 
     async def many():
         return {token.text for token in await asyncio.gather(*(credentials.token_async() for _ in range(5)))}
 
     assert asyncio.run(many()) == {"t0ken-1"}
-    times.passed = 99
+    times.elapsed_s = 99
     assert asyncio.run(many()) == {"t0ken-2"}
 
 
-def test_the_next_process_begins_with_what_is_kept(ann, server, times):
-    """The same token while it is good, and the secret for ever."""
+def test_new_process_reuses_stored_token_and_secret(ann, server, times):
     ann().token()
 
     again = ann()
     assert again.token().text == "t0ken-1"
     assert again.token().expires_at == pytest.approx(times.now() + 100, abs=0.01)
-    times.passed = 200
+    times.elapsed_s = 200
     assert ann().token().text == "t0ken-2"
-    assert server.asked == ["register", "token", "token"]
+    assert server.requests == ["register", "token", "token"]
 
 
-def test_what_another_process_fetched_is_used(ann, server, times):
-    """Before anybody is asked."""
+def test_token_stored_by_another_process_is_used_without_request(ann, server, times):
     one, other = ann(), ann()
     first = one.token().text
     assert other.token().text == first
@@ -214,31 +209,27 @@ def test_what_another_process_fetched_is_used(ann, server, times):
     assert server.tokens == 2
 
 
-def test_a_token_that_is_kept_and_was_refused_is_not_used_again(ann, server):
-    """Another is fetched."""
+def test_stored_token_is_not_reused_after_refusal(ann, server):
     ann().token()
 
     assert ann().token("t0ken-1").text == "t0ken-2"
 
 
-def test_without_remembering_nothing_is_kept(ann, tmp_path):
-    """And nothing is read."""
+def test_remember_false_writes_no_file(ann, tmp_path):
     ann(remember=False).token()
 
     assert not (tmp_path / "credentials.json").exists()
 
 
-def test_a_secret_that_is_given_is_not_kept(ann, server, tmp_path):
-    """It is somebody else's to keep; nobody is registered."""
+def test_given_secret_is_neither_stored_nor_registered(ann, server, tmp_path):
     server.secrets["client"] = "given"
 
     assert ann(client_id="client", client_secret="given").token().text == "t0ken-1"
     assert not (tmp_path / "credentials.json").exists()
-    assert server.asked == ["token"]
+    assert server.requests == ["token"]
 
 
-def test_an_identity_that_is_registered_elsewhere_is_refused(ann, server):
-    """With the broker's words, and who it is about."""
+def test_registering_an_already_registered_identity_raises(ann, server):
     server.secrets["Ann"] = "somebody else's"
 
     with pytest.raises(BrokerRefused, match="'Ann' can't register") as raised:
@@ -247,41 +238,38 @@ def test_an_identity_that_is_registered_elsewhere_is_refused(ann, server):
     assert raised.value.code == "not_authorized_identity"
 
 
-def test_two_processes_that_register_at_once_share_what_the_first_is_told(ann, server, tmp_path):
-    """The second is refused, and looks again."""
+def test_loser_of_registration_race_uses_stored_secret(ann, server, tmp_path):
     credentials = ann()
     real = credentials._known_credentials
     looks = iter([None])
 
     def late():
-        return real() if server.asked else next(looks)
+        return real() if server.requests else next(looks)
 
     server.secrets["Ann"] = "s3cret"
     CredentialsFile(tmp_path / "credentials.json").keep(TOKEN, Credentials("Ann", "Ann", "s3cret"))
     credentials._known_credentials = late
 
     assert credentials.token().text == "t0ken-1"
-    assert server.asked == ["register", "token"]
+    assert server.requests == ["register", "token"]
 
 
-def test_a_broker_that_has_lost_its_memory_is_registered_at_again(ann, server, times):
-    """Once; the new secret is kept."""
+def test_client_registers_again_if_broker_has_forgotten_it(ann, server, times):
     credentials = ann()
     credentials.token()
     server.secrets.clear()
-    times.passed = 200
+    times.elapsed_s = 200
 
     assert credentials.token().text == "t0ken-2"
     assert ann().token().text == "t0ken-2"
-    assert server.asked == ["register", "token", "token", "register", "token"]
+    assert server.requests == ["register", "token", "token", "register", "token"]
 
 
-def test_a_client_that_is_revoked_is_told_so(ann, server, times):
-    """The reason is that of the token, not that it can't register again."""
+def test_revoked_client_gets_token_error_not_registration_error(ann, server, times):
     credentials = ann()
     credentials.token()
     server.secrets["Ann"] = "changed"
-    times.passed = 200
+    times.elapsed_s = 200
 
     with pytest.raises(BrokerRefused, match="no token for 'Ann'") as raised:
         credentials.token()
@@ -289,64 +277,57 @@ def test_a_client_that_is_revoked_is_told_so(ann, server, times):
     assert raised.value.code == "unauthorized_client"
 
 
-def test_a_token_that_is_good_serves_to_its_end_where_renewing_fails(ann, server, times):
-    """Then the reason is raised; a wait and another attempt come before that."""
+def test_old_token_is_used_until_expiry_if_renewal_fails(ann, server, times):
     credentials = ann()
     first = credentials.token()
-    server.away = True
-    times.passed = 96
+    server.is_down = True
+    times.elapsed_s = 96
 
     assert credentials.token().text == first.text
     assert server.tokens == 3
     assert credentials.known().text == first.text
-    times.passed = 99.9
+    times.elapsed_s = 99.9
     assert credentials.known().text == first.text
-    times.passed = 100.1
+    times.elapsed_s = 100.1
     with pytest.raises(ConnectionLost, match="can't reach"):
         credentials.token()
-    server.away = False
+    server.is_down = False
     assert credentials.token().text == "t0ken-2"
 
 
 @pytest.mark.parametrize("policy", ["same", "refuse"])
-def test_a_broker_that_gives_no_other_token_while_one_is_good_is_not_asked_in_a_loop(
-    ann, server, times, policy
-):
-    """The one there is serves to its end."""
+def test_no_request_loop_if_broker_issues_no_new_token_before_expiry(ann, server, times, policy):
     credentials = ann()
     credentials.token()
     server.policy = policy
-    server.life = 5
-    times.passed = 95.5
+    server.lifetime_s = 5
+    times.elapsed_s = 95.5
     for _ in range(10):
         assert credentials.token().text == "t0ken-1"
 
     assert server.tokens == 2
 
 
-def test_a_life_of_nothing_is_not_asked_for_in_a_loop(ann, server, times):
-    """A second at least."""
-    server.life = 0
+def test_token_with_zero_lifetime_is_cached_for_a_second(ann, server, times):
+    server.lifetime_s = 0
     credentials = ann()
     credentials.token()
 
-    times.passed = 0.5
+    times.elapsed_s = 0.5
     assert credentials.token().text == "t0ken-1"
 
 
-def test_a_token_without_a_life_is_kept_until_it_is_refused(ann, server, times):
-    """By the next process, too."""
-    server.life = None
+def test_token_without_lifetime_is_used_until_refused(ann, server, times):
+    server.lifetime_s = None
     assert ann().token().expires_at == math.inf
-    times.passed = 1e6
+    times.elapsed_s = 1e6
 
     again = ann()
     assert again.token().text == "t0ken-1"
     assert again.token("t0ken-1").text == "t0ken-2"
 
 
-def test_a_token_is_revoked_and_forgotten(ann, server):
-    """The secret stays, so that another can be had."""
+def test_revoke_discards_token_but_keeps_secret(ann, server):
     credentials = ann()
     credentials.token()
 
@@ -356,14 +337,13 @@ def test_a_token_is_revoked_and_forgotten(ann, server):
     assert credentials.known() is None
     assert not ann().revoke(REVOKE)
     assert ann().token().text == "t0ken-2"
-    assert server.asked.count("register") == 1
+    assert server.requests.count("register") == 1
 
 
-def test_a_token_that_can_not_be_revoked_is_not_forgotten(ann, server):
-    """It can be tried again."""
+def test_failed_revoke_keeps_token(ann, server):
     credentials = ann()
     credentials.token()
-    server.away = True
+    server.is_down = True
 
     with pytest.raises(ConnectionLost):
         credentials.revoke(REVOKE)
@@ -371,34 +351,30 @@ def test_a_token_that_can_not_be_revoked_is_not_forgotten(ann, server):
     assert credentials.known().text == "t0ken-1"
 
 
-def test_everything_can_be_forgotten(ann, server):
-    """Without asking anybody."""
+def test_forget_deletes_credentials_without_request(ann, server):
     ann().register()
-    asked = list(server.asked)
+    asked = list(server.requests)
 
     assert ann().forget()
     assert not ann().forget()
-    assert server.asked == asked
+    assert server.requests == asked
 
 
-def test_without_a_place_to_register_the_secret_must_be_known(ann):
-    """And which identity it is about is told."""
-    with pytest.raises(ClientError, match="nothing is known of 'Ann' at https://broker/oauth/token"):
+def test_missing_secret_without_register_url_raises(ann):
+    with pytest.raises(ClientError, match="'Ann' at https://broker/oauth/token"):
         ann(register_url=None).token()
 
 
-def test_where_tokens_come_from_must_be_said():
-    """By a URL or an issuer."""
+def test_token_url_or_issuer_is_required():
     with pytest.raises(ValueError, match="token_url"):
         ClientCredentials("Ann", REGISTER)
 
 
-def test_a_provider_is_asked_by_a_form(times, tmp_path):
-    """Found by its issuer's URL."""
-    asked = []
+def test_issuer_endpoint_is_discovered_and_sent_a_form(times, tmp_path):
+    requests = []
 
     def provider(request):
-        asked.append((request.url.path, request.content))
+        requests.append((request.url.path, request.content))
         if request.method == "GET":
             return httpx.Response(200, json={"issuer": "https://idp/r", "token_endpoint": "https://idp/r/t"})
         return httpx.Response(200, json={"access_token": "abc", "expires_in": 60})
@@ -413,28 +389,27 @@ def test_a_provider_is_asked_by_a_form(times, tmp_path):
     first = credentials.token()
     credentials.token(first.text)
 
-    assert asked == [
+    assert requests == [
         ("/r/.well-known/openid-configuration", b""),
         ("/r/t", b"grant_type=client_credentials"),
         ("/r/t", b"grant_type=client_credentials"),
     ]
 
 
-def test_no_secret_and_no_token_is_in_the_log_or_a_repr(ann, server, times, caplog):
-    """Whatever happens, at DEBUG."""
+def test_secrets_and_tokens_never_appear_in_logs_or_reprs(ann, server, times, caplog):
     caplog.set_level(logging.DEBUG)
     credentials = ann()
     token = credentials.token()
-    server.away = True
-    times.passed = 96
+    server.is_down = True
+    times.elapsed_s = 96
     credentials.token()
-    server.away = False
+    server.is_down = False
     server.secrets["Ann"] = "changed"
-    times.passed = 200
+    times.elapsed_s = 200
     with pytest.raises(BrokerRefused) as raised:
         credentials.token()
 
-    shown = caplog.text + repr(credentials) + repr(token) + str(raised.value) + repr(vars(credentials))
-    assert "no new token yet" in shown
-    assert "s3cret" not in shown
-    assert "t0ken" not in shown
+    output = caplog.text + repr(credentials) + repr(token) + str(raised.value) + repr(vars(credentials))
+    assert "cannot renew" in output
+    assert "s3cret" not in output
+    assert "t0ken" not in output

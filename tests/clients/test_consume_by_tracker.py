@@ -1,4 +1,4 @@
-"""Consumers of a real overlay: a real tracker sends them to real relays, which die, and so does the tracker."""
+"""Tests of stream consumers that a real tracker directs to real relays, while relays and the tracker are killed."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from triplewire.clients.streams import Item, StreamConsumer, StreamPublisher, St
 
 pytestmark = pytest.mark.slow
 
-QUICK = StreamSettings(backoff_first_s=0.05, backoff_longest_s=0.5, tracker_s=30)
+FAST_RECONNECT = StreamSettings(backoff_first_s=0.05, backoff_longest_s=0.5, tracker_s=30)
 PUBLISHERS = ("left", "right")
 
 
-class Publishing:
-    """An item of each publisher now and then, each at a relay of its own; `numbers` is how many each has published."""
+class BackgroundPublishers:
+    """Threads that each publish numbered events at their own relay. `numbers` counts the events of each."""
 
     def __init__(self, relays):
         self.numbers = dict.fromkeys(PUBLISHERS, 0)
@@ -54,13 +54,13 @@ class Publishing:
             thread.join(30)
 
 
-class Followed:
-    """A consumer on a thread, and what it gave and told."""
+class BackgroundConsumer:
+    """A stream consumer on a thread, with the events, gaps and disconnects that it saw."""
 
     def __init__(self, url):
         self.items, self.gaps, self.lost = [], [], []
         self._consumer = StreamConsumer(
-            url, settings=QUICK, on_gap=self.gaps.append, on_disconnect=self.lost.append
+            url, settings=FAST_RECONNECT, on_gap=self.gaps.append, on_disconnect=self.lost.append
         )
         self._thread = threading.Thread(target=lambda: self.items.extend(self._consumer))
         self._thread.start()
@@ -70,7 +70,7 @@ class Followed:
         self._thread.join(30)
 
     def of(self, name):
-        """The numbers of this publisher's items, as they came."""
+        """Return the numbers of one publisher's events, in order of arrival."""
         return [int(item.body) for item in tuple(self.items) if item.source_id == name]
 
 
@@ -83,7 +83,7 @@ def tracker():
 
 @pytest.fixture
 def relays_of(tracker):
-    """Starts relays of these names, at a time."""
+    """Provide a function that starts relays with the given names in parallel."""
     started = {}
 
     def start(nodes):
@@ -99,64 +99,69 @@ def relays_of(tracker):
         relay.kill()
 
 
-def test_relays_and_the_tracker_die_and_nothing_is_lost(tracker, relays_of):
-    """Each item once, and in its publisher's order, at each consumer."""
+def test_consumers_lose_no_events_when_relays_and_tracker_are_killed(tracker, relays_of):
     relays = relays_of("abcd")
     url = f"{tracker.http}/consume/news"
-    others = "avoid=a&avoid=b"  # where the publishers are, so that the consumers are at the others
-    with Publishing([relays["a"], relays["b"]]) as publishing:
+    avoid_publishers = "avoid=a&avoid=b"  # so that the consumers use the other relays
+    with BackgroundPublishers([relays["a"], relays["b"]]) as publishing:
         until(lambda: all(publishing.numbers.values()))
-        followed = [Followed(f"{url}/{way}?{others}") for way in ("compressed", "stream", "priority")]
+        consumers = [
+            BackgroundConsumer(f"{url}/{way}?{avoid_publishers}")
+            for way in ("compressed", "stream", "priority")
+        ]
         try:
-            until(lambda: all(one.of("left") and one.of("right") for one in followed))
-            time.sleep(1.5)  # the consumers know more than the moment in which they began
+            until(lambda: all(consumer.of("left") and consumer.of("right") for consumer in consumers))
+            time.sleep(1.5)  # let the consumers advance beyond their starting position
             relays["c"].kill()
             relays["d"].kill()
-            until(lambda: all(one.lost for one in followed))
+            until(lambda: all(consumer.lost for consumer in consumers))
             seen = dict(publishing.numbers)
-            until(lambda: all(one.of(name)[-1] > seen[name] for one in followed for name in PUBLISHERS))
+            until(
+                lambda: all(
+                    consumer.of(name)[-1] > seen[name] for consumer in consumers for name in PUBLISHERS
+                )
+            )
             tracker.process.kill()
             goal = {name: number + 20 for name, number in publishing.numbers.items()}
             until(lambda: all(publishing.numbers[name] >= goal[name] for name in PUBLISHERS))
             publishing.stop()
             until(
                 lambda: all(
-                    one.of(name)[-1] == publishing.numbers[name] - 1
-                    for one in followed
+                    consumer.of(name)[-1] == publishing.numbers[name] - 1
+                    for consumer in consumers
                     for name in PUBLISHERS
                 )
             )
         finally:
-            for one in followed:
-                one.close()
-    for one in followed:
+            for consumer in consumers:
+                consumer.close()
+    for consumer in consumers:
         for name in PUBLISHERS:
-            numbers = one.of(name)
+            numbers = consumer.of(name)
             assert numbers == list(range(numbers[0], publishing.numbers[name]))
-        assert one.gaps == []
+        assert consumer.gaps == []
 
 
-def test_the_only_relay_starts_again(tracker, relays_of):
-    """Under its name, which its consumers avoid by then: the tracker has no other, so they come back to it."""
+def test_consumer_returns_to_the_only_relay_after_it_restarts(tracker, relays_of):
+    """The consumer avoids that relay by then, but the tracker has no other."""
     relays = relays_of("a")
-    followed = Followed(f"{tracker.http}/consume/news")
+    consumer = BackgroundConsumer(f"{tracker.http}/consume/news")
     try:
-        until(lambda: any(n["consumers"] for n in _nodes(f"{tracker.http}/topology/news").values()))
+        until(lambda: any(n["consumers"] for n in fetch_nodes(f"{tracker.http}/topology/news").values()))
         with StreamPublisher(f"{relays['a'].streams}/news") as publisher:
             publisher.publish(Item("e1", "s", "text/plain"))
-        until(lambda: followed.items)
+        until(lambda: consumer.items)
         relays["a"].kill()
-        until(lambda: followed.lost)
+        until(lambda: consumer.lost)
         with StreamPublisher(f"{relays_of('a')['a'].streams}/news") as publisher:
             publisher.publish(Item("e2", "s", "text/plain"))
-        until(lambda: len(followed.items) == 2)
+        until(lambda: len(consumer.items) == 2)
     finally:
-        followed.close()
-    assert [item.event_id for item in followed.items] == ["e1", "e2"]
+        consumer.close()
+    assert [item.event_id for item in consumer.items] == ["e1", "e2"]
 
 
-def test_the_command_line_goes_where_the_tracker_sends_it(tracker, relays_of):
-    """To a relay that nobody followed before, also."""
+def test_consume_command_follows_tracker_redirect(tracker, relays_of):
     relays = relays_of("a")
     command = [
         sys.executable,
@@ -172,7 +177,7 @@ def test_the_command_line_goes_where_the_tracker_sends_it(tracker, relays_of):
     consume = preloaded.Popen([*command, f"{tracker.http}/consume/news"], stdout=subprocess.PIPE)
     try:
         members = f"{tracker.http}/topology/news"
-        until(lambda: any(n["consumers"] for n in _nodes(members).values()))
+        until(lambda: any(n["consumers"] for n in fetch_nodes(members).values()))
         with StreamPublisher(f"{relays['a'].streams}/news") as publisher:
             publisher.publish(*(Item(f"e{n}", "s", "text/plain", b"%d" % n) for n in range(3)))
         out, _ = consume.communicate(timeout=30)
@@ -182,6 +187,6 @@ def test_the_command_line_goes_where_the_tracker_sends_it(tracker, relays_of):
     assert out == b"0\n1\n2\n"
 
 
-def _nodes(url):
-    answer = httpx.get(url, timeout=30)
-    return answer.json().get("nodes", {}) if answer.status_code == 200 else {}
+def fetch_nodes(url):
+    response = httpx.get(url, timeout=30)
+    return response.json().get("nodes", {}) if response.status_code == 200 else {}

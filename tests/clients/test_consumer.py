@@ -1,3 +1,5 @@
+"""Tests of `Consumer` and `AsyncConsumer`."""
+
 import asyncio
 import queue
 
@@ -8,8 +10,8 @@ from triplewire.broker.errors import BrokerRefused, ProfileError
 from triplewire.broker.model import Failure
 from triplewire.clients import AsyncConsumer, Consumer
 
-SEVEN = "INSERT DATA { <http://example.org/one> <http://example.org/value> 7 }"
-EIGHT = "INSERT DATA { <http://example.org/two> <http://example.org/value> 8 }"
+INSERT_SEVEN = "INSERT DATA { <http://example.org/one> <http://example.org/value> 7 }"
+INSERT_EIGHT = "INSERT DATA { <http://example.org/two> <http://example.org/value> 8 }"
 
 
 def values(*numbers):
@@ -17,50 +19,46 @@ def values(*numbers):
 
 
 @pytest.fixture
-def heard():
+def recorded():
     return queue.Queue()
 
 
-def test_it_can_be_given_functions(fake, profile, heard):
-    """One keyword each."""
-    with Consumer(profile, "VALUES", on_first_results=heard.put, on_added=heard.put) as consumer:
+def test_consumer_calls_keyword_callbacks(fake, profile, recorded):
+    with Consumer(profile, "VALUES", on_first_results=recorded.put, on_added=recorded.put) as consumer:
         consumer.subscribe()
-        fake.update(SEVEN)
+        fake.update(INSERT_SEVEN)
 
-        assert heard.get(timeout=30) == []
-        assert heard.get(timeout=30) == values(7)
+        assert recorded.get(timeout=30) == []
+        assert recorded.get(timeout=30) == values(7)
 
 
-def test_its_methods_can_be_overridden(fake, profile, heard):
-    """In a subclass, as with SEPA's own."""
+def test_consumer_calls_overridden_methods(fake, profile, recorded):
 
     class Mine(Consumer):
         def on_added(self, rows):
-            heard.put((self, rows))
+            recorded.put((self, rows))
 
     with Mine(profile, "VALUES") as consumer:
         consumer.subscribe()
-        fake.update(SEVEN)
+        fake.update(INSERT_SEVEN)
 
-        assert heard.get(timeout=30) == (consumer, values(7))
+        assert recorded.get(timeout=30) == (consumer, values(7))
 
 
-def test_the_last_subscribe_counts(fake, profile, heard):
-    """The one before is let go."""
-    with Consumer(profile, "VALUES", on_added=heard.put, on_unsubscribe=heard.put) as consumer:
+def test_second_subscribe_replaces_the_first(fake, profile, recorded):
+    with Consumer(profile, "VALUES", on_added=recorded.put, on_unsubscribe=recorded.put) as consumer:
         first = consumer.subscribe()
         consumer.subscribe(sensor="ex:two")
-        assert heard.get(timeout=30) == first.spuid
-        fake.update(SEVEN)
-        fake.update(EIGHT)
+        assert recorded.get(timeout=30) == first.spuid
+        fake.update(INSERT_SEVEN)
+        fake.update(INSERT_EIGHT)
 
-        assert heard.get(timeout=30) == values(8)
+        assert recorded.get(timeout=30) == values(8)
         assert fake.subscriptions == 1
 
 
-def test_it_can_be_unsubscribed(fake, profile, heard):
-    """And does nothing the second time."""
-    with Consumer(profile, "VALUES", on_added=heard.put) as consumer:
+def test_unsubscribe_is_idempotent(fake, profile, recorded):
+    with Consumer(profile, "VALUES", on_added=recorded.put) as consumer:
         consumer.subscribe()
         consumer.unsubscribe()
         consumer.unsubscribe()
@@ -69,8 +67,7 @@ def test_it_can_be_unsubscribed(fake, profile, heard):
         assert consumer.live is None
 
 
-def test_a_wrong_value_is_told_before_anything_is_sent(fake, profile):
-    """And what was followed goes on."""
+def test_invalid_value_raises_and_keeps_previous_subscription(fake, profile):
     with Consumer(profile, "VALUES") as consumer:
         consumer.subscribe()
         with pytest.raises(ProfileError):
@@ -79,32 +76,29 @@ def test_a_wrong_value_is_told_before_anything_is_sent(fake, profile):
         assert fake.subscriptions == 1
 
 
-def test_a_refusal_is_raised(fake, profile):
-    """By subscribe."""
+def test_refused_subscribe_raises(fake, profile):
     fake.refusals.append(Failure("parsing failed", 400, "no"))
     with Consumer(profile, "VALUES") as consumer, pytest.raises(BrokerRefused):
         consumer.subscribe()
 
 
-def test_one_that_never_subscribed_can_be_closed(profile):
-    """There is nothing to close."""
+def test_consumer_can_be_closed_without_subscribing(profile):
     Consumer(profile, "VALUES").close()
 
 
-async def test_it_does_the_same_under_asyncio(fake, profile):
-    """With coroutine functions too."""
-    heard = asyncio.Queue()
+async def test_async_consumer_subscribes_with_coroutine_callbacks(fake, profile):
+    recorded = asyncio.Queue()
 
     class Mine(AsyncConsumer):
         async def on_added(self, rows):
-            await heard.put(rows)
+            await recorded.put(rows)
 
-    async with Mine(profile, "VALUES", on_first_results=heard.put_nowait) as consumer:
+    async with Mine(profile, "VALUES", on_first_results=recorded.put_nowait) as consumer:
         live = await consumer.subscribe(sensor="ex:two")
-        await asyncio.to_thread(fake.update, EIGHT)
+        await asyncio.to_thread(fake.update, INSERT_EIGHT)
         async with asyncio.timeout(30):
-            assert await heard.get() == []
-            assert await heard.get() == values(8)
+            assert await recorded.get() == []
+            assert await recorded.get() == values(8)
         assert live.answer == values(8)
         await consumer.subscribe()
         assert fake.subscriptions == 1

@@ -1,4 +1,4 @@
-"""The programs in docs/examples, as a reader runs them."""
+"""Tests that run the programs in docs/examples against a broker."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ INSERT DATA { ?o sosa:resultTime ?time ; sosa:hasSimpleResult ?value }"""
 
 
 @contextmanager
-def running(name, url):
-    """What the program prints, line by line."""
+def run_example(name, url):
+    """Run an example program, and yield its standard output."""
     program = subprocess.Popen([sys.executable, EXAMPLES / name, url], stdout=subprocess.PIPE, text=True)
     try:
         yield program.stdout
@@ -29,28 +29,26 @@ def running(name, url):
         program.stdout.close()
 
 
-def test_who_is_too_warm_is_told(fresh_broker):
-    """Those of now, and each that becomes so, or is no longer."""
+def test_too_warm_example_reports_rooms_crossing_the_threshold(fresh_broker):
     with connect(fresh_broker.http) as app:
         app.update(SET, room=Iri("urn:hall"), t=27)
-        with running("too_warm.py", fresh_broker.http) as said:
-            assert said.readline() == "too warm: urn:hall 27\n"
+        with run_example("too_warm.py", fresh_broker.http) as output:
+            assert output.readline() == "too warm: urn:hall 27\n"
             app.update(SET, room=Iri("urn:attic"), t=25.5)
-            assert said.readline() == "too warm: urn:attic 25.5\n"
+            assert output.readline() == "too warm: urn:attic 25.5\n"
             app.update(SET, room=Iri("urn:attic"), t=26)
             app.update(SET, room=Iri("urn:attic"), t=20)
-            assert said.readline() == "fine again: urn:attic\n"
+            assert output.readline() == "fine again: urn:attic\n"
 
 
-def test_an_hour_is_compared_with_that_of_a_year_ago(fresh_broker):
-    """Readings of then are there; those of now come one by one."""
+def test_last_year_example_compares_hourly_average_with_a_year_ago(fresh_broker):
     now = datetime(2026, 5, 1, 12, 0, tzinfo=UTC)
     with connect(fresh_broker.http) as app, app.batch() as batch:
         for number, value in enumerate((17, 18)):
             before = now - timedelta(days=365) + timedelta(minutes=number)
             batch.add(OBSERVE, o=Iri(f"urn:old:{number}"), time=before, value=value)
         batch.add(OBSERVE, o=Iri("urn:new:0"), time=now, value=20)
-    with connect(fresh_broker.http) as app, running("last_year.py", fresh_broker.http) as said:
-        assert said.readline() == "2026-05-01 12:00:00+00:00 20 a year ago 17.5\n"
+    with connect(fresh_broker.http) as app, run_example("last_year.py", fresh_broker.http) as output:
+        assert output.readline() == "2026-05-01 12:00:00+00:00 20 a year ago 17.5\n"
         app.update(OBSERVE, o=Iri("urn:new:1"), time=now + timedelta(minutes=30), value=21)
-        assert said.readline() == "2026-05-01 12:00:00+00:00 20.5 a year ago 17.5\n"
+        assert output.readline() == "2026-05-01 12:00:00+00:00 20.5 a year ago 17.5\n"

@@ -1,3 +1,5 @@
+"""Tests of `GenericClient` and `AsyncGenericClient`."""
+
 import asyncio
 import queue
 
@@ -18,8 +20,7 @@ def client(profile):
         yield client
 
 
-def test_it_asks_and_changes_by_id(client):
-    """With values."""
+def test_query_and_update_by_name_bind_values(client):
     client.update("MEASURE", value=7)
     client.update("MEASURE", {"sensor": "ex:two", "value": 8})
 
@@ -27,28 +28,29 @@ def test_it_asks_and_changes_by_id(client):
     assert client.query("VALUES", sensor="ex:two") == Bindings(("value",), ((Literal(8),),))
 
 
-def test_it_asks_and_changes_by_text(client):
-    """With the profile's prefixes."""
+def test_query_and_update_by_text_use_profile_prefixes(client):
     client.update("INSERT DATA { ex:one ex:value 7 }")
 
     assert client.query("SELECT ?v { ?s ex:value ?v }", s=ONE) == Bindings(("v",), ((Literal(7),),))
 
 
-def test_it_follows_by_id_and_by_text(client, fake):
-    """Each on the same WebSocket, with callbacks and values as keywords."""
-    heard = queue.Queue()
-    client.subscribe("VALUES", alias="by id", sensor="ex:two", on_added=lambda rows: heard.put(("id", rows)))
-    client.subscribe("SELECT ?v { ?s ex:value ?v }", s=ONE, on_added=lambda rows: heard.put(("text", rows)))
+def test_subscriptions_by_name_and_by_text_share_one_websocket(client, fake):
+    recorded = queue.Queue()
+    client.subscribe(
+        "VALUES", alias="by id", sensor="ex:two", on_added=lambda rows: recorded.put(("id", rows))
+    )
+    client.subscribe(
+        "SELECT ?v { ?s ex:value ?v }", s=ONE, on_added=lambda rows: recorded.put(("text", rows))
+    )
     client.update("MEASURE", value=7)
     client.update("MEASURE", sensor="ex:two", value=8)
 
-    assert heard.get(timeout=30) == ("text", [{"v": Literal(7)}])
-    assert heard.get(timeout=30) == ("id", [{"value": Literal(8)}])
+    assert recorded.get(timeout=30) == ("text", [{"v": Literal(7)}])
+    assert recorded.get(timeout=30) == ("id", [{"value": Literal(8)}])
     assert len(fake._sockets) == 1
 
 
-def test_two_live_queries_of_one_alias_are_unsubscribed_one_by_one(client, fake):
-    """The handle counts, not the alias."""
+def test_unsubscribe_ends_only_one_of_two_subscriptions_with_same_alias(client, fake):
     one = client.subscribe("VALUES", alias="mine")
     other = client.subscribe("VALUES", alias="mine")
 
@@ -58,8 +60,7 @@ def test_two_live_queries_of_one_alias_are_unsubscribed_one_by_one(client, fake)
     assert fake.subscriptions == 1
 
 
-def test_a_live_query_of_another_client_is_let_be(client, profile):
-    """Only its owner can end it."""
+def test_unsubscribe_ignores_subscription_of_another_client(client, profile):
     with GenericClient(profile) as other:
         live = other.subscribe("VALUES")
 
@@ -68,29 +69,26 @@ def test_a_live_query_of_another_client_is_let_be(client, profile):
         assert live.state is State.LIVE
 
 
-def test_a_refusal_is_raised(client):
-    """By whatever was refused."""
+def test_refused_query_raises(client):
     with pytest.raises(BrokerRefused):
         client.query("SELEKT all")
 
 
-async def test_it_does_the_same_under_asyncio(profile, fake):
-    """With coroutine functions too."""
-    heard = asyncio.Queue()
+async def test_async_generic_client_queries_updates_and_subscribes(profile, fake):
+    recorded = asyncio.Queue()
     async with AsyncGenericClient(profile) as client:
-        live = await client.subscribe("VALUES", alias="mine", on_added=heard.put)
+        live = await client.subscribe("VALUES", alias="mine", on_added=recorded.put)
         await client.update("MEASURE", value=7)
         async with asyncio.timeout(30):
-            assert await heard.get() == [{"value": Literal(7)}]
+            assert await recorded.get() == [{"value": Literal(7)}]
         assert await client.query("VALUES") == Bindings(("value",), ((Literal(7),),))
         await client.unsubscribe(live)
         assert fake.subscriptions == 0
 
 
-def test_it_hears_of_lost_connections(client, fake):
-    """By callbacks of the subscription, as a consumer does."""
-    heard = queue.Queue()
-    client.subscribe("VALUES", on_disconnect=heard.put, on_reconnect=heard.put)
+def test_subscription_callbacks_report_disconnect_and_reconnect(client, fake):
+    recorded = queue.Queue()
+    client.subscribe("VALUES", on_disconnect=recorded.put, on_reconnect=recorded.put)
     fake.drop()
-    assert isinstance(heard.get(timeout=30), ConnectionLost)
-    assert heard.get(timeout=30) is None
+    assert isinstance(recorded.get(timeout=30), ConnectionLost)
+    assert recorded.get(timeout=30) is None

@@ -1,8 +1,9 @@
+"""Tests of the names that `triplewire.clients` exports."""
+
 import triplewire.clients
 
 
-def test_every_public_name_is_there():
-    """In alphabetic order, each once."""
+def test_exported_names_are_sorted_importable_and_documented():
     names = triplewire.clients.__all__
 
     assert names == sorted(set(names))

@@ -1,3 +1,5 @@
+"""Tests of how a subscription's current results are maintained from deltas."""
+
 from collections import Counter
 
 from hypothesis import given
@@ -13,108 +15,102 @@ bags = st.lists(rows, max_size=6).map(Counter)
 ONE, TWO = Literal(1), Literal(2)
 
 
-def first(variables, *rows):
+def initial_results(variables, *rows):
     return BindingsDelta.first(Bindings(variables, rows))
 
 
 @given(bags, st.lists(bags, max_size=5))
-def test_changes_lead_to_where_they_point(start, answers):
-    """The kept rows are what the deltas say, duplicates included."""
-    kept = KeptAnswer()
-    kept.apply(BindingsDelta(("x", "y"), start, Counter()))
+def test_applied_deltas_give_the_expected_rows(start, answers):
+    results = KeptAnswer()
+    results.apply(BindingsDelta(("x", "y"), start, Counter()))
     before = start
     for after in answers:
-        kept.apply(BindingsDelta.between(("x", "y"), before, after))
+        results.apply(BindingsDelta.between(("x", "y"), before, after))
         before = after
 
-        assert kept.rows == after
+        assert results.rows == after
 
 
 @given(bags, bags)
-def test_a_whole_new_answer_is_told_as_its_difference(before, after):
-    """And only by rows that are in one of the two more often than in the other."""
-    kept = KeptAnswer()
-    kept.apply(BindingsDelta(("x", "y"), before, Counter()))
+def test_replace_returns_difference_from_previous_rows(before, after):
+    results = KeptAnswer()
+    results.apply(BindingsDelta(("x", "y"), before, Counter()))
 
-    difference = kept.replace(BindingsDelta(("x", "y"), after, Counter()))
+    difference = results.replace(BindingsDelta(("x", "y"), after, Counter()))
 
     assert difference == BindingsDelta.between(("x", "y"), before, after)
-    assert kept.rows == after
+    assert results.rows == after
 
 
 @given(bags, bags)
-def test_the_order_of_the_variables_does_not_matter(before, after):
-    """Another release of a broker may order them differently."""
-    kept = KeptAnswer()
-    kept.apply(BindingsDelta(("x", "y"), before, Counter()))
-    turned = Counter({(y, x): times for (x, y), times in after.items()})
+def test_replace_accepts_variables_in_another_order(before, after):
+    """Another version of the broker may order them differently."""
+    results = KeptAnswer()
+    results.apply(BindingsDelta(("x", "y"), before, Counter()))
+    swapped = Counter({(y, x): count for (x, y), count in after.items()})
 
-    kept.replace(BindingsDelta(("y", "x"), turned, Counter()))
+    results.replace(BindingsDelta(("y", "x"), swapped, Counter()))
 
-    assert kept.rows == (after if before else turned)
-    assert kept.vars == (("x", "y") if before else ("y", "x"))
-
-
-def test_variables_that_an_empty_answer_did_not_name_are_learned():
-    """Older brokers send an empty object for an empty answer."""
-    kept = KeptAnswer()
-    kept.apply(first(()))
-
-    change = kept.apply(BindingsDelta(("x",), Counter([(ONE,)]), Counter()))
-
-    assert kept.vars == change.vars == ("x",)
-    assert kept.rows == Counter([(ONE,)])
+    assert results.rows == (after if before else swapped)
+    assert results.vars == (("x", "y") if before else ("y", "x"))
 
 
-def test_an_answer_that_is_empty_again_keeps_its_variables():
-    """Whatever the head of the empty one says."""
-    kept = KeptAnswer()
-    kept.apply(first(("x",), (ONE,)))
+def test_variables_missing_from_empty_results_are_learned_later():
+    """Older brokers send an empty object for empty results."""
+    results = KeptAnswer()
+    results.apply(initial_results(()))
 
-    difference = kept.replace(first(()))
+    change = results.apply(BindingsDelta(("x",), Counter([(ONE,)]), Counter()))
+
+    assert results.vars == change.vars == ("x",)
+    assert results.rows == Counter([(ONE,)])
+
+
+def test_variables_survive_empty_results_without_head():
+    results = KeptAnswer()
+    results.apply(initial_results(("x",), (ONE,)))
+
+    difference = results.replace(initial_results(()))
 
     assert difference == BindingsDelta(("x",), Counter(), Counter([(ONE,)]))
-    assert kept.vars == ("x",)
+    assert results.vars == ("x",)
 
 
-def test_a_new_variable_is_unbound_in_the_old_rows():
-    """Nothing is lost."""
-    kept = KeptAnswer()
-    kept.apply(first(("x",), (ONE,)))
+def test_new_variable_is_unbound_in_existing_rows():
+    results = KeptAnswer()
+    results.apply(initial_results(("x",), (ONE,)))
 
-    kept.apply(BindingsDelta(("x", "y"), Counter([(TWO, ONE)]), Counter()))
+    results.apply(BindingsDelta(("x", "y"), Counter([(TWO, ONE)]), Counter()))
 
-    assert kept.rows == Counter([(ONE, None), (TWO, ONE)])
+    assert results.rows == Counter([(ONE, None), (TWO, ONE)])
 
 
-def test_blank_nodes_compare_by_their_labels():
+def test_blank_nodes_are_compared_by_label():
     """A broker keeps the identity of its blank nodes, so another label is another node."""
-    kept = KeptAnswer()
-    kept.apply(first(("x",), (BlankNode("a"),), (BlankNode("b"),)))
+    results = KeptAnswer()
+    results.apply(initial_results(("x",), (BlankNode("a"),), (BlankNode("b"),)))
 
-    difference = kept.replace(first(("x",), (BlankNode("a"),), (BlankNode("c"),)))
+    difference = results.replace(initial_results(("x",), (BlankNode("a"),), (BlankNode("c"),)))
 
     assert difference.added == Counter([(BlankNode("c"),)])
     assert difference.removed == Counter([(BlankNode("b"),)])
 
 
-def test_a_notification_is_never_changed_by_what_comes_after_it():
-    """Its bags are the user's."""
-    kept = KeptAnswer()
-    whole = first(("x",), (ONE,))
-    kept.apply(first(("x",)))
-    kept.replace(whole)
+def test_later_deltas_do_not_mutate_earlier_notification():
+    results = KeptAnswer()
+    notification = initial_results(("x",), (ONE,))
+    results.apply(initial_results(("x",)))
+    results.replace(notification)
 
-    kept.apply(BindingsDelta(("x",), Counter([(ONE,)]), Counter()))
+    results.apply(BindingsDelta(("x",), Counter([(ONE,)]), Counter()))
 
-    assert whole.added == Counter([(ONE,)])
+    assert notification.added == Counter([(ONE,)])
 
 
-def test_a_row_that_we_never_had_can_not_be_removed():
-    """It is forgotten rather than counted below zero."""
-    kept = KeptAnswer()
-    kept.apply(first(("x",)))
+def test_removing_unknown_row_leaves_no_negative_count():
+    results = KeptAnswer()
+    results.apply(initial_results(("x",)))
 
-    kept.apply(BindingsDelta(("x",), Counter(), Counter([(ONE,)])))
+    results.apply(BindingsDelta(("x",), Counter(), Counter([(ONE,)])))
 
-    assert kept.rows == Counter()
+    assert results.rows == Counter()

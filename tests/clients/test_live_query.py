@@ -1,3 +1,5 @@
+"""Tests of `LiveQuery`."""
+
 import threading
 from collections import Counter
 from concurrent.futures import Future
@@ -15,23 +17,20 @@ def live():
     return LiveQuery(Query("SELECT"), "mine", Callbacks())
 
 
-def test_it_begins_by_waiting(live):
-    """For first results, with an empty answer."""
+def test_new_subscription_is_waiting_and_empty(live):
     assert live.state is State.WAITING
     assert live.answer == []
     assert repr(live) == "<LiveQuery 'mine' waiting for first results>"
 
 
-def test_the_answer_is_rows_with_duplicates(live):
-    """As mappings."""
+def test_answer_is_list_of_mappings_with_duplicates(live):
     live.kept.apply(BindingsDelta(("x", "y"), Counter([(Literal(1), None)] * 2), Counter()))
 
     assert live.vars == ("x", "y")
     assert live.answer == [{"x": Literal(1)}, {"x": Literal(1)}]
 
 
-def test_the_answer_can_be_read_while_it_changes(live):
-    """By another thread."""
+def test_answer_can_be_read_while_another_thread_applies_deltas(live):
     stop = threading.Event()
 
     def change():
@@ -51,8 +50,7 @@ def test_the_answer_can_be_read_while_it_changes(live):
         thread.join()
 
 
-def test_whoever_waits_is_let_go_once(live):
-    """And it is told whether there was anybody."""
+def test_settle_wakes_waiter_only_once(live):
     live.waiter = waiter = Future()
 
     assert live.settle()
@@ -60,8 +58,7 @@ def test_whoever_waits_is_let_go_once(live):
     assert not live.settle()
 
 
-def test_whoever_waits_hears_of_the_error(live):
-    """It is raised where they wait."""
+def test_settle_raises_error_in_waiter(live):
     live.waiter = waiter = Future()
 
     assert live.settle(ValueError("no"))
@@ -69,8 +66,7 @@ def test_whoever_waits_hears_of_the_error(live):
         waiter.result(0)
 
 
-def test_whoever_has_given_up_waiting_is_let_be(live):
-    """A future can be settled once only."""
+def test_settle_ignores_cancelled_waiter(live):
     live.waiter = waiter = Future()
     waiter.cancel()
 

@@ -1,9 +1,11 @@
+"""Tests of how terms are formatted with prefixes."""
+
 import pytest
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
 from triplewire.clients.prefixes import XSD, Prefixes
 
-EX = Prefixes({"ex": "http://example.org/", "exns": "http://example.org/ns#", "": "http://empty.org/"})
+FORMATTER = Prefixes({"ex": "http://example.org/", "exns": "http://example.org/ns#", "": "http://empty.org/"})
 
 
 @pytest.mark.parametrize(
@@ -28,13 +30,11 @@ EX = Prefixes({"ex": "http://example.org/", "exns": "http://example.org/ns#", ""
         (Triple(BlankNode("b1"), NamedNode("http://example.org/p"), Literal(1)), "<<( _:b1 ex:p 1 )>>"),
     ],
 )
-def test_terms_are_shortened(term, short):
-    """As people write them."""
-    assert EX.short(term) == short
+def test_terms_are_formatted_with_prefixes(term, short):
+    assert FORMATTER.short(term) == short
 
 
-def test_a_query_declares_prefixes():
-    """In any case, and not in strings and comments."""
+def test_prefixes_are_read_from_query_but_not_from_strings_or_comments():
     prefixes = Prefixes.of(
         "# PREFIX no: <http://no.org/>\n"
         'prefix a: <http://a.org/> PREFIX foaf: <http://mine.org/> SELECT ("PREFIX b: <http://b.org/>" AS ?x) {}'
@@ -47,13 +47,13 @@ def test_a_query_declares_prefixes():
 
 
 @pytest.mark.parametrize("text", ["", "PREFIX", "PREFIX a:", "PREFIX a: b", "{{{{"])
-def test_a_text_that_is_no_query_declares_none(text):
-    """Nothing is raised; the broker will say what is wrong."""
+def test_invalid_query_declares_no_prefixes(text):
+    """The broker reports the syntax error, so nothing is raised here."""
     assert Prefixes.of(text).short(NamedNode("http://a.org/x")) == "<http://a.org/x>"
 
 
-def test_control_characters_never_reach_a_terminal():
-    """A literal could move its cursor or change its title."""
-    assert "\x1b" not in EX.short(Literal("\x1b]0;owned\x07"))
-    assert EX.short(Literal("\x9b2J")) == '"\\u009B2J"'
-    assert "\x1b" not in EX.short(Literal("\x1b[2J", datatype=NamedNode(XSD + "integer")))
+def test_control_characters_are_escaped():
+    """Otherwise a literal could move a terminal's cursor or change its title."""
+    assert "\x1b" not in FORMATTER.short(Literal("\x1b]0;owned\x07"))
+    assert FORMATTER.short(Literal("\x9b2J")) == '"\\u009B2J"'
+    assert "\x1b" not in FORMATTER.short(Literal("\x1b[2J", datatype=NamedNode(XSD + "integer")))

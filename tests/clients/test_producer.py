@@ -1,68 +1,63 @@
+"""Tests of `Producer` and `AsyncProducer`."""
+
 import pytest
 
 from triplewire.broker.errors import BrokerRefused, ProfileError
 from triplewire.clients import AsyncProducer, Producer
 
-VALUE = "ASK { <http://example.org/two> <http://example.org/value> 7 }"
+ASK_VALUE = "ASK { <http://example.org/two> <http://example.org/value> 7 }"
 
 
-def test_it_makes_its_update_with_new_values(fake, profile):
-    """By keywords, by a mapping, or both."""
+def test_update_binds_values_from_mapping_and_keywords(fake, profile):
     with Producer(profile, "MEASURE") as producer:
         producer.update({"sensor": "ex:two"}, value=7)
 
-    assert fake.store.query(VALUE)
+    assert fake.store.query(ASK_VALUE)
 
 
-def test_nothing_is_remembered_from_call_to_call(fake, profile):
-    """A value that is required is required each time."""
+def test_values_are_not_remembered_between_updates(fake, profile):
     with Producer(profile, "MEASURE") as producer:
         producer.update(value=7)
         with pytest.raises(ProfileError, match="value"):
             producer.update()
 
 
-def test_a_refusal_is_raised(fake, profile):
-    """As the broker said it."""
+def test_refused_update_raises(fake, profile):
     fake.replies.append((403, {}, b"not you"))
     with Producer(profile, "MEASURE") as producer, pytest.raises(BrokerRefused, match="not you"):
         producer.update(value=7)
 
 
-def test_the_token_goes_with_it(fake, profile):
-    """As a bearer token."""
+def test_update_carries_bearer_token(fake, profile):
     with Producer(profile, "MEASURE", authorization=lambda: "secret") as producer:
         producer.update(value=7)
 
     assert fake.requests[0]["headers"]["Authorization"] == "Bearer secret"
 
 
-async def test_it_does_the_same_under_asyncio(fake, profile):
-    """Method for method."""
+async def test_async_producer_sends_update(fake, profile):
     async with AsyncProducer(profile, "MEASURE") as producer:
         await producer.update({"sensor": "ex:two"}, value=7)
 
-    assert fake.store.query(VALUE)
+    assert fake.store.query(ASK_VALUE)
 
 
 ROWS = [{"sensor": "ex:one", "value": 6}, {"sensor": "ex:two", "value": 7}]
 
 
-def test_many_rows_are_one_update(fake, profile):
-    """Each with its own values, in one request."""
+def test_update_many_sends_all_rows_in_one_request(fake, profile):
     with Producer(profile, "MEASURE") as producer:
         producer.update_many(ROWS)
         with pytest.raises(ProfileError, match="no rows"):
             producer.update_many([])
 
     assert len(fake.requests) == 1
-    assert fake.store.query(VALUE)
-    assert fake.store.query(VALUE.replace("two", "one").replace("7", "6"))
+    assert fake.store.query(ASK_VALUE)
+    assert fake.store.query(ASK_VALUE.replace("two", "one").replace("7", "6"))
 
 
-async def test_many_rows_under_asyncio(fake, profile):
-    """The same."""
+async def test_async_update_many_applies_rows(fake, profile):
     async with AsyncProducer(profile, "MEASURE") as producer:
         await producer.update_many(ROWS)
 
-    assert fake.store.query(VALUE)
+    assert fake.store.query(ASK_VALUE)

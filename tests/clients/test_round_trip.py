@@ -1,4 +1,4 @@
-"""Values that go to a real broker and back."""
+"""Tests of Python values that are sent to a real broker and read back."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SUBJECTS = [Iri(f"urn:s{number}") for number in range(20)]
 
 @pytest.fixture
 def app(broker):
-    """A connection to a broker in which each of 20 subjects has its number."""
+    """Provide a connection to a broker with 20 numbered subjects."""
     with connect(broker.http) as connection:
         triples = " ".join(f"<{subject}> <urn:n> {number} ." for number, subject in enumerate(SUBJECTS))
         connection.update(f"DROP ALL ; INSERT DATA {{ {triples} }}")
@@ -39,7 +39,6 @@ def numbers(app, condition="", modifiers="", **values):
     ],
 )
 def test_stored_value_can_be_deleted_by_its_python_value(app, expression, kind):
-    """The value is the same term again."""
     app.update(f"{XSD} INSERT {{ <urn:d> <urn:v> ?v }} WHERE {{ BIND({expression} AS ?v) }}")
     (row,) = app.query("SELECT ?v { <urn:d> <urn:v> ?v }")
     assert isinstance(row.v, kind)
@@ -55,8 +54,7 @@ def test_long_decimal_takes_part_in_sums(app):
 
 
 @pytest.mark.parametrize("size", [0, 1, 2, 200, 2000])
-def test_list_in_in_and_not_in(app, size):
-    """Each row comes once, also if the list repeats a value."""
+def test_list_value_in_in_and_not_in_matches_each_row_once(app, size):
     members = [Iri(f"urn:s{number}") for number in range(size)]
     for given in (members + members[:1], set(members)):
         assert numbers(app, "FILTER(?s IN (?l))", l=given) == list(range(20))[:size]
@@ -65,16 +63,14 @@ def test_list_in_in_and_not_in(app, size):
 
 @pytest.mark.parametrize("a", [[], [1, 2]])
 @pytest.mark.parametrize("b", [[], [3], 3])
-def test_lists_beside_other_members(app, a, b):
-    """The lists may be empty."""
+def test_possibly_empty_lists_combine_with_other_members_of_in(app, a, b):
     expected = a + ([3] if b else [])
     assert numbers(app, "FILTER(?n IN (?a,?b))", a=a, b=b) == expected
     for members in ("?a, ?b, 9", "?a, 8 + 1, ?b", "9, ?a, ?b"):
         assert numbers(app, f"FILTER(?n IN ({members}))", a=a, b=b) == [*expected, 9]
 
 
-def test_list_in_an_update(app):
-    """IN and NOT IN take a list in updates too."""
+def test_list_value_works_in_update_filter(app):
     app.update("DELETE { ?s ?p ?n } WHERE { ?s ?p ?n FILTER(?s NOT IN (?keep)) }", keep=SUBJECTS[:2])
     assert numbers(app) == [0, 1]
 
@@ -91,15 +87,13 @@ def test_undef_in_a_list_is_refused(app):
         numbers(app, "FILTER(?n IN (?l))", l=[1, UNDEF])
 
 
-def test_limit_and_offset(app):
-    """A string of digits, as from a command line, is accepted too."""
+def test_limit_and_offset_accept_integers_and_digit_strings(app):
     assert numbers(app, modifiers="LIMIT ?size OFFSET?skip", size=2, skip="3") == [3, 4]
     assert numbers(app, modifiers="LIMIT ?size", size=0) == []
 
 
 @pytest.mark.parametrize("size", [-1, 1.5, True, "2 OFFSET 1", "", Iri("urn:a"), [1, 2]])
-def test_limit_refuses_other_values(app, size):
-    """The error names the variable."""
+def test_limit_refuses_non_integer_and_names_the_variable(app, size):
     with pytest.raises(ProfileError) as caught:
         numbers(app, modifiers="LIMIT ?size", size=size)
     assert caught.value.path.endswith("size")

@@ -1,4 +1,4 @@
-"""The clients and a real broker that asks who they are, over TLS."""
+"""Tests of the clients against a real broker with authentication and TLS."""
 
 import json
 import re
@@ -48,12 +48,12 @@ scopes = ["query", "update", "admin"]
 read = ["*"]
 write = ["*"]
 """
-TEST = "SEPATest"
+TEST_IDENTITY = "SEPATest"
 
 
 @pytest.fixture(scope="module")
 def tls(tmp_path_factory):
-    """A folder with a local authority and its certificate."""
+    """Provide a folder with a local certificate authority and a server certificate."""
     folder = tmp_path_factory.mktemp("tls")
     keys.main(["init", str(folder / "keys")], standalone_mode=False)
     return folder / "keys"
@@ -61,7 +61,7 @@ def tls(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def start(tls, tmp_path_factory):
-    """Starts secure brokers, and stops them."""
+    """Provide a function that starts secure brokers, which are stopped afterwards."""
     brokers = []
 
     def start(*arguments, **options):
@@ -79,8 +79,8 @@ def start(tls, tmp_path_factory):
             "tls.wss_port": 0,
             "log.level": "DEBUG",
         }
-        given = [f"--set={name}={value}" for name, value in settings.items()]
-        brokers.append(RunningBroker.start(*given, *arguments, **options))
+        overrides = [f"--set={name}={value}" for name, value in settings.items()]
+        brokers.append(RunningBroker.start(*overrides, *arguments, **options))
         return brokers[-1]
 
     yield start
@@ -101,18 +101,18 @@ def settings(tls):
 
 @pytest.fixture
 def credentials(broker, settings):
-    """Makes the credentials of an identity; each test has a file of its own."""
+    """Provide a factory of credentials. Each test has its own credentials file."""
 
-    def make(identity=TEST):
-        at = Addresses.of(broker.https)
-        return ClientCredentials(identity, at.register, at.token, settings=settings)
+    def make(identity=TEST_IDENTITY):
+        addresses = Addresses.of(broker.https)
+        return ClientCredentials(identity, addresses.register, addresses.token, settings=settings)
 
     return make
 
 
 @pytest.fixture
 def profile(broker, tmp_path):
-    """A profile that says how to get tokens."""
+    """Provide a profile with OAuth enabled."""
     https, wss = urlsplit(broker.https), urlsplit(broker.wss)
     document = {
         "host": https.hostname,
@@ -153,16 +153,16 @@ def numbers(rows):
 
 
 @pytest.mark.slow
-def test_tokens_of_5_s_are_renewed_under_updates_and_nothing_is_lost_or_told_twice(broker, profile, settings):
-    """A producer and a consumer for longer than a token's life: every change by itself, once and in order."""
+def test_token_renewal_during_updates_loses_and_repeats_no_notification(broker, profile, settings):
+    """The test identity's tokens last five seconds."""
     added, removed, first, errors = [], [], [], []
     with (
-        Producer(profile, "SET", settings=settings, identity=TEST) as producer,
+        Producer(profile, "SET", settings=settings, identity=TEST_IDENTITY) as producer,
         Consumer(
             profile,
             "GET",
             settings=settings,
-            identity=TEST,
+            identity=TEST_IDENTITY,
             on_first_results=lambda rows: first.append(numbers(rows)),
             on_added=lambda rows: added.extend(numbers(rows)),
             on_removed=lambda rows: removed.extend(numbers(rows)),
@@ -188,16 +188,15 @@ def test_tokens_of_5_s_are_renewed_under_updates_and_nothing_is_lost_or_told_twi
 
 
 @pytest.mark.slow
-async def test_the_asyncio_twins_renew_too(profile, settings):
-    """For longer than a token's life."""
+async def test_async_clients_renew_tokens(profile, settings):
     added = []
     async with (
-        AsyncProducer(profile, "SET", settings=settings, identity=TEST) as producer,
+        AsyncProducer(profile, "SET", settings=settings, identity=TEST_IDENTITY) as producer,
         AsyncConsumer(
             profile,
             "GET",
             settings=settings,
-            identity=TEST,
+            identity=TEST_IDENTITY,
             on_added=lambda rows: added.extend(numbers(rows)),
         ) as consumer,
     ):
@@ -215,46 +214,44 @@ async def test_the_asyncio_twins_renew_too(profile, settings):
 
 
 @pytest.mark.slow
-def test_a_subscription_that_ran_out_is_told_what_it_missed_as_one_change(credentials, settings, broker):
-    """Where no token could be had in time: the broker holds it back, and the callbacks see the true difference."""
-    ours, theirs = credentials("Ann"), credentials()
-    gone = threading.Event()
-    real = theirs._fetched
+def test_suspended_subscription_receives_missed_changes_as_one_notification(credentials, settings, broker):
+    updater_credentials, subscriber_credentials = credentials("Ann"), credentials()
+    server_is_down = threading.Event()
+    fetch_token = subscriber_credentials._fetched
 
-    def away(refused):
-        if gone.is_set():
+    def fetch_unless_down(refused):
+        if server_is_down.is_set():
             raise ConnectionLost("the token server is away")
-        return (yield from real(refused))
+        return (yield from fetch_token(refused))
 
-    theirs._fetched = away
-    heard = []
+    subscriber_credentials._fetched = fetch_unless_down
+    recorded = []
     with (
-        SparqlClient(broker.https, settings=settings, authorization=ours) as client,
-        Subscriber(broker.wss, settings=settings, authorization=theirs) as subscriber,
+        SparqlClient(broker.https, settings=settings, authorization=updater_credentials) as client,
+        Subscriber(broker.wss, settings=settings, authorization=subscriber_credentials) as subscriber,
     ):
         live = subscriber.subscribe(
             "SELECT ?v { <a:missed> <a:v> ?v }",
-            on_first_results=lambda rows: heard.append(("first", numbers(rows))),
-            on_added=lambda rows: heard.append(("added", numbers(rows))),
-            on_removed=lambda rows: heard.append(("removed", numbers(rows))),
-            on_error=lambda error: heard.append(("error", error)),
+            on_first_results=lambda rows: recorded.append(("first", numbers(rows))),
+            on_added=lambda rows: recorded.append(("added", numbers(rows))),
+            on_removed=lambda rows: recorded.append(("removed", numbers(rows))),
+            on_error=lambda error: recorded.append(("error", error)),
         )
         spuid = live.spuid
         client.update("INSERT DATA { <a:missed> <a:v> 1 }")
-        gone.set()
+        server_is_down.set()
         time.sleep(6)
         client.update("INSERT DATA { <a:missed> <a:v> 2, 3 }")
         client.update("DELETE DATA { <a:missed> <a:v> 1, 3 }")
-        assert heard == [("first", []), ("added", [1])]
-        gone.clear()
-        until(lambda: len(heard) == 4)
+        assert recorded == [("first", []), ("added", [1])]
+        server_is_down.clear()
+        until(lambda: len(recorded) == 4)
 
-    assert heard[2:] == [("removed", [1]), ("added", [2])]
+    assert recorded[2:] == [("removed", [1]), ("added", [2])]
     assert live.spuid == spuid
 
 
-def test_a_certificate_that_nobody_vouches_for_is_not_believed(broker, tls):
-    """Unless the authority is named, or all are believed."""
+def test_untrusted_certificate_is_rejected_unless_verification_is_off(broker, tls):
     with (
         SparqlClient(broker.https, authorization=lambda: "token") as client,
         pytest.raises(ConnectionLost, match="CERT"),
@@ -270,8 +267,7 @@ def test_a_certificate_that_nobody_vouches_for_is_not_believed(broker, tls):
     assert raised.value.status == 401
 
 
-def test_what_a_token_is_not_good_for_is_told_at_once(credentials, settings, broker):
-    """A 403 is no reason for another token."""
+def test_forbidden_operation_raises_403_without_fetching_new_token(credentials, settings, broker):
     reader = credentials("Reader")
     with SparqlClient(broker.https, settings=settings, authorization=reader) as client:
         assert client.ask("ASK {}")
@@ -286,8 +282,7 @@ def test_what_a_token_is_not_good_for_is_told_at_once(credentials, settings, bro
     assert reader.known().text == token
 
 
-def test_an_identity_that_may_not_register_is_told(credentials, settings, broker):
-    """By whoever asks first."""
+def test_subscribe_raises_if_identity_may_not_register(credentials, settings, broker):
     stranger = credentials("Stranger")
     with (
         Subscriber(broker.wss, settings=settings, authorization=stranger) as subscriber,
@@ -296,37 +291,35 @@ def test_an_identity_that_may_not_register_is_told(credentials, settings, broker
         subscriber.subscribe("SELECT * { ?s ?p ?o }")
 
 
-def test_the_command_line_registers_logs_in_and_logs_out(broker, tls, capsys, configuration):
-    """No secret is shown, and the token only where that is asked for."""
+def test_commands_register_log_in_and_log_out_without_showing_secrets(broker, tls, capsys, configuration):
     common = ["--url", broker.https, "--ca", str(tls / "ca.pem"), "--identity", "Ann"]
 
     assert cli.run(["register", *common]) == 0
     assert cli.run(["login", *common]) == 0
-    said = capsys.readouterr()
-    assert (said.out, "as client Ann" in said.err) == ("", True)
-    assert re.search(r"\(\d+ s\)", said.err)
+    output = capsys.readouterr()
+    assert (output.out, "as client Ann" in output.err) == ("", True)
+    assert re.search(r"\(\d+ s\)", output.err)
     assert cli.run(["login", *common, "--show"]) == 0
     token = capsys.readouterr().out.strip()
     assert token.count(".") == 2
     assert cli.run(["update", *common, "INSERT DATA { <a:cli> <a:v> 1 }"]) == 0
     assert cli.run(["query", *common, "SELECT ?v { <a:cli> <a:v> ?v }"]) == 0
     assert "1" in capsys.readouterr().out
-    without = common[:4]
-    assert cli.run(["query", *without, "--token", token, "ASK {}"]) == 0
-    assert cli.run(["query", *without, "ASK {}"]) == 1
+    anonymous = common[:4]
+    assert cli.run(["query", *anonymous, "--token", token, "ASK {}"]) == 0
+    assert cli.run(["query", *anonymous, "ASK {}"]) == 1
     assert cli.run(["logout", *common]) == 0
-    assert cli.run(["query", *without, "--token", token, "ASK {}"]) == 1
+    assert cli.run(["query", *anonymous, "--token", token, "ASK {}"]) == 1
     assert cli.run(["logout", *common, "--forget"]) == 0
     file = configuration / "triplewire" / "credentials.json"
     assert (file.stat().st_mode & 0o777, json.loads(file.read_text())) == (0o600, {})
-    shown = capsys.readouterr()
-    assert token not in shown.out + shown.err
+    final_output = capsys.readouterr()
+    assert token not in final_output.out + final_output.err
 
 
-def test_a_token_can_come_from_a_file_or_the_environment(  # noqa: PLR0913, PLR0917
+def test_commands_read_token_from_file_or_environment(  # noqa: PLR0913, PLR0917
     broker, credentials, tls, tmp_path, monkeypatch, capsys
 ):
-    """And is followed through `subscribe`, too."""
     file = tmp_path / "token"
     file.write_text(credentials("Ann").token().text + "\n")
     monkeypatch.setenv("TRIPLEWIRE_CA", str(tls / "ca.pem"))
@@ -340,8 +333,7 @@ def test_a_token_can_come_from_a_file_or_the_environment(  # noqa: PLR0913, PLR0
     assert cli.run(["query", "--token-file", str(file), query]) == 2
 
 
-def test_no_log_of_the_broker_has_a_token(broker, credentials, settings):
-    """Nor a secret; at DEBUG, after all that was done before."""
+def test_broker_debug_log_contains_no_tokens(broker, credentials, settings):
     token = credentials("Ann").token().text
     with SparqlClient(broker.https, settings=settings, authorization=lambda: token) as client:
         client.query("ASK {}")
@@ -351,22 +343,21 @@ def test_no_log_of_the_broker_has_a_token(broker, credentials, settings):
 
 
 @pytest.mark.slow
-def test_the_tokens_of_another_provider_are_fetched_from_there():
-    """Its token URL is discovered by its issuer's."""
+def test_tokens_are_fetched_from_external_identity_provider():
     provider = RunningProvider.start()
     broker = RunningBroker.start("--set=security.enabled=true", f"--set=security.provider={provider.issuer}")
     try:
         app = ClientCredentials(CLIENT, issuer=provider.issuer, client_secret=SECRET)
-        heard = []
+        recorded = []
         with (
             SparqlClient(broker.http, authorization=app) as client,
             Subscriber(broker.ws, authorization=app) as subscriber,
         ):
             subscriber.subscribe(
-                "SELECT ?v { <a:p> <a:v> ?v }", on_added=lambda rows: heard.append(numbers(rows))
+                "SELECT ?v { <a:p> <a:v> ?v }", on_added=lambda rows: recorded.append(numbers(rows))
             )
             client.update("INSERT DATA { <a:p> <a:v> 1 }")
-            until(lambda: heard == [[1]])
+            until(lambda: recorded == [[1]])
         wrong = ClientCredentials(CLIENT, issuer=provider.issuer, client_secret="wrong")
         with pytest.raises(BrokerRefused, match="no token for 'app'") as raised:
             wrong.token()
@@ -377,8 +368,7 @@ def test_the_tokens_of_another_provider_are_fetched_from_there():
 
 
 @pytest.mark.slow
-def test_a_follower_logs_in_at_its_leader(start, settings, tls, tmp_path):
-    """For the journal and for what it forwards; without an identity it does not start."""
+def test_follower_needs_identity_to_replicate_from_secure_leader(start, settings, tls, tmp_path):
     leader = start("--data", str(tmp_path / "data"), memory=False)
     options = ["--follow", leader.https, f"--set=follow.ca={tls / 'ca.pem'}"]
     file = f"--set=follow.credentials={tmp_path / 'credentials.json'}"

@@ -1,3 +1,5 @@
+"""Tests of the conversion of rows to mappings."""
+
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Bindings
@@ -6,11 +8,9 @@ from triplewire.clients.solutions import solution, solutions_of
 A, ONE = NamedNode("http://example.org/a"), Literal(1)
 
 
-def test_an_unbound_variable_is_not_in_the_mapping():
-    """So `in` asks whether a variable is bound."""
+def test_unbound_variable_is_absent_from_solution():
     assert solution(("x", "y"), (A, None)) == {"x": A}
 
 
-def test_duplicates_and_order_stay():
-    """Answers are bags in an order."""
+def test_solutions_keep_order_and_duplicates():
     assert solutions_of(Bindings(("n",), ((ONE,), (A,), (ONE,)))) == [{"n": ONE}, {"n": A}, {"n": ONE}]

@@ -1,3 +1,5 @@
+"""Tests of `SparqlClient` and `AsyncSparqlClient` against a fake broker."""
+
 import socket
 
 import pytest
@@ -10,7 +12,7 @@ from triplewire.clients import AsyncSparqlClient, ClientSettings, Iri, Method, S
 
 INSERT = "INSERT DATA { <a:b> <a:c> 1, 2 . GRAPH <a:g> { <a:b> <a:c> 3 } }"
 SELECT = "SELECT ?n { <a:b> <a:c> ?n } ORDER BY ?n"
-QUICK = ClientSettings(timeout_s=0.2)
+SHORT_TIMEOUT = ClientSettings(timeout_s=0.2)
 
 
 @pytest.fixture
@@ -26,20 +28,17 @@ async def async_client(fake):
 
 
 @pytest.mark.parametrize("method", [Method.POST, Method.URL_ENCODED_POST])
-def test_what_is_written_can_be_read(client, method):
-    """By each method that can write."""
+def test_update_and_query_work_with_each_post_method(client, method):
     client.update(INSERT, method)
 
     assert client.query(SELECT, method) == Bindings(("n",), ((Literal(1),), (Literal(2),)))
 
 
-def test_a_query_can_go_by_get(client):
-    """Which caches like."""
+def test_query_works_with_get(client):
     assert client.query("ASK {}", Method.GET) == Bindings(("boolean",), ((Literal(True),),))
 
 
-def test_each_form_has_its_own_shape(client):
-    """Mappings, truth, triples."""
+def test_select_ask_and_construct_return_mappings_bool_and_triples(client):
     client.update(INSERT)
 
     assert client.select(SELECT) == [{"n": Literal(1)}, {"n": Literal(2)}]
@@ -50,35 +49,36 @@ def test_each_form_has_its_own_shape(client):
     ]
 
 
-QUOTED = '" } ; DROP ALL #'
+TEXT_WITH_SPARQL_SYNTAX = '" } ; DROP ALL #'
 
 
-def test_values_are_terms_whatever_is_in_them(client):
-    """For variables of any text; one that is not there is told, as the query would have none of it."""
+def test_values_are_bound_as_terms_and_unknown_variable_raises(client):
     node = Iri("urn:a")
-    client.update("INSERT DATA { ?s <urn:p> ?o }", values={"s": node, "o": QUOTED})
+    client.update("INSERT DATA { ?s <urn:p> ?o }", values={"s": node, "o": TEXT_WITH_SPARQL_SYNTAX})
     client.update("INSERT DATA { ?s <urn:q> ?o }", values={"s": node, "o": 21.5})
 
-    assert client.select("SELECT ?o { ?s <urn:p> ?o }", {"s": node}) == [{"o": Literal(QUOTED)}]
+    assert client.select("SELECT ?o { ?s <urn:p> ?o }", {"s": node}) == [
+        {"o": Literal(TEXT_WITH_SPARQL_SYNTAX)}
+    ]
     assert client.rows("SELECT ?o { ?s <urn:q> ?o }", {"s": node}) == [{"o": 21.5}]
-    assert client.ask("ASK { ?s <urn:p> ?o }", {"o": QUOTED})
+    assert client.ask("ASK { ?s <urn:p> ?o }", {"o": TEXT_WITH_SPARQL_SYNTAX})
     assert not client.ask("ASK { ?s <urn:p> ?o }", {"s": "urn:a"})
     assert len(client.construct("CONSTRUCT WHERE { ?s <urn:p> ?o }", {"s": node})) == 1
-    with pytest.raises(ProfileError, match=r"there is no \?sensr in the text; did you mean sensor\?"):
+    with pytest.raises(ProfileError, match=r"sensr.*sensor"):
         client.update("DELETE WHERE { ?sensor ?p ?o }", values={"sensr": node})
 
 
-async def test_values_under_asyncio(async_client):
-    """The same."""
-    await async_client.update("INSERT DATA { <urn:a> <urn:p> ?o }", values={"o": QUOTED})
-    assert await async_client.rows("SELECT ?o { ?s ?p ?o }", {"s": Iri("urn:a")}) == [{"o": QUOTED}]
-    assert await async_client.ask("ASK { ?s ?p ?o }", {"o": QUOTED})
+async def test_async_client_binds_values(async_client):
+    await async_client.update("INSERT DATA { <urn:a> <urn:p> ?o }", values={"o": TEXT_WITH_SPARQL_SYNTAX})
+    assert await async_client.rows("SELECT ?o { ?s ?p ?o }", {"s": Iri("urn:a")}) == [
+        {"o": TEXT_WITH_SPARQL_SYNTAX}
+    ]
+    assert await async_client.ask("ASK { ?s ?p ?o }", {"o": TEXT_WITH_SPARQL_SYNTAX})
     assert await async_client.select("SELECT ?o { ?s ?p ?o }", {"o": 1}) == []
     assert await async_client.construct("CONSTRUCT WHERE { ?s ?p ?o }", {"o": 1}) == []
 
 
-def test_a_form_that_was_not_expected_is_told(client):
-    """Rather than rows taken for truth."""
+def test_results_of_unexpected_query_form_raise(client):
     with pytest.raises(BrokerMisbehaved):
         client.ask(SELECT)
     with pytest.raises(BrokerMisbehaved):
@@ -87,8 +87,7 @@ def test_a_form_that_was_not_expected_is_told(client):
         client.construct(SELECT)
 
 
-def test_operations_bring_their_dataset(client, fake):
-    """As parameters of the URL."""
+def test_dataset_is_sent_as_url_parameters(client, fake):
     client.query(Query("ASK {}", ("http://g/1",)))
     client.update(Update("INSERT DATA {}", ("http://g/2",)))
 
@@ -96,8 +95,7 @@ def test_operations_bring_their_dataset(client, fake):
     assert fake.requests[1]["params"] == {"using-graph-uri": ["http://g/2"]}
 
 
-def test_triples_can_be_added_to_a_graph(client, fake):
-    """To a named one and to the default graph."""
+def test_add_to_graph_writes_named_and_default_graph(client, fake):
     client.add_to_graph(b"<a:s> <a:p> 'o' .", "http://g/1")
     client.add_to_graph(b"<a:s> <a:p> 'o' .")
 
@@ -105,24 +103,21 @@ def test_triples_can_be_added_to_a_graph(client, fake):
     assert fake.requests[1]["params"] == {"default": [""]}
 
 
-def test_an_answer_can_be_read_piece_by_piece(client):
-    """In the format that was asked for."""
+def test_download_streams_results_in_requested_format(client):
     client.update(INSERT)
 
     with client.download(SELECT, "text/tab-separated-values") as chunks:
         assert b"".join(chunks) == b"?n\n1\n2\n"
 
 
-def test_a_download_that_is_left_early_gives_its_connection_back(client):
-    """Nothing stays open."""
+def test_abandoned_download_releases_its_connection(client):
     with client.download(SELECT, "text/tab-separated-values"):
         pass
 
     assert client.ask("ASK {}")
 
 
-def test_a_refusal_is_the_brokers_own(client):
-    """Code, status and sentence."""
+def test_refusal_carries_code_status_and_description_of_broker(client):
     with pytest.raises(BrokerRefused) as refusal:
         client.query("SELEKT")
 
@@ -130,8 +125,7 @@ def test_a_refusal_is_the_brokers_own(client):
     assert "expected" in refusal.value.description
 
 
-def test_a_busy_broker_is_asked_again(client, fake):
-    """Until it has time."""
+def test_update_is_retried_while_broker_is_busy(client, fake):
     fake.replies.extend([(503, {"Retry-After": "0"}, b""), (429, {"Retry-After": "0"}, b"")])
 
     client.update(INSERT)
@@ -140,16 +134,15 @@ def test_a_busy_broker_is_asked_again(client, fake):
     assert client.ask("ASK { <a:b> <a:c> 1 }")
 
 
-def test_the_token_goes_with_each_request(fake):
-    """As a bearer token (RFC 6750, 2.1)."""
+def test_request_carries_bearer_token(fake):
+    """RFC 6750, 2.1."""
     with SparqlClient(fake.http, authorization=lambda: "secret") as client:
         client.ask("ASK {}")
 
     assert fake.requests[0]["headers"]["Authorization"] == "Bearer secret"
 
 
-def test_queries_and_updates_may_go_to_different_servers(fake):
-    """By two URLs."""
+def test_queries_and_updates_can_use_different_urls(fake):
     with SparqlClient(f"{fake.http}/sparql", f"{fake.http}/elsewhere/update") as client:
         client.ask("ASK {}")
         client.update("INSERT DATA {}")
@@ -157,8 +150,7 @@ def test_queries_and_updates_may_go_to_different_servers(fake):
     assert [request["path"] for request in fake.requests] == ["/sparql", "/elsewhere/update"]
 
 
-def test_a_broker_that_is_away_is_told():
-    """With its URL."""
+def test_unreachable_broker_raises_connection_lost_with_url():
     port = free_port()
     with SparqlClient(f"http://127.0.0.1:{port}") as client:
         with pytest.raises(ConnectionLost, match=f"127.0.0.1:{port}"):
@@ -167,27 +159,28 @@ def test_a_broker_that_is_away_is_told():
             client.update("INSERT DATA {}")
 
 
-def test_a_broker_that_never_answers_is_told():
-    """After `timeout_s`."""
+def test_unresponsive_broker_raises_connection_lost_after_timeout():
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"http://127.0.0.1:{server.getsockname()[1]}"
-        with SparqlClient(url, settings=QUICK) as client, pytest.raises(ConnectionLost, match="no answer"):
+        with (
+            SparqlClient(url, settings=SHORT_TIMEOUT) as client,
+            pytest.raises(ConnectionLost, match="in time"),
+        ):
             client.ask("ASK {}")
 
 
-def test_a_broker_that_hangs_up_is_told():
-    """A query has been asked twice by then."""
+def test_query_raises_after_connection_breaks_twice():
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.settimeout(30)
         url = f"http://127.0.0.1:{server.getsockname()[1]}"
         with SparqlClient(url) as client:
-            hang_up_twice = hanging_up(server)
+            hang_up_twice = start_hanging_up_twice(server)
             with pytest.raises(ConnectionLost, match="broke"):
                 client.ask("ASK {}")
             hang_up_twice.join()
 
 
-def hanging_up(server):
+def start_hanging_up_twice(server):
     import threading
 
     def run():
@@ -201,8 +194,7 @@ def hanging_up(server):
     return thread
 
 
-async def test_the_asyncio_client_does_the_same(async_client, fake):
-    """Method for method."""
+async def test_async_client_supports_every_method(async_client, fake):
     await async_client.update(INSERT)
     await async_client.add_to_graph(b"<a:s> <a:p> 'o' .", "http://g/1")
 
@@ -217,8 +209,7 @@ async def test_the_asyncio_client_does_the_same(async_client, fake):
     assert await async_client.ask("ASK {}")
 
 
-async def test_the_asyncio_client_tells_a_broker_that_is_away():
-    """With its URL."""
+async def test_async_client_raises_connection_lost_for_unreachable_broker():
     port = free_port()
     async with AsyncSparqlClient(f"http://127.0.0.1:{port}") as client:
         with pytest.raises(ConnectionLost, match=f"127.0.0.1:{port}"):

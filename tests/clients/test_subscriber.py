@@ -1,3 +1,5 @@
+"""Tests of the blocking `Subscriber` against a fake broker."""
+
 import asyncio
 import multiprocessing
 import queue
@@ -17,11 +19,11 @@ from triplewire.clients.live_query import State
 from triplewire.clients.protocol.loop_thread import LOOP
 
 SELECT = "SELECT ?n { <a:b> <a:c> ?n }"
-QUICK = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
+FAST_RECONNECT = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
 
 
-class Heard:
-    """What callbacks were told, in order."""
+class CallbackRecorder:
+    """A queue of callback calls. Any attribute is a callback that records its name and argument."""
 
     def __init__(self):
         self._queue = queue.Queue()
@@ -41,18 +43,18 @@ class Heard:
 
 
 @pytest.fixture
-def heard():
-    return Heard()
+def recorded():
+    return CallbackRecorder()
 
 
 @pytest.fixture
-def subscriber(fake, heard):
+def subscriber(fake, recorded):
     with Subscriber(
         fake.ws,
-        settings=QUICK,
+        settings=FAST_RECONNECT,
         rng=Random(1),
-        on_disconnect=heard.on_disconnect,
-        on_reconnect=heard.on_reconnect,
+        on_disconnect=recorded.on_disconnect,
+        on_reconnect=recorded.on_reconnect,
     ) as subscriber:
         yield subscriber
 
@@ -61,7 +63,7 @@ def insert(*numbers):
     return f"INSERT DATA {{ <a:b> <a:c> {', '.join(map(str, numbers))} }}"
 
 
-def ns(*numbers):
+def rows_with(*numbers):
     return [{"n": Literal(number)} for number in numbers]
 
 
@@ -72,35 +74,32 @@ def find_callback_thread(subscriber):
     return threads[0]
 
 
-def test_first_results_and_changes_are_called_back(fake, subscriber, heard):
-    """First results before `subscribe` returns."""
+def test_callbacks_receive_initial_results_and_changes(fake, subscriber, recorded):
     fake.update(insert(1))
 
-    live = subscriber.subscribe(SELECT, **heard.callbacks("on_first_results", "on_added", "on_removed"))
-    assert heard.next() == ("on_first_results", ns(1))
+    live = subscriber.subscribe(SELECT, **recorded.callbacks("on_first_results", "on_added", "on_removed"))
+    assert recorded.next() == ("on_first_results", rows_with(1))
     fake.update(insert(2))
     fake.update("DELETE DATA { <a:b> <a:c> 1 }")
 
-    assert heard.next() == ("on_added", ns(2))
-    assert heard.next() == ("on_removed", ns(1))
-    assert live.answer == ns(2)
+    assert recorded.next() == ("on_added", rows_with(2))
+    assert recorded.next() == ("on_removed", rows_with(1))
+    assert live.answer == rows_with(2)
 
 
-def test_many_live_queries_share_one_socket(fake, subscriber, heard):
-    """Each hears its own."""
-    one = subscriber.subscribe(SELECT, alias="n", on_added=heard.one)
-    other = subscriber.subscribe("SELECT ?s { ?s <a:d> ?o }", alias="n", on_added=heard.other)
+def test_subscriptions_share_one_websocket_and_get_their_own_notifications(fake, subscriber, recorded):
+    one = subscriber.subscribe(SELECT, alias="n", on_added=recorded.one)
+    other = subscriber.subscribe("SELECT ?s { ?s <a:d> ?o }", alias="n", on_added=recorded.other)
     fake.update("INSERT DATA { <a:x> <a:d> 1 }")
     fake.update(insert(1))
 
-    assert heard.next()[0] == "other"
-    assert heard.next()[0] == "one"
+    assert recorded.next()[0] == "other"
+    assert recorded.next()[0] == "one"
     assert len(fake._sockets) == 1
     assert one.spuid != other.spuid
 
 
-def test_a_query_brings_its_dataset(fake, subscriber):
-    """As the protocol has it."""
+def test_subscribe_sends_dataset_of_query(fake, subscriber):
     query = Query(SELECT, ("http://g/1",), ("http://g/2",))
 
     subscriber.subscribe(query)
@@ -108,124 +107,117 @@ def test_a_query_brings_its_dataset(fake, subscriber):
     assert fake.said[0].query == query
 
 
-def test_a_refused_subscribe_raises(fake, subscriber, heard):
-    """Where it was asked for, and nowhere else."""
+def test_refused_subscribe_raises_without_calling_on_error(fake, subscriber, recorded):
     fake.refusals.append(Failure("parsing failed", 400, "no such word"))
 
     with pytest.raises(BrokerRefused, match="no such word"):
-        subscriber.subscribe("SELEKT", on_error=heard.on_error)
+        subscriber.subscribe("SELEKT", on_error=recorded.on_error)
 
-    assert heard.nothing_more
+    assert recorded.nothing_more
     subscriber.subscribe(SELECT)
 
 
-def test_after_a_lost_connection_only_the_difference_is_called_back(fake, subscriber, heard):
-    """What was missed, and what comes after."""
+def test_callbacks_receive_only_the_difference_after_reconnect(fake, subscriber, recorded):
     fake.update(insert(1, 2))
     live = subscriber.subscribe(
-        SELECT, **heard.callbacks("on_first_results", "on_notification", "on_added", "on_removed")
+        SELECT, **recorded.callbacks("on_first_results", "on_notification", "on_added", "on_removed")
     )
-    heard.next()
+    recorded.next()
     fake.stop()
-    assert heard.next()[0] == "on_disconnect"
+    assert recorded.next()[0] == "on_disconnect"
     fake.update("DELETE DATA { <a:b> <a:c> 1 } ; " + insert(3))
     fake.start()
 
-    assert heard.next()[0] == "on_reconnect"
-    name, notification = heard.next()
+    assert recorded.next()[0] == "on_reconnect"
+    name, notification = recorded.next()
     assert (name, notification.sequence, notification.spuid) == ("on_notification", 0, live.spuid)
-    assert heard.next() == ("on_removed", ns(1))
-    assert heard.next() == ("on_added", ns(3))
+    assert recorded.next() == ("on_removed", rows_with(1))
+    assert recorded.next() == ("on_added", rows_with(3))
     fake.update(insert(4))
-    assert heard.next()[0] == "on_notification"
-    assert heard.next() == ("on_added", ns(4))
+    assert recorded.next()[0] == "on_notification"
+    assert recorded.next() == ("on_added", rows_with(4))
 
 
-def test_what_is_subscribed_while_the_broker_is_away_waits_for_it(fake, subscriber, heard):
-    """Once it was there."""
+def test_subscribe_while_disconnected_waits_for_reconnect(fake, subscriber, recorded):
     subscriber.subscribe("SELECT ?s { ?s <a:d> ?o }")
     fake.stop()
-    heard.next()
-    done = threading.Thread(target=lambda: subscriber.subscribe(SELECT, on_first_results=heard.first))
-    done.start()
+    recorded.next()
+    thread = threading.Thread(target=lambda: subscriber.subscribe(SELECT, on_first_results=recorded.first))
+    thread.start()
     fake.start()
 
-    names = {heard.next()[0], heard.next()[0]}
+    names = {recorded.next()[0], recorded.next()[0]}
 
     assert names == {"on_reconnect", "first"}
-    done.join(30)
+    thread.join(30)
 
 
-def test_an_unsubscribed_query_is_told_no_more(fake, subscriber, heard):
-    """And the broker no longer holds it."""
-    live = subscriber.subscribe(SELECT, **heard.callbacks("on_added", "on_unsubscribe"))
+def test_unsubscribe_stops_callbacks_and_removes_subscription_at_broker(fake, subscriber, recorded):
+    live = subscriber.subscribe(SELECT, **recorded.callbacks("on_added", "on_unsubscribe"))
     spuid = live.spuid
 
     subscriber.unsubscribe(live)
     fake.update(insert(1))
 
-    assert heard.next() == ("on_unsubscribe", spuid)
-    assert heard.nothing_more
+    assert recorded.next() == ("on_unsubscribe", spuid)
+    assert recorded.nothing_more
     assert fake.subscriptions == 0
     subscriber.unsubscribe(live)
 
 
-def test_unsubscribing_while_the_broker_is_away_is_done_at_once(fake, subscriber, heard):
-    """The subscription has gone with the connection."""
-    live = subscriber.subscribe(SELECT, **heard.callbacks("on_unsubscribe"))
+def test_unsubscribe_while_disconnected_completes_immediately(fake, subscriber, recorded):
+    live = subscriber.subscribe(SELECT, **recorded.callbacks("on_unsubscribe"))
     fake.stop()
-    heard.next()
+    recorded.next()
 
     subscriber.unsubscribe(live)
 
-    assert heard.next()[0] == "on_unsubscribe"
+    assert recorded.next()[0] == "on_unsubscribe"
     fake.start()
-    heard.next()
+    recorded.next()
     assert fake.subscriptions == 0
 
 
-def test_callbacks_may_subscribe_and_unsubscribe(fake, subscriber, heard):
-    """They do not wait for what only they could let happen."""
-    lives = []
+def test_callback_can_subscribe_and_unsubscribe_without_deadlock(fake, subscriber, recorded):
+    subscriptions = []
 
-    def more(_):
-        lives.append(subscriber.subscribe("SELECT ?s { ?s <a:d> ?o }", on_first_results=heard.second))
-        subscriber.unsubscribe(lives[0])
+    def resubscribe(_):
+        subscriptions.append(
+            subscriber.subscribe("SELECT ?s { ?s <a:d> ?o }", on_first_results=recorded.second)
+        )
+        subscriber.unsubscribe(subscriptions[0])
 
-    lives.append(subscriber.subscribe(SELECT, on_added=more, on_unsubscribe=heard.left))
+    subscriptions.append(subscriber.subscribe(SELECT, on_added=resubscribe, on_unsubscribe=recorded.left))
     fake.update(insert(1))
 
-    assert {heard.next()[0], heard.next()[0]} == {"second", "left"}
+    assert {recorded.next()[0], recorded.next()[0]} == {"second", "left"}
 
 
-def test_what_a_callback_subscribes_in_vain_goes_to_on_error(fake, subscriber, heard):
-    """It could not be raised."""
+def test_refused_subscribe_in_callback_calls_on_error(fake, subscriber, recorded):
     fake.update(insert(1))
 
-    def more(_):
+    def subscribe_invalid_query(_):
         fake.refusals.append(Failure("parsing failed", 400, "no such word"))
-        subscriber.subscribe("SELEKT", on_error=heard.on_error)
+        subscriber.subscribe("SELEKT", on_error=recorded.on_error)
 
-    subscriber.subscribe(SELECT, on_first_results=more)
+    subscriber.subscribe(SELECT, on_first_results=subscribe_invalid_query)
 
-    name, error = heard.next()
+    name, error = recorded.next()
     assert (name, type(error)) == ("on_error", BrokerRefused)
 
 
-def test_a_coroutine_function_is_no_callback_here(fake, subscriber, heard):
-    """It would never run."""
+def test_coroutine_function_as_callback_reports_type_error(fake, subscriber, recorded):
 
-    async def later(rows):
+    async def coroutine_function(rows):
         raise AssertionError
 
-    subscriber.subscribe(SELECT, on_first_results=later, on_error=heard.on_error)
+    subscriber.subscribe(SELECT, on_first_results=coroutine_function, on_error=recorded.on_error)
 
-    name, error = heard.next()
+    name, error = recorded.next()
     assert (name, type(error)) == ("on_error", TypeError)
 
 
-def test_a_silent_broker_is_not_waited_for_for_ever(fake):
-    """Nor is the subscription left behind."""
+def test_subscribe_times_out_and_subscriber_stays_usable(fake):
     with Subscriber(fake.ws, settings=ClientSettings(timeout_s=1)) as subscriber:
         fake.silent = True
         with pytest.raises(ConnectionLost, match=r"within 1 s|can't connect"):
@@ -239,10 +231,9 @@ def test_a_silent_broker_is_not_waited_for_for_ever(fake):
         assert live.state is State.LIVE
 
 
-def test_a_broker_that_was_never_there_is_told_at_once(fake):
-    """And may be there the next time."""
+def test_first_connection_failure_raises_and_can_be_retried(fake):
     fake.stop()
-    subscriber = Subscriber(fake.ws, settings=QUICK)
+    subscriber = Subscriber(fake.ws, settings=FAST_RECONNECT)
 
     with pytest.raises(ConnectionLost, match="can't connect"):
         subscriber.subscribe(SELECT)
@@ -252,23 +243,21 @@ def test_a_broker_that_was_never_there_is_told_at_once(fake):
     subscriber.close()
 
 
-def test_without_reconnection_a_lost_connection_ends_everything(fake, heard):
-    """By on_error; a later subscribe begins anew."""
+def test_lost_connection_fails_subscriptions_if_reconnect_is_disabled(fake, recorded):
     settings = ClientSettings(reconnect=False)
     with Subscriber(fake.ws, settings=settings) as subscriber:
-        live = subscriber.subscribe(SELECT, on_error=heard.on_error)
+        live = subscriber.subscribe(SELECT, on_error=recorded.on_error)
         thread = find_callback_thread(subscriber)
         fake.drop()
 
-        assert isinstance(heard.next()[1], ConnectionLost)
+        assert isinstance(recorded.next()[1], ConnectionLost)
         assert live.state is State.ENDED
         thread.join(30)
         subscriber.subscribe(SELECT)
         assert fake.subscriptions == 1
 
 
-def test_closing_ends_the_thread_and_the_connection(fake):
-    """Also while it waits to connect again."""
+def test_close_ends_callback_thread_during_reconnect_delay(fake):
     lost = threading.Event()
     settings = ClientSettings(backoff_first_s=3600, backoff_longest_s=3600)
     subscriber = Subscriber(fake.ws, settings=settings, on_disconnect=lambda _: lost.set())
@@ -284,9 +273,8 @@ def test_closing_ends_the_thread_and_the_connection(fake):
         subscriber.subscribe(SELECT)
 
 
-def test_a_callback_may_close(fake):
-    """It does not wait for itself."""
-    subscriber = Subscriber(fake.ws, settings=QUICK)
+def test_callback_can_close_subscriber(fake):
+    subscriber = Subscriber(fake.ws, settings=FAST_RECONNECT)
 
     thread = find_callback_thread(subscriber)
 
@@ -296,10 +284,9 @@ def test_a_callback_may_close(fake):
     assert not thread.is_alive()
 
 
-def test_closing_lets_go_whoever_waits(fake):
-    """With an error."""
+def test_close_fails_pending_subscribe(fake):
     fake.silent = True
-    subscriber = Subscriber(fake.ws, settings=QUICK).open()
+    subscriber = Subscriber(fake.ws, settings=FAST_RECONNECT).open()
     raised = []
 
     def wait():
@@ -317,30 +304,28 @@ def test_closing_lets_go_whoever_waits(fake):
     assert raised == ["the subscriber was closed"]
 
 
-def test_threads_may_share_one(fake, subscriber):
-    """Each gets its own answer."""
+def test_threads_can_share_a_subscriber(fake, subscriber):
     fake.update(insert(1))
-    lives = []
+    results = []
 
-    def many():
+    def subscribe_repeatedly():
         for _ in range(20):
             live = subscriber.subscribe(SELECT)
-            lives.append(live.answer)
+            results.append(live.answer)
             subscriber.unsubscribe(live)
 
-    threads = [threading.Thread(target=many) for _ in range(4)]
+    threads = [threading.Thread(target=subscribe_repeatedly) for _ in range(4)]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join(30)
 
-    assert lives == [ns(1)] * 80
+    assert results == [rows_with(1)] * 80
     assert fake.subscriptions == 0
 
 
-def test_the_token_goes_into_each_message(fake):
-    """Where SEPA's clients put it."""
-    with Subscriber(fake.ws, settings=QUICK, authorization=lambda: "secret") as subscriber:
+def test_subscribe_and_unsubscribe_messages_carry_token(fake):
+    with Subscriber(fake.ws, settings=FAST_RECONNECT, authorization=lambda: "secret") as subscriber:
         subscriber.unsubscribe(subscriber.subscribe(SELECT))
 
     assert [message.authorization for message in fake.said] == ["secret", "secret"]
@@ -348,7 +333,7 @@ def test_the_token_goes_into_each_message(fake):
 
 def test_close_on_the_shared_loop_does_not_deadlock(fake):
     """The garbage collector may finalize a forgotten live graph on any thread."""
-    subscriber = Subscriber(fake.ws, settings=QUICK)
+    subscriber = Subscriber(fake.ws, settings=FAST_RECONNECT)
     thread = find_callback_thread(subscriber)
 
     async def collect():
@@ -371,44 +356,44 @@ def test_callbacks_run_in_order_on_one_thread_without_an_event_loop(fake, subscr
         fake.update(insert(number))
     fake.until(lambda: len(calls) == 21)
 
-    assert [rows for _, rows in calls] == [[], *(ns(number) for number in range(20))]
+    assert [rows for _, rows in calls] == [[], *(rows_with(number) for number in range(20))]
     assert len({thread for thread, _ in calls} - {threading.current_thread()}) == 1
 
 
-def test_blocked_callback_stops_reading_but_not_other_subscribers(fake, subscriber, heard):
+def test_blocked_callback_stops_reading_but_not_other_subscribers(fake, subscriber, recorded):
     release = threading.Event()
     live = subscriber.subscribe(SELECT, on_added=lambda _: release.wait(30))
     with Subscriber(fake.ws) as other:
-        other.subscribe(SELECT, on_added=heard.on_added)
+        other.subscribe(SELECT, on_added=recorded.on_added)
         for number in range(5):
             fake.update(insert(number))
-            assert heard.next() == ("on_added", ns(number))
+            assert recorded.next() == ("on_added", rows_with(number))
 
     assert live.sequence == 1
     release.set()
     fake.until(lambda: live.sequence == 5)
 
 
-def test_callback_can_use_other_blocking_clients(fake, subscriber, heard):
+def test_callback_can_use_other_blocking_clients(fake, subscriber, recorded):
     def use_other_clients(_):
         with Subscriber(fake.ws) as other, connect(fake.http) as app:
             app.update(insert(1))
-            other.unsubscribe(other.subscribe(SELECT, on_first_results=heard.other))
+            other.unsubscribe(other.subscribe(SELECT, on_first_results=recorded.other))
 
-    subscriber.subscribe(SELECT, on_first_results=use_other_clients, on_error=heard.on_error)
+    subscriber.subscribe(SELECT, on_first_results=use_other_clients, on_error=recorded.on_error)
 
-    assert heard.next() == ("other", ns(1))
-    assert heard.nothing_more
+    assert recorded.next() == ("other", rows_with(1))
+    assert recorded.nothing_more
 
 
-def test_callback_can_unsubscribe_while_disconnected(fake, subscriber, heard):
+def test_callback_can_unsubscribe_while_disconnected(fake, subscriber, recorded):
     """`on_unsubscribe` is then called from within the callback."""
     live = subscriber.subscribe(
-        SELECT, on_disconnect=lambda _: subscriber.unsubscribe(live), on_unsubscribe=heard.on_unsubscribe
+        SELECT, on_disconnect=lambda _: subscriber.unsubscribe(live), on_unsubscribe=recorded.on_unsubscribe
     )
     fake.drop()
 
-    assert [heard.next()[0] for _ in range(3)] == ["on_disconnect", "on_unsubscribe", "on_reconnect"]
+    assert [recorded.next()[0] for _ in range(3)] == ["on_disconnect", "on_unsubscribe", "on_reconnect"]
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
@@ -418,19 +403,19 @@ def test_sys_exit_in_a_callback_ends_only_its_own_connection(fake, subscriber):
     fake.until(lambda: live.state is State.ENDED)
 
     with Subscriber(fake.ws) as other:
-        assert other.subscribe(SELECT).answer == ns(1)
+        assert other.subscribe(SELECT).answer == rows_with(1)
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
-def test_close_in_a_forked_child_leaves_the_parent_connected(fake, subscriber, heard):
-    subscriber.subscribe(SELECT, on_added=heard.on_added)
+def test_close_in_a_forked_child_leaves_the_parent_connected(fake, subscriber, recorded):
+    subscriber.subscribe(SELECT, on_added=recorded.on_added)
     child = multiprocessing.get_context("fork").Process(target=subscriber.close)
     child.start()
     child.join(30)
     fake.update(insert(1))
 
     assert child.exitcode == 0
-    assert heard.next() == ("on_added", ns(1))
+    assert recorded.next() == ("on_added", rows_with(1))
 
 
 def test_thread_can_subscribe_after_the_main_thread_has_ended(fake):

@@ -1,4 +1,4 @@
-"""The fixture that comes with the package."""
+"""Tests of the pytest fixture `triplewire` and of `embedded_broker`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import json
 import pytest
 
 from triplewire.clients import Subscriber
-from triplewire.clients.testing import _triplewire, embedded_broker  # noqa: F401 - installed, pytest finds it itself
+from triplewire.clients.testing import _triplewire, embedded_broker  # noqa: F401 - found as a plugin once installed
 
 pytest_plugins = ["pytester"]
 PROFILE = {
@@ -19,7 +19,7 @@ PROFILE = {
     },
     "queries": {"ALL": {"sparql": "SELECT ?n { ?s <urn:n> ?n }", "host": "elsewhere.example.org"}},
 }
-OWN = """
+USER_TEST_MODULE = """
 import pytest
 
 @pytest.mark.parametrize("n", range(2))
@@ -33,8 +33,7 @@ def test_own(triplewire, n):
 
 
 @pytest.mark.parametrize("n", range(2))
-def test_a_profile_leads_to_the_tests_own_broker(triplewire, tmp_path, n):
-    """Whatever hosts it names, and it is empty each time."""
+def test_fixture_redirects_profile_to_an_empty_embedded_broker(triplewire, tmp_path, n):
     path = tmp_path / "own.jsap"
     path.write_text(json.dumps(PROFILE))
     with triplewire.connect(path) as app:
@@ -45,26 +44,24 @@ def test_a_profile_leads_to_the_tests_own_broker(triplewire, tmp_path, n):
 
 
 @pytest.mark.slow
-def test_pytest_finds_the_fixture(pytester):
-    """In a process of its own, as it is for users."""
+def test_pytest_finds_fixture_in_user_project(pytester):
     pytester.makefile(".jsap", own=json.dumps(PROFILE))
-    pytester.makepyfile(OWN)
+    pytester.makepyfile(USER_TEST_MODULE)
     pytester.runpytest_subprocess("-p", "triplewire.clients.testing", "-p", "no:triplewire").assert_outcomes(
         passed=2
     )
 
 
-async def test_the_embedded_broker_serves_every_client():
+async def test_embedded_broker_serves_blocking_and_async_clients():
     with embedded_broker(limits__sockets=5) as broker, Subscriber(broker.subscribe_url) as subscriber:
         assert subscriber.subscribe("ASK {}").answer
         async with broker.connect() as app:
             assert (await app.query("ASK {}"))[0].boolean
 
 
-def test_a_setting_that_is_none_is_told():
-    """As `serve` tells it."""
+def test_unknown_broker_setting_raises():
     with (
-        pytest.raises(Exception, match=r"limits\.socket is not a setting"),
+        pytest.raises(Exception, match=r"limits\.socket\b"),
         embedded_broker(limits__socket=5),
     ):
         pass

@@ -1,4 +1,4 @@
-"""Type checkers know what an application of the documentation does."""
+"""Tests that mypy can check programs that use the client library."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from support.book_blocks import blocks_of
 
 ROOT = Path(__file__).parents[2]
-WRONG = """
+ILL_TYPED_PROGRAM = """
 from triplewire.clients import connect
 
 with connect("building.jsap", outbx="a") as app:
@@ -20,8 +20,8 @@ with connect("building.jsap", outbx="a") as app:
 """
 
 
-def checked(folder):
-    """What mypy says in its strict mode."""
+def run_mypy(folder):
+    """Run mypy in strict mode on the files of a folder, and return its output."""
     command = [
         sys.executable,
         "-m",
@@ -40,13 +40,12 @@ def checked(folder):
 
 @pytest.mark.slow
 @pytest.mark.timeout(400)
-def test_the_tutorial_is_well_typed(tmp_path):
-    """And what is not, is found."""
+def test_mypy_accepts_tutorial_and_rejects_misspellings(tmp_path):
     for block in blocks_of((ROOT / "docs" / "building.md").read_text(encoding="utf-8")):
         if block.title in {"rules.py", "alarms.py", "sensor.py"}:
             (tmp_path / block.title).write_text(block.text, encoding="utf-8")
-    (tmp_path / "wrong.py").write_text(WRONG)
-    said = checked(tmp_path)
-    assert "in 1 file (checked 4 source files)" in said, said
-    assert "wrong.py:" in said
-    assert all(name in said for name in ("outbx", '"key"', "modifed")), said
+    (tmp_path / "wrong.py").write_text(ILL_TYPED_PROGRAM)
+    output = run_mypy(tmp_path)
+    assert "in 1 file (checked 4 source files)" in output, output
+    assert "wrong.py:" in output
+    assert all(name in output for name in ("outbx", '"key"', "modifed")), output

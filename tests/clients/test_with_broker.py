@@ -1,4 +1,4 @@
-"""The clients and the command line against a real broker."""
+"""Tests of the clients and the commands against a real broker."""
 
 import asyncio
 import json
@@ -27,7 +27,7 @@ from triplewire.clients import (
     cli,
 )
 
-QUICK = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.1)
+FAST_RECONNECT = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.1)
 SELECT = "SELECT ?s ?n { ?s <http://example.org/n> ?n }"
 
 
@@ -40,7 +40,7 @@ def client(broker):
 
 @pytest.fixture
 def live_profile(broker, profile):
-    """The profile, for the real broker."""
+    """Provide the profile, with the ports of the real broker."""
     document = json.loads(profile.read_text())
     document["sparql11protocol"]["port"] = urlsplit(broker.http).port
     document["sparql11seprotocol"]["availableProtocols"]["ws"]["port"] = urlsplit(broker.ws).port
@@ -53,8 +53,7 @@ def insert(subject, number):
 
 
 @pytest.mark.slow
-def test_the_example_of_the_readme_prints_the_notification(broker, client):
-    """Subscribe, update, hear of it: ten lines."""
+def test_readme_example_prints_notification(broker, client):
     script = textwrap.dedent(f"""
         from triplewire.clients import SparqlClient, Subscriber
 
@@ -78,8 +77,7 @@ def test_the_example_of_the_readme_prints_the_notification(broker, client):
     assert process.returncode == 0
 
 
-def test_each_form_has_its_shape(client):
-    """Rows, truth, triples, bytes."""
+def test_each_query_form_returns_its_result_type(client):
     client.update(insert("a", 1))
     client.add_to_graph(b"_:b <http://example.org/n> _:b .", "http://example.org/g")
 
@@ -94,140 +92,132 @@ def test_each_form_has_its_shape(client):
 
 
 @pytest.mark.parametrize("at", ["ws", "http"])
-def test_changes_are_heard_on_both_ports(broker, client, at):
-    """The HTTP port takes WebSockets too."""
-    heard = queue.Queue()
+def test_subscriptions_work_on_websocket_and_http_port(broker, client, at):
+    recorded = queue.Queue()
     url = broker.ws if at == "ws" else broker.http
-    with Subscriber(url, settings=QUICK) as subscriber:
-        live = subscriber.subscribe(SELECT, on_added=heard.put, on_removed=heard.put)
+    with Subscriber(url, settings=FAST_RECONNECT) as subscriber:
+        live = subscriber.subscribe(SELECT, on_added=recorded.put, on_removed=recorded.put)
         client.update(insert("a", 1))
-        assert heard.get(timeout=30) == live.answer
+        assert recorded.get(timeout=30) == live.answer
         client.update("CLEAR ALL")
-        assert len(heard.get(timeout=30)) == 1
+        assert len(recorded.get(timeout=30)) == 1
         assert live.answer == []
         subscriber.unsubscribe(live)
         client.update(insert("a", 2))
-        assert heard.empty()
+        assert recorded.empty()
 
 
-def test_every_form_can_be_followed(broker, client):
-    """ASK tells flips, CONSTRUCT triples."""
-    heard = queue.Queue()
-    with Subscriber(broker.ws, settings=QUICK) as subscriber:
-        ask = subscriber.subscribe("ASK { ?s ?p 1 }", on_added=heard.put)
+def test_ask_and_construct_queries_can_be_subscribed(broker, client):
+    recorded = queue.Queue()
+    with Subscriber(broker.ws, settings=FAST_RECONNECT) as subscriber:
+        ask = subscriber.subscribe("ASK { ?s ?p 1 }", on_added=recorded.put)
         graph = subscriber.subscribe("CONSTRUCT WHERE { ?s ?p ?o }")
         client.update(insert("a", 1))
 
-        assert heard.get(timeout=30) == ask.answer == [{"boolean": Literal(True)}]
+        assert recorded.get(timeout=30) == ask.answer == [{"boolean": Literal(True)}]
         assert graph.vars == ("subject", "predicate", "object")
 
 
 @pytest.mark.slow
-async def test_thousands_of_live_queries_share_a_socket(broker):
-    """Each with its own answer."""
-    heard = asyncio.Queue()
+async def test_thousands_of_subscriptions_share_one_websocket(broker):
+    recorded = asyncio.Queue()
     async with (
-        AsyncSubscriber(broker.ws, settings=QUICK) as subscriber,
+        AsyncSubscriber(broker.ws, settings=FAST_RECONNECT) as subscriber,
         AsyncSparqlClient(broker.http) as client,
     ):
         await client.update("CLEAR ALL")
-        lives = await asyncio.gather(
+        subscriptions = await asyncio.gather(
             *(
                 subscriber.subscribe(
                     f"SELECT ?n {{ <http://example.org/{number}> <http://example.org/n> ?n }}",
-                    on_added=lambda rows, number=number: heard.put_nowait((number, rows)),
+                    on_added=lambda rows, number=number: recorded.put_nowait((number, rows)),
                 )
                 for number in range(2000)
             )
         )
         await client.update(insert(1234, 7))
         async with asyncio.timeout(30):
-            assert await heard.get() == (1234, [{"n": Literal(7)}])
-        await asyncio.gather(*(subscriber.unsubscribe(live) for live in lives))
-        assert heard.empty()
+            assert await recorded.get() == (1234, [{"n": Literal(7)}])
+        await asyncio.gather(*(subscriber.unsubscribe(live) for live in subscriptions))
+        assert recorded.empty()
 
 
-def test_a_profile_is_spoken_to(live_profile, client):
-    """By producer, consumer and generic client."""
-    heard = queue.Queue()
+def test_producer_consumer_and_generic_client_work_with_profile(live_profile, client):
+    recorded = queue.Queue()
     with (
-        Consumer(live_profile, "VALUES", on_added=heard.put) as consumer,
+        Consumer(live_profile, "VALUES", on_added=recorded.put) as consumer,
         Producer(live_profile, "MEASURE") as producer,
         GenericClient(live_profile) as generic,
     ):
         consumer.subscribe(sensor="ex:two")
-        generic.subscribe("SELECT ?s { ?s ex:value 8 }", on_added=heard.put)
+        generic.subscribe("SELECT ?s { ?s ex:value 8 }", on_added=recorded.put)
         producer.update(sensor="ex:two", value=8)
 
-        assert {frozenset(heard.get(timeout=30)[0]) for _ in range(2)} == {
+        assert {frozenset(recorded.get(timeout=30)[0]) for _ in range(2)} == {
             frozenset({"value"}),
             frozenset({"s"}),
         }
         assert generic.query("VALUES", sensor="ex:two").rows == ((Literal(8),),)
 
 
-async def test_a_profile_is_spoken_to_under_asyncio(live_profile, client):
-    """With coroutine functions."""
-    heard = asyncio.Queue()
+async def test_async_generic_client_works_with_profile(live_profile, client):
+    recorded = asyncio.Queue()
     async with AsyncGenericClient(live_profile) as generic:
-        await generic.subscribe("VALUES", on_added=heard.put)
+        await generic.subscribe("VALUES", on_added=recorded.put)
         await generic.update("MEASURE", value=7)
         async with asyncio.timeout(30):
-            assert await heard.get() == [{"value": Literal(7)}]
+            assert await recorded.get() == [{"value": Literal(7)}]
 
 
-def test_a_broker_that_comes_back_is_heard_again(tmp_path):
-    """With the same data: nothing is told; what changes then is."""
+def test_subscription_continues_after_persistent_broker_restarts(tmp_path):
     data = ("--data", str(tmp_path))
     first = RunningBroker.start(*data, memory=False)
     port = ("--set", f"websocket.port={urlsplit(first.ws).port}")
-    heard = queue.Queue()
+    recorded = queue.Queue()
     subscriber = Subscriber(
         first.ws,
-        settings=QUICK,
+        settings=FAST_RECONNECT,
         rng=random.Random(1),
-        on_disconnect=lambda _: heard.put("disconnect"),
-        on_reconnect=lambda _: heard.put("reconnect"),
+        on_disconnect=lambda _: recorded.put("disconnect"),
+        on_reconnect=lambda _: recorded.put("reconnect"),
     )
     with subscriber:
         with SparqlClient(first.http) as client:
             client.update(insert("a", 1))
         live = subscriber.subscribe(
-            SELECT, on_first_results=heard.put, on_added=heard.put, on_removed=heard.put
+            SELECT, on_first_results=recorded.put, on_added=recorded.put, on_removed=recorded.put
         )
-        assert len(heard.get(timeout=30)) == 1
+        assert len(recorded.get(timeout=30)) == 1
         assert first.stop() == 0
-        assert heard.get(timeout=30) == "disconnect"
+        assert recorded.get(timeout=30) == "disconnect"
         second = RunningBroker.start(*data, *port, memory=False)
-        assert heard.get(timeout=30) == "reconnect"
+        assert recorded.get(timeout=30) == "reconnect"
         with SparqlClient(second.http) as client:
             client.update(insert("b", 2))
-            assert heard.get(timeout=30) == [{"s": NamedNode("http://example.org/b"), "n": Literal(2)}]
+            assert recorded.get(timeout=30) == [{"s": NamedNode("http://example.org/b"), "n": Literal(2)}]
             assert len(live.answer) == 2
         second.kill()
-        assert heard.get(timeout=30) == "disconnect"
+        assert recorded.get(timeout=30) == "disconnect"
 
 
-def test_a_broker_that_has_forgotten_everything_is_believed():
-    """What is no longer there is told as removed."""
+def test_rows_are_reported_as_removed_after_broker_restarts_empty():
     first = RunningBroker.start()
     port = ("--set", f"websocket.port={urlsplit(first.ws).port}")
-    heard = queue.Queue()
-    with Subscriber(first.ws, settings=QUICK, rng=random.Random(1)) as subscriber:
+    recorded = queue.Queue()
+    with Subscriber(first.ws, settings=FAST_RECONNECT, rng=random.Random(1)) as subscriber:
         with SparqlClient(first.http) as client:
             client.update(insert("a", 1))
-        live = subscriber.subscribe(SELECT, on_removed=heard.put)
+        live = subscriber.subscribe(SELECT, on_removed=recorded.put)
         first.kill()
         second = RunningBroker.start(*port)
 
-        assert heard.get(timeout=30) == [{"s": NamedNode("http://example.org/a"), "n": Literal(1)}]
+        assert recorded.get(timeout=30) == [{"s": NamedNode("http://example.org/a"), "n": Literal(1)}]
         assert live.answer == []
     second.stop()
 
 
 @pytest.mark.slow
-def test_files_are_loaded_with_their_blank_nodes(broker, client, tmp_path, capsys):
-    """Across graphs and batches."""
+def test_load_command_preserves_blank_nodes_across_graphs_and_batches(broker, client, tmp_path, capsys):
     ring = "".join(f"_:b{n} <http://example.org/next> _:b{(n + 1) % 500} .\n" for n in range(500))
     (tmp_path / "ring.nt").write_text(ring)
     (tmp_path / "graphs.trig").write_text("<a:s> <a:p> _:b . GRAPH <a:g> { _:b <a:p> 1 }")
@@ -241,8 +231,7 @@ def test_files_are_loaded_with_their_blank_nodes(broker, client, tmp_path, capsy
     assert client.ask("ASK { <a:s> <a:p> ?b GRAPH <a:g> { ?b <a:p> 1 } }")
 
 
-def test_a_directory_that_was_loaded_is_served(tmp_path):
-    """Once the broker runs."""
+def test_broker_serves_directory_written_by_load_command(tmp_path):
     (tmp_path / "a.ttl").write_text("<a:s> <a:p> 1 .")
     assert cli.run(["load", "--data", str(tmp_path / "data"), str(tmp_path / "a.ttl")]) == 0
     running = RunningBroker.start("--data", str(tmp_path / "data"), memory=False)
@@ -252,8 +241,7 @@ def test_a_directory_that_was_loaded_is_served(tmp_path):
     assert running.stop() == 0
 
 
-def test_the_command_line_speaks_to_it(broker, client, capsys):
-    """Query, update, subscribe."""
+def test_query_update_and_subscribe_commands_work(broker, client, capsys):
     assert cli.run(["update", "--url", broker.http, insert("a", 1)]) == 0
     assert cli.run(["query", "--url", broker.http, SELECT]) == 0
     assert cli.run(["subscribe", "--url", broker.http, "--count", "0", SELECT]) == 0
@@ -266,15 +254,13 @@ def test_the_command_line_speaks_to_it(broker, client, capsys):
 
 
 @pytest.mark.parametrize("name", ["json", "xml", "csv", "tsv"])
-def test_each_format_of_rows_can_be_had(broker, client, capsysbinary, name):
-    """By its name."""
+def test_query_command_supports_each_results_format(broker, client, capsysbinary, name):
     assert cli.run(["query", "--url", broker.http, "--format", name, SELECT]) == 0
     assert capsysbinary.readouterr().out
 
 
 @pytest.mark.parametrize("name", ["turtle", "ntriples", "rdfxml", "jsonld", "nquads", "trig"])
-def test_each_format_of_triples_can_be_had(broker, client, capsysbinary, name):
-    """By its name."""
+def test_query_command_supports_each_rdf_format(broker, client, capsysbinary, name):
     client.update(insert("a", 1))
 
     assert cli.run(["query", "--url", broker.http, "--format", name, "CONSTRUCT WHERE { ?s ?p ?o }"]) == 0

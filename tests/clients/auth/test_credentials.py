@@ -1,3 +1,5 @@
+"""Tests of the credentials file."""
+
 import json
 import os
 import stat
@@ -22,8 +24,7 @@ def mode(path):
     return stat.S_IMODE(path.stat().st_mode)
 
 
-def test_what_is_kept_is_there_again(file):
-    """By broker and identity."""
+def test_saved_credentials_are_read_by_broker_and_identity(file):
     bob = Credentials("Bob", "bob", "other")
     file.keep(URL, ANN)
     file.keep(URL, bob)
@@ -37,8 +38,7 @@ def test_what_is_kept_is_there_again(file):
     assert file.read(URL, "Cid") is None
 
 
-def test_what_is_forgotten_is_gone(file):
-    """The rest stays."""
+def test_remove_deletes_only_one_entry(file):
     file.keep(URL, ANN)
     file.keep("https://elsewhere/token", ANN)
 
@@ -47,8 +47,7 @@ def test_what_is_forgotten_is_gone(file):
     assert list(json.loads(file.path.read_text())) == ["https://elsewhere/token"]
 
 
-def test_nobody_else_can_read_it(file):
-    """The file and the folder that is made for it; whatever the umask, and after each change."""
+def test_file_and_folder_are_private_regardless_of_umask(file):
     before = os.umask(0)
     try:
         file.keep(URL, ANN)
@@ -61,8 +60,7 @@ def test_nobody_else_can_read_it(file):
 
 
 @pytest.mark.parametrize("others", [0o640, 0o604, 0o620, 0o602])
-def test_a_file_that_others_can_use_is_refused(file, others):
-    """For reading and for changing, with what to do."""
+def test_file_accessible_to_others_is_refused_with_chmod_hint(file, others):
     file.keep(URL, ANN)
     file.path.chmod(others)
 
@@ -76,8 +74,7 @@ def test_a_file_that_others_can_use_is_refused(file, others):
     "text",
     ["", "[]", '{"a":1}', "{", "[" * 100_000, '{"https://broker:8443/oauth/token":{"Ann":{"s3cret":1}}}'],
 )
-def test_what_is_no_file_of_credentials_is_told(file, text):
-    """And never overwritten, nor quoted."""
+def test_invalid_file_raises_without_quoting_or_overwriting_it(file, text):
     file.path.parent.mkdir(parents=True)
     file.path.write_text(text)
     file.path.chmod(0o600)
@@ -89,8 +86,7 @@ def test_what_is_no_file_of_credentials_is_told(file, text):
     assert file.path.read_text() == text
 
 
-def test_a_change_is_whole_or_not_at_all(file, monkeypatch):
-    """What was there stays where writing fails, and nothing lies about."""
+def test_failed_write_keeps_old_content_and_leaves_no_temporary_file(file, monkeypatch):
     file.keep(URL, ANN)
 
     def full(_):
@@ -104,8 +100,7 @@ def test_a_change_is_whole_or_not_at_all(file, monkeypatch):
     assert [path.name for path in file.path.parent.iterdir()] == ["credentials.json"]
 
 
-def test_many_may_keep_at_the_same_time(file):
-    """Nobody's are lost."""
+def test_concurrent_saves_lose_no_entry(file):
     names = [f"name {number}" for number in range(20)]
     threads = [
         threading.Thread(
@@ -121,8 +116,7 @@ def test_many_may_keep_at_the_same_time(file):
     assert file.identities(URL) == sorted(names)
 
 
-def test_a_link_stays_a_link(file, tmp_path):
-    """The file that it leads to is replaced."""
+def test_saving_through_symlink_replaces_its_target(file, tmp_path):
     file.keep(URL, ANN)
     link = tmp_path / "link.json"
     link.symlink_to(file.path)
@@ -133,16 +127,14 @@ def test_a_link_stays_a_link(file, tmp_path):
     assert file.identities(URL) == ["Ann", "Bob"]
 
 
-def test_secrets_are_in_no_repr():
-    """Nor the token."""
+def test_repr_hides_secret_and_token():
     assert "s3cret" not in repr(ANN)
     assert "t0ken" not in repr(ANN)
 
 
-def test_the_default_place_is_the_users():
-    """By the XDG Base Directory Specification, which has relative paths ignored."""
+def test_default_path_follows_xdg_and_ignores_relative_config_home():
     assert default_file({"XDG_CONFIG_HOME": "/home/x/conf"}) == Path(
         "/home/x/conf/triplewire/credentials.json"
     )
-    ours = Path("~/.config/triplewire/credentials.json").expanduser()
-    assert default_file({}) == default_file({"XDG_CONFIG_HOME": "rel"}) == ours
+    default_path = Path("~/.config/triplewire/credentials.json").expanduser()
+    assert default_file({}) == default_file({"XDG_CONFIG_HOME": "rel"}) == default_path

@@ -1,4 +1,4 @@
-"""The flows by hand: what is said, and what is made of the answers."""
+"""Tests of the OAuth flows, stepped by hand."""
 
 import base64
 import json
@@ -20,40 +20,40 @@ def reply(status, document):
     return Reply(status, {"content-type": "application/json"}, json.dumps(document).encode())
 
 
-def finish(flow, answer):
+def finish(flow, response):
     with pytest.raises(StopIteration) as end:
-        flow.send(answer)
+        flow.send(response)
     return end.value.value
 
 
-def asked(flow):
+def first_call(flow):
     call = next(flow)
     assert isinstance(call, Call)
     return call
 
 
-def basic(call):
+def decode_basic_auth(call):
     scheme, _, value = call.headers["authorization"].partition(" ")
     assert scheme == "Basic"
     return base64.b64decode(value).decode()
 
 
-def test_an_identity_is_registered_as_sepa_has_it():
-    """Both headers exactly, and what comes of it."""
+def test_registration_uses_sepa_headers_and_body():
     flow = oauth.register("https://broker/oauth/register", "Ann", SETTINGS)
 
-    call = asked(flow)
+    call = first_call(flow)
 
     assert call.headers == {"content-type": "application/json", "accept": "application/json"}
     assert json.loads(call.body) == {
         "register": {"client_identity": "Ann", "grant_types": ["client_credentials"]}
     }
-    made = reply(201, {"credentials": {"client_id": "a", "client_secret": "b", "signature": {"kty": "RSA"}}})
-    assert finish(flow, made) == oauth.Secret("a", "b")
+    response = reply(
+        201, {"credentials": {"client_id": "a", "client_secret": "b", "signature": {"kty": "RSA"}}}
+    )
+    assert finish(flow, response) == oauth.Secret("a", "b")
 
 
-def test_a_refused_registration_tells_who_and_where():
-    """With the broker's own words and code."""
+def test_refused_registration_names_identity_url_and_reason():
     flow = oauth.register("https://broker/oauth/register", "Ann", SETTINGS)
     next(flow)
 
@@ -63,13 +63,12 @@ def test_a_refused_registration_tells_who_and_where():
     assert (raised.value.code, raised.value.status) == ("not_authorized_identity", 401)
 
 
-def test_a_token_is_asked_for_as_sepa_has_it():
-    """Basic with both parts as they are, JSON headers and no body."""
-    call = asked(oauth.token(URL, SECRET, SETTINGS))
+def test_sepa_token_request_has_basic_auth_json_headers_and_no_body():
+    call = first_call(oauth.token(URL, SECRET, SETTINGS))
 
     assert (call.method, call.url, call.body) == ("POST", URL, b"")
     assert call.headers["content-type"] == call.headers["accept"] == "application/json"
-    assert basic(call) == "the:id:s3cret"
+    assert decode_basic_auth(call) == "the:id:s3cret"
 
 
 @pytest.mark.parametrize(
@@ -81,31 +80,30 @@ def test_a_token_is_asked_for_as_sepa_has_it():
     ],
 )
 @pytest.mark.parametrize("status", [200, 201])
-def test_a_token_is_understood_in_each_shape(body, status):
-    """Flat or wrapped, SEPA's status or that of RFC 6749."""
+def test_flat_and_nested_token_responses_are_parsed(body, status):
     flow = oauth.token(URL, SECRET, SETTINGS)
     next(flow)
 
     assert finish(flow, reply(status, body)) == oauth.Granted("abc", 5)
 
 
-def test_a_token_without_a_life_is_good_until_it_is_refused():
-    """RFC 6749, 5.1: expires_in is recommended only."""
+def test_token_without_expires_in_has_infinite_lifetime():
+    """RFC 6749, 5.1 only recommends expires_in."""
     flow = oauth.token(URL, SECRET, SETTINGS)
     next(flow)
 
     assert finish(flow, reply(200, {"access_token": "abc"})).expires_in_s == math.inf
 
 
-def test_a_token_is_asked_for_by_a_form():
-    """RFC 6749, 4.4.2, the client's parts encoded (2.3.1)."""
+def test_standard_token_request_is_a_form_with_encoded_credentials():
+    """RFC 6749, 4.4.2 and 2.3.1."""
     flow = oauth.token_by_form(URL, oauth.Secret("the:id", "a b%"), SETTINGS, "query update")
 
-    call = asked(flow)
+    call = first_call(flow)
 
     assert call.headers["content-type"] == "application/x-www-form-urlencoded"
     assert call.body == b"grant_type=client_credentials&scope=query+update"
-    assert basic(call) == "the%3Aid:a+b%25"
+    assert decode_basic_auth(call) == "the%3Aid:a+b%25"
     assert finish(flow, reply(200, {"access_token": "abc", "expires_in": 60})) == oauth.Granted("abc", 60)
 
 
@@ -124,8 +122,8 @@ def test_a_token_is_asked_for_by_a_form():
         b"[" * 100_000,
     ],
 )
-def test_what_is_no_token_is_told(body):
-    """By where it came from; the answer itself is not quoted, as a token may be in it."""
+def test_invalid_token_response_raises_without_quoting_body(body):
+    """The body may contain a token."""
     flow = oauth.token(URL, SECRET, SETTINGS)
     next(flow)
 
@@ -135,10 +133,9 @@ def test_what_is_no_token_is_told(body):
     assert "s3cret" not in str(raised.value)
 
 
-def test_a_server_that_is_away_is_asked_again_after_growing_waits():
-    """And given up in the end."""
+def test_unreachable_token_endpoint_is_retried_with_doubling_delays():
     flow = oauth.token(URL, SECRET, ClientSettings(retries=3))
-    call, waits = asked(flow), []
+    call, waits = first_call(flow), []
     for _ in range(3):
         wait = flow.throw(ConnectionLost("away"))
         assert isinstance(wait, Wait)
@@ -150,26 +147,24 @@ def test_a_server_that_is_away_is_asked_again_after_growing_waits():
     assert waits == [0.5, 1, 2]
 
 
-def test_a_server_that_has_no_time_says_when_to_ask_again():
-    """Retry-After."""
+def test_busy_token_endpoint_is_retried_after_retry_after():
     flow = oauth.token(URL, SECRET, SETTINGS)
-    call = asked(flow)
+    call = first_call(flow)
 
     assert flow.send(Reply(429, {"retry-after": "7"})) == Wait(7)
     assert next(flow) == call
 
 
-def test_a_token_is_taken_back():
+def test_revocation_request_has_token_and_type_hint():
     """RFC 7009, 2.1."""
     flow = oauth.revoke("https://broker/oauth/revoke", SECRET, "abc", SETTINGS)
 
-    assert asked(flow).body == b"token=abc&token_type_hint=access_token"
+    assert first_call(flow).body == b"token=abc&token_type_hint=access_token"
     assert finish(flow, Reply(200)) is None
 
 
 @pytest.mark.parametrize("issuer", ["https://idp/realms/one", "https://idp/realms/one/"])
-def test_a_provider_is_found_by_its_issuer(issuer):
-    """OpenID Connect Discovery first, then RFC 8414."""
+def test_discovery_tries_openid_metadata_then_rfc_8414(issuer):
     flow = oauth.discover(issuer, SETTINGS)
     document = {
         "issuer": "https://idp/realms/one",
@@ -177,7 +172,7 @@ def test_a_provider_is_found_by_its_issuer(issuer):
         "revocation_endpoint": "https://idp/r",
     }
 
-    assert asked(flow).url == "https://idp/realms/one/.well-known/openid-configuration"
+    assert first_call(flow).url == "https://idp/realms/one/.well-known/openid-configuration"
     second = flow.send(Reply(404))
     assert second.url == "https://idp/.well-known/oauth-authorization-server/realms/one"
     assert finish(flow, reply(200, document)) == oauth.Provider("https://idp/t", "https://idp/r")
@@ -192,8 +187,8 @@ def test_a_provider_is_found_by_its_issuer(issuer):
         {"issuer": "https://idp", "token_endpoint": "file:///etc/passwd"},
     ],
 )
-def test_metadata_of_another_issuer_is_not_believed(document):
-    """RFC 8414, 3.3; nor where it leads nowhere."""
+def test_metadata_with_wrong_issuer_or_invalid_endpoint_is_rejected(document):
+    """RFC 8414, 3.3."""
     flow = oauth.discover("https://idp", SETTINGS)
     next(flow)
 
@@ -201,14 +196,13 @@ def test_metadata_of_another_issuer_is_not_believed(document):
         flow.send(reply(200, document))
 
 
-def test_secrets_are_in_no_repr():
-    """Of what travels, and of what is known."""
-    call = asked(oauth.token(URL, SECRET, SETTINGS))
+def test_reprs_hide_secret_and_token():
+    call = first_call(oauth.token(URL, SECRET, SETTINGS))
     granted = oauth.Granted("t0ken", 5)
-    answered = reply(200, {"access_token": "t0ken"})
+    response = reply(200, {"access_token": "t0ken"})
 
-    shown = repr((call, SECRET, granted, answered))
+    reprs = repr((call, SECRET, granted, response))
 
-    assert "s3cret" not in shown
-    assert "t0ken" not in shown
-    assert call.headers["authorization"].split()[1] not in shown
+    assert "s3cret" not in reprs
+    assert "t0ken" not in reprs
+    assert call.headers["authorization"].split()[1] not in reprs

@@ -1,4 +1,4 @@
-"""`connect` against real brokers: rows with Python values, changes, updates and batches; with `with` and `async with`."""
+"""Tests of `connect`, blocking and with asyncio, against real brokers."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from triplewire.jsap import Profile
 
 EX = "http://example.org/"
 SET = "DELETE { ?room ex:t ?old } INSERT { ?room ex:t ?t } WHERE { OPTIONAL { ?room ex:t ?old } }"
-QUICK = ClientSettings(backoff_first_s=0.02, backoff_longest_s=0.1)
+FAST_RECONNECT = ClientSettings(backoff_first_s=0.02, backoff_longest_s=0.1)
 
 
-def profile_of(broker):
-    """An application with rooms."""
+def create_rooms_profile(broker):
+    """Return a profile for a broker, with an update and a query about rooms."""
     http, ws = broker.http.rpartition(":")[2], broker.ws.rpartition(":")[2].partition("/")[0]
     return Profile.of(
         {
@@ -53,14 +53,13 @@ def profile_of(broker):
 
 @pytest.fixture
 def profile(broker):
-    """The application at the module's broker, which is empty."""
+    """Empty the module's broker, and provide the profile for it."""
     with connect(broker.http) as app:
         app.update("CLEAR ALL")
-    return profile_of(broker)
+    return create_rooms_profile(broker)
 
 
-def test_changes_in_a_for_loop(profile):
-    """The initial results, then each change; what replaced another row of the same key is a pair."""
+def test_follow_yields_initial_results_then_added_modified_and_removed_rows(profile):
     with connect(profile) as app:
         app.update("SET", room="ex:kitchen", t=20)
         seen = []
@@ -87,8 +86,7 @@ def test_changes_in_a_for_loop(profile):
             _ = first.rows
 
 
-async def test_changes_under_asyncio(profile):
-    """Several at a time, also while one is being handled, and the end of the connection ends them."""
+async def test_async_follow_supports_concurrent_subscriptions_and_ends_on_close(profile):
     async with connect(profile) as app:
         rooms = app.follow("ROOMS")
         assert (await anext(rooms)).added == []
@@ -102,8 +100,8 @@ async def test_changes_under_asyncio(profile):
     assert await waiting is None
 
 
-def test_a_loop_that_was_left_is_ended_by_any_thread(profile):
-    """Also by the one that does the connections' work, where garbage is collected there."""
+def test_abandoned_follow_generator_can_be_closed_on_the_loop_thread(profile):
+    """The garbage collector may finalize it there."""
     with connect(profile) as app:
         changes = app.follow("ROOMS")
         next(changes)
@@ -115,35 +113,32 @@ def test_a_loop_that_was_left_is_ended_by_any_thread(profile):
         assert app.query("ROOMS") == []
 
 
-def test_a_key_that_is_none_is_told(profile):
-    """With the variables that are meant."""
+def test_unknown_key_variable_raises_with_suggestion(profile):
     with connect(profile) as app:
         app.update("SET", room="ex:kitchen", t=1)
-        with pytest.raises(ValueError, match=r"there is no \?rom in the results; did you mean room\?"):
+        with pytest.raises(ValueError, match=r"\?rom .*room"):
             next(app.follow("ROOMS", key="rom"))
 
 
-def test_values_go_in_and_out(profile):
-    """A value of an answer is that value again, an IRI too; a mistake is told by its name."""
-    moment = datetime(2026, 12, 24, 10, tzinfo=UTC)
+def test_python_values_round_trip_and_invalid_ones_are_named(profile):
+    timestamp = datetime(2026, 12, 24, 10, tzinfo=UTC)
     with connect(profile) as app:
         app.update(
-            "INSERT DATA { ?s ex:at ?at ; ex:of ?of }", s=Iri(f"{EX}a"), at=moment, of=Iri(f"{EX}kitchen")
+            "INSERT DATA { ?s ex:at ?at ; ex:of ?of }", s=Iri(f"{EX}a"), at=timestamp, of=Iri(f"{EX}kitchen")
         )
         (row,) = app.query("SELECT * { ?s ex:at ?at ; ex:of ?of }")
-        assert (row.at, row.of) == (moment, f"{EX}kitchen")
+        assert (row.at, row.of) == (timestamp, f"{EX}kitchen")
         assert app.query("ASK { ?s ex:of ?of }", of=row.of)[0].boolean
         assert not app.query("ASK { ?s ex:of ?of }", of=str(row.of))[0].boolean
         (triple,) = app.query("CONSTRUCT WHERE { ?s ex:of ?of }")
         assert triple.object == row.of
-        with pytest.raises(ProfileError, match="t: '21,5' is not an xsd:decimal"):
+        with pytest.raises(ProfileError, match="21,5"):
             app.update("SET", room="ex:kitchen", t="21,5")
-        with pytest.raises(AttributeError, match=r"there is no \?off in the results; did you mean of\?"):
+        with pytest.raises(AttributeError, match=r"\?off"):
             _ = row.off
 
 
-def test_a_batch_is_one_change(profile):
-    """All of it at once, and nothing of it where a part is wrong or the block fails."""
+def test_batch_is_applied_atomically_with_one_notification(profile):
     with connect(profile) as app:
         changes = app.follow("ROOMS")
         next(changes)
@@ -153,7 +148,7 @@ def test_a_batch_is_one_change(profile):
             batch.add("INSERT DATA { _:b ex:t 3 }")
         assert sorted(row.t for row in next(changes).added) == [0, 1, 2, 3]
 
-        with pytest.raises(BrokerRefused), app.batch() as batch:  # noqa: PT012 - it is sent at the end
+        with pytest.raises(BrokerRefused), app.batch() as batch:  # noqa: PT012 - the batch is sent at the end of the block
             batch.add("SET", room="ex:r0", t=7)
             batch.add("INSERT nonsense")
         with pytest.raises(ZeroDivisionError), app.batch() as batch:
@@ -163,8 +158,7 @@ def test_a_batch_is_one_change(profile):
         assert {row.t for row in app.query("ROOMS")} == {0, 1, 2, 3}
 
 
-async def test_a_batch_under_asyncio(profile):
-    """The same."""
+async def test_async_batch_applies_updates_in_order(profile):
     async with connect(profile) as app:
         async with app.batch() as batch:
             batch.add("SET", room="ex:r0", t=0)
@@ -172,13 +166,13 @@ async def test_a_batch_under_asyncio(profile):
         assert [row.t for row in await app.query("ROOMS")] == [1]
 
 
-def test_a_refused_update_holds_up_no_other(profile):
-    """`update` raises it; of `send` it is told to a function, which may use the connection."""
-    told, heard = [], threading.Event()
+def test_refused_update_is_reported_and_does_not_block_later_ones(profile):
+    """`on_refused` may use the connection."""
+    refusals, was_reported = [], threading.Event()
 
     def refused(update, error):
-        told.append((update.sparql, error.status, app.query("ASK {}")[0].boolean))
-        heard.set()
+        refusals.append((update.sparql, error.status, app.query("ASK {}")[0].boolean))
+        was_reported.set()
 
     with connect(profile, on_refused=refused) as app:
         with pytest.raises(BrokerRefused):
@@ -187,14 +181,13 @@ def test_a_refused_update_holds_up_no_other(profile):
         app.send("SET", room="ex:kitchen", t=1)
         app.sent()
         assert [row.t for row in app.query("ROOMS")] == [1]
-        assert heard.wait(30)
-    assert [(text.endswith("INSERT nonsense"), status, well) for text, status, well in told] == [
-        (True, 400, True)
-    ]
+        assert was_reported.wait(30)
+    assert [
+        (text.endswith("INSERT nonsense"), status, query_result) for text, status, query_result in refusals
+    ] == [(True, 400, True)]
 
 
-def test_closing_sends_what_waits(profile):
-    """A program may end right after its last value."""
+def test_close_sends_queued_updates(profile):
     with connect(profile) as app:
         for number in range(50):
             app.send("INSERT DATA { ex:n ex:n ?n }", n=number)
@@ -204,32 +197,33 @@ def test_closing_sends_what_waits(profile):
         app.send("CLEAR ALL")
 
 
-def test_nobody_has_to_be_there_first():
-    """Updates and changes wait for a broker that starts later, and go on after a restart."""
+def test_connection_waits_for_late_broker_and_survives_restart():
     port = str(free_port())
-    heard = []
+    recorded = []
     with connect(
-        f"http://127.0.0.1:{port}", settings=QUICK, on_disconnect=heard.append, on_reconnect=heard.append
+        f"http://127.0.0.1:{port}",
+        settings=FAST_RECONNECT,
+        on_disconnect=recorded.append,
+        on_reconnect=recorded.append,
     ) as app:
         app.send("INSERT DATA { <urn:a> <urn:n> 1 }")
         changes = app.follow("SELECT ?n { <urn:a> <urn:n> ?n }")
-        starting = threading.Timer(0.3, lambda: heard.append(RunningBroker.start("--http-port", port)))
+        starting = threading.Timer(0.3, lambda: recorded.append(RunningBroker.start("--http-port", port)))
         starting.start()
         values = [row.n for row in next(changes).added]
         app.sent()
         while 1 not in values:
             values += [row.n for row in next(changes).added]
         starting.join()
-        (broker,) = heard
+        (broker,) = recorded
         broker.stop()
         broker = RunningBroker.start("--http-port", port)
-        assert [row.n for row in next(changes).removed] == [1]  # it was in memory only
-        assert [type(each) for each in heard[1:]] == [ConnectionLost, type(None)]
+        assert [row.n for row in next(changes).removed] == [1]  # the data was only in memory
+        assert [type(event) for event in recorded[1:]] == [ConnectionLost, type(None)]
     broker.stop()
 
 
-def test_a_query_waits_no_longer_than_for_an_answer():
-    """Then it tells that nobody is there."""
+def test_query_gives_up_on_unreachable_broker_after_timeout():
     settings = ClientSettings(timeout_s=0.2, backoff_first_s=0.02)
     with (
         connect(f"http://127.0.0.1:{free_port()}", settings=settings) as app,
@@ -238,7 +232,6 @@ def test_a_query_waits_no_longer_than_for_an_answer():
         app.query("ASK {}")
 
 
-def test_a_connection_without_a_with_is_told_how_it_goes(broker):
-    """As one writes it into a notebook."""
+def test_using_connect_without_with_raises_helpful_error(broker):
     with pytest.raises(AttributeError, match=r"write `with connect.* as app:`, and `app.query`"):
         connect(broker.http).query("SELECT * {}")

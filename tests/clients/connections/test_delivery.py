@@ -1,4 +1,4 @@
-"""The outbox drops an update only when the broker has applied or refused that update."""
+"""Tests that the outbox drops an update only when the broker has applied or refused it."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ from triplewire.broker.errors import BrokerRefused, ClientError
 from triplewire.clients import AsyncConnection, ClientSettings, Connection, Iri, connect
 from triplewire.clients.connections.outbox import Outbox
 
-QUICK = ClientSettings(retries=1, backoff_first_s=0.001, backoff_longest_s=0.02, retry_after_max_s=0.001)
+FAST_RETRIES = ClientSettings(
+    retries=1, backoff_first_s=0.001, backoff_longest_s=0.02, retry_after_max_s=0.001
+)
 STATUSES = [200, 201, 202, 204, 302, 400, 401, 403, 404, 408, 409, 413, 422, 429, 500, 502, 503, 504, 521]
 BODIES = [
     PAGE,
@@ -29,7 +31,7 @@ BODIES = [
     b'{"message": "ok"}',
     b'{"error": "invalid_token", "error_description": "of the gateway"}',
 ]
-# Gives an item the next place in a list: a lost, repeated or reordered update shows in the places
+# Appends an item to a list, so that a lost, repeated or reordered update shows in the positions.
 APPEND = """DELETE { ?list <urn:next> ?place } INSERT { ?list <urn:next> ?following . ?item ?list ?place }
   WHERE { ?list <urn:next> ?place BIND(?place + 1 AS ?following) }"""
 
@@ -58,13 +60,16 @@ def broker_error(status, code):
 
 
 @pytest.mark.parametrize("status", STATUSES)
-def test_response_of_a_proxy_drops_nothing(broker, tmp_path, status):
+def test_proxy_error_response_loses_no_update(broker, tmp_path, status):
     name, refusals = create_list(broker.http, f"urn:list:{status}"), []
     faults = [Fault(status, body, forwards) for forwards in (True, False) for body in BODIES]
     with (
         FaultyProxy(urlsplit(broker.http).port, lambda: faults.pop() if faults else None) as proxy,
         connect(
-            proxy.url, outbox=tmp_path / "out", settings=QUICK, on_refused=lambda *args: refusals.append(args)
+            proxy.url,
+            outbox=tmp_path / "out",
+            settings=FAST_RETRIES,
+            on_refused=lambda *args: refusals.append(args),
         ) as app,
     ):
         append(app, name, range(5))
@@ -73,22 +78,22 @@ def test_response_of_a_proxy_drops_nothing(broker, tmp_path, status):
     assert_complete(broker.http, name, 5)
 
 
-def test_page_of_a_proxy_does_not_make_the_broker_another_server(broker):
-    """The proxy recovers just before the client asks what kind of server it talks to."""
+def test_proxy_page_does_not_make_client_mistake_broker_for_other_server(broker):
+    """The proxy recovers just before the client checks what kind of server it talks to."""
     name, faults = create_list(broker.http, "urn:list:recovered"), [Fault(200)]
     with (
         FaultyProxy(urlsplit(broker.http).port, lambda: faults.pop() if faults else None) as proxy,
-        connect(proxy.url, settings=QUICK) as app,
+        connect(proxy.url, settings=FAST_RETRIES) as app,
     ):
         app.update(APPEND, list=name, item=Iri("urn:item:0"))
     assert_complete(broker.http, name, 1)
 
 
-async def test_other_sparql_server_is_judged_by_its_statuses(fake):
+async def test_status_codes_of_other_sparql_server_are_trusted(fake):
     result = (200, {"Content-Type": "application/sparql-results+json"}, b'{"head": {}, "boolean": true}')
     syntax_error = (400, {}, b"Parse error")
     fake.replies.extend([(204, {}, b""), result, syntax_error, result, (200, {}, PAGE), syntax_error])
-    async with AsyncConnection(fake.http, settings=QUICK) as app:
+    async with AsyncConnection(fake.http, settings=FAST_RETRIES) as app:
         await app.update("CLEAR ALL")
         await app.update("CLEAR ALL")
         with pytest.raises(BrokerRefused):
@@ -107,7 +112,7 @@ async def test_refusal_is_reported_before_the_connection_closes(fake, status, co
         refusals.append((update.sparql, error.status))
 
     fake.replies.append(broker_error(status, code))
-    async with AsyncConnection(fake.http, settings=QUICK, on_refused=on_refused) as app:
+    async with AsyncConnection(fake.http, settings=FAST_RETRIES, on_refused=on_refused) as app:
         app.send("INSERT DATA { <urn:a> <urn:n> 1 }")
         app.send("INSERT DATA { <urn:a> <urn:n> 2 }")
     assert [("<urn:n> 1" in text, refused) for text, refused in refusals] == [(True, status)]
@@ -119,7 +124,7 @@ async def test_refusal_is_reported_before_the_connection_closes(fake, status, co
 )
 async def test_denied_access_fails_waiting_callers_and_keeps_other_updates(fake, status, code):
     fake.replies.extend([broker_error(status, code)] * 3)
-    async with AsyncConnection(fake.http, settings=QUICK) as app:
+    async with AsyncConnection(fake.http, settings=FAST_RETRIES) as app:
         with pytest.raises(BrokerRefused):
             await app.update("INSERT DATA { <urn:a> <urn:n> 1 }")
         app.send("INSERT DATA { <urn:a> <urn:n> 2 }")
@@ -131,7 +136,7 @@ async def test_denied_access_fails_waiting_callers_and_keeps_other_updates(fake,
 
 def test_older_copy_of_an_outbox_repeats_nothing(broker, tmp_path):
     name, refusals = create_list(broker.http, "urn:list:copied"), []
-    with connect(f"http://127.0.0.1:{free_port()}", outbox=tmp_path / "out", settings=QUICK) as app:
+    with connect(f"http://127.0.0.1:{free_port()}", outbox=tmp_path / "out", settings=FAST_RETRIES) as app:
         append(app, name, range(15))
     shutil.copy(tmp_path / "out", tmp_path / "copy")
     for file in ("out", "copy"):
@@ -145,20 +150,24 @@ def test_older_copy_of_an_outbox_repeats_nothing(broker, tmp_path):
 
 def test_outbox_follows_a_changed_url(broker, tmp_path):
     name = create_list(broker.http, "urn:list:moved")
-    with connect(f"http://127.0.0.1:{free_port()}/old/", outbox=tmp_path / "out", settings=QUICK) as app:
+    with connect(
+        f"http://127.0.0.1:{free_port()}/old/", outbox=tmp_path / "out", settings=FAST_RETRIES
+    ) as app:
         append(app, name, [0, 1])
-    with connect(broker.http, outbox=tmp_path / "out", settings=QUICK) as app:
+    with connect(broker.http, outbox=tmp_path / "out", settings=FAST_RETRIES) as app:
         append(app, name, [2])
         app.sent()
     assert_complete(broker.http, name, 3)
 
 
 @pytest.mark.parametrize(("old_path", "is_ambiguous"), [("/update", False), ("/elsewhere", True)])
-def test_profile_with_several_update_urls(fake, profile, tmp_path, old_path, is_ambiguous):
+def test_outbox_is_readdressed_by_path_unless_ambiguous(fake, profile, tmp_path, old_path, is_ambiguous):
     document = json.loads(profile.read_text())
     document["updates"]["ALARM"]["sparql11protocol"] = {"update": {"path": "/alarms/update"}}
     profile.write_text(json.dumps(document))
-    with connect(f"http://127.0.0.1:{free_port()}{old_path}", outbox=tmp_path / "out", settings=QUICK) as app:
+    with connect(
+        f"http://127.0.0.1:{free_port()}{old_path}", outbox=tmp_path / "out", settings=FAST_RETRIES
+    ) as app:
         app.send("INSERT DATA { <urn:a> <urn:n> 1 }")
     if is_ambiguous:
         with pytest.raises(ClientError, match=old_path):
@@ -210,7 +219,7 @@ def test_forked_child_raises_and_leaves_the_outbox_of_its_parent_intact(broker, 
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_thousand_updates_through_a_faulty_proxy_and_two_kills(tmp_path):
+def test_thousand_updates_survive_faulty_proxy_and_two_broker_kills(tmp_path):
     rng, port = random.Random(43), free_port()
     outage_until, passed = 0.0, 0
 
@@ -236,7 +245,7 @@ def test_thousand_updates_through_a_faulty_proxy_and_two_kills(tmp_path):
             connect(
                 proxy.url,
                 outbox=tmp_path / "out",
-                settings=QUICK,
+                settings=FAST_RETRIES,
                 on_refused=lambda *args: refusals.append(args),
             ) as app,
         ):

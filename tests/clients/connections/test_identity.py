@@ -1,3 +1,5 @@
+"""Tests of the `identity` argument against a secure broker."""
+
 import pytest
 from support.running import RunningBroker
 
@@ -22,7 +24,7 @@ read = ["*"]
 
 @pytest.fixture(scope="module")
 def secure(tmp_path_factory):
-    """A broker that asks who they are, over TLS, and the file of its authority."""
+    """Provide a broker with authentication and TLS, and client settings that trust its certificate."""
     folder = tmp_path_factory.mktemp("secure")
     keys.main(["init", str(folder / "tls")], standalone_mode=False)
     (folder / "permissions.toml").write_text(PERMISSIONS)
@@ -43,19 +45,18 @@ def secure(tmp_path_factory):
 
 @pytest.fixture
 def registered(secure):
-    """Registers an identity, and keeps its credentials where the user's are."""
+    """Provide a function that registers an identity and stores its credentials in the default file."""
     broker, settings = secure
-    at = Addresses.of(broker.https)
+    addresses = Addresses.of(broker.https)
 
     def register(identity):
-        ClientCredentials(identity, at.register, at.token, settings=settings).register()
+        ClientCredentials(identity, addresses.register, addresses.token, settings=settings).register()
         return identity
 
     return register
 
 
-def test_an_identity_is_enough(secure, registered):
-    """To ask and to follow; the answer is the identity's."""
+def test_registered_identity_can_query_and_subscribe(secure, registered):
     broker, settings = secure
     ann = registered("Ann")
     select = "SELECT ?o { <urn:s> <urn:p> ?o }"
@@ -71,8 +72,7 @@ def test_an_identity_is_enough(secure, registered):
     assert query(broker.https, select, identity=ann, settings=settings)["o"].tolist() == [1]
 
 
-def test_what_an_identity_may_not_do_is_refused(secure, registered):
-    """And whoever says nothing is, too."""
+def test_missing_scope_gives_403_and_missing_identity_401(secure, registered):
     broker, settings = secure
     reader = registered("Reader")
 
@@ -84,8 +84,7 @@ def test_what_an_identity_may_not_do_is_refused(secure, registered):
     assert unknown.value.status == 401
 
 
-def test_one_way_to_have_tokens():
-    """Two would be a riddle; and a WebSocket's URL does not say where tokens are."""
+def test_identity_excludes_authorization_and_needs_http_url():
     with pytest.raises(ValueError, match="exclude each other"):
         tokens_for("http://localhost:8000", "Ann", lambda: "token", None)
     with pytest.raises(ValueError, match="http"):

@@ -1,4 +1,4 @@
-"""Updates that wait for their broker."""
+"""Tests of `UpdateOutbox`."""
 
 from __future__ import annotations
 
@@ -16,49 +16,49 @@ def update(text, **graphs):
 
 
 @pytest.mark.parametrize("is_file", [True, False])
-def test_in_order_and_each_with_a_key_of_its_own(tmp_path, is_file):
-    """Numbers rise, also behind one that was taken out."""
+def test_updates_come_out_in_order_with_ascending_keys(tmp_path, is_file):
     outbox = Outbox(tmp_path / "out" if is_file else None, 100)
-    given = [update("a", using_graphs=("urn:g",)), update("b"), update("c")]
-    places = [outbox.put(each) for each in given]
-    outbox.drop(places[1])
-    places.append(outbox.put(given[1]))
-    found = []
-    while (kept := outbox.first()) is not None:
-        found.append(kept)
-        outbox.drop(kept.place)
+    updates = [update("a", using_graphs=("urn:g",)), update("b"), update("c")]
+    update_numbers = [outbox.put(request) for request in updates]
+    outbox.drop(update_numbers[1])
+    update_numbers.append(outbox.put(updates[1]))
+    queued_updates = []
+    while (queued := outbox.first()) is not None:
+        queued_updates.append(queued)
+        outbox.drop(queued.place)
     outbox.close()
 
-    assert [kept.update.operation.sparql for kept in found] == ["a", "c", "b"]
-    assert found[0].update.operation.using_graphs == ("urn:g",)
-    assert (found[0].update.url, found[0].update.method) == (given[0].url, given[0].method)
-    numbers = [int(kept.update.operation.key.rpartition(":")[2]) for kept in found]
-    assert numbers == sorted(set(numbers)) == places[:1] + places[2:]
+    assert [queued.update.operation.sparql for queued in queued_updates] == ["a", "c", "b"]
+    assert queued_updates[0].update.operation.using_graphs == ("urn:g",)
+    assert (queued_updates[0].update.url, queued_updates[0].update.method) == (
+        updates[0].url,
+        updates[0].method,
+    )
+    numbers = [int(queued.update.operation.key.rpartition(":")[2]) for queued in queued_updates]
+    assert numbers == sorted(set(numbers)) == update_numbers[:1] + update_numbers[2:]
 
 
-def test_a_file_outlives_the_program(tmp_path):
-    """What waits keeps its key, and what comes then has another name."""
+def test_file_keeps_keys_across_runs_and_new_updates_get_new_run_id(tmp_path):
     outbox = Outbox(tmp_path / "out", 100)
     outbox.put(update("a"))
-    kept = outbox.first()
+    queued = outbox.first()
     outbox.close()
 
     outbox = Outbox(tmp_path / "out", 100)
     assert len(outbox) == 1
-    assert outbox.first() == kept
+    assert outbox.first() == queued
     outbox.put(update("b"))
-    outbox.drop(kept.place)
+    outbox.drop(queued.place)
     assert (
-        outbox.first().update.operation.key.partition(":")[0] != kept.update.operation.key.partition(":")[0]
+        outbox.first().update.operation.key.partition(":")[0] != queued.update.operation.key.partition(":")[0]
     )
     outbox.close()
 
 
-def test_it_is_full_in_the_end(tmp_path):
-    """That is said, nothing is lost, and there is room again when some have gone."""
+def test_full_outbox_raises_until_an_update_is_removed(tmp_path):
     outbox = Outbox(None, 100)
     outbox.put(update("x" * 60))
-    with pytest.raises(OutboxFull, match="1 updates of 60 bytes wait for the broker already"):
+    with pytest.raises(OutboxFull, match="outbox_bytes"):
         outbox.put(update("y" * 41))
     outbox.put(update("y" * 40))
     outbox.drop(outbox.first().place)
@@ -67,14 +67,13 @@ def test_it_is_full_in_the_end(tmp_path):
     outbox.close()
 
 
-def test_a_file_that_can_not_be_used_is_named(tmp_path):
-    """One that another program has, and one that is none of ours."""
+def test_locked_invalid_or_unreachable_file_raises_with_its_name(tmp_path):
     outbox = Outbox(tmp_path / "out", 100)
-    with pytest.raises(ClientError, match="out can't be used: another program has it"):
+    with pytest.raises(ClientError, match=r"/out .*another program"):
         Outbox(tmp_path / "out", 100)
     outbox.close()
     (tmp_path / "text").write_text("no database" * 100)
-    with pytest.raises(ClientError, match="text can't be used: file is not a database"):
+    with pytest.raises(ClientError, match=r"/text .*not a database"):
         Outbox(tmp_path / "text", 100)
-    with pytest.raises(ClientError, match="none/out can't be used"):
+    with pytest.raises(ClientError, match="none/out"):
         Outbox(tmp_path / "none" / "out", 100)

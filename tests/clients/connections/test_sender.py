@@ -1,4 +1,4 @@
-"""Sending what waits, whatever happens to the broker."""
+"""Tests of how the outbox's updates are delivered when the broker fails."""
 
 from __future__ import annotations
 
@@ -17,17 +17,16 @@ from triplewire.broker.errors import BrokerRefused, ClientError
 from triplewire.clients import AsyncConnection, ClientSettings, connect
 from triplewire.clients.connections.outbox import Outbox
 
-QUICK = ClientSettings(retries=1, backoff_first_s=0.01, backoff_longest_s=0.1)
-BUSY = (503, {"Retry-After": "0"}, b"not now")
-COUNTED = """DELETE { <urn:c> <urn:next> ?place } INSERT { <urn:c> <urn:next> ?following . ?item <urn:place> ?place }
+FAST_RETRIES = ClientSettings(retries=1, backoff_first_s=0.01, backoff_longest_s=0.1)
+BUSY_RESPONSE = (503, {"Retry-After": "0"}, b"not now")
+APPEND_ITEM = """DELETE { <urn:c> <urn:next> ?place } INSERT { <urn:c> <urn:next> ?following . ?item <urn:place> ?place }
   WHERE { <urn:c> <urn:next> ?place BIND(?place + 1 AS ?following) }"""
 
 
-async def test_what_the_broker_can_not_take_now_is_sent_again(fake):
-    """With the same key, and before all others; a full disk is waited for as well."""
+async def test_update_is_retried_with_same_key_while_broker_is_busy_or_disk_is_full(fake):
     full = (500, {}, b'{"error":"store_error","error_description":"no space","status_code":500}')
-    fake.replies.extend([BUSY, BUSY, BUSY, full])
-    async with AsyncConnection(fake.http, settings=QUICK) as app:
+    fake.replies.extend([BUSY_RESPONSE, BUSY_RESPONSE, BUSY_RESPONSE, full])
+    async with AsyncConnection(fake.http, settings=FAST_RETRIES) as app:
         app.send("INSERT DATA { <urn:a> <urn:n> 1 }")
         app.send("INSERT DATA { <urn:a> <urn:n> 2 }")
         await app.sent()
@@ -35,26 +34,25 @@ async def test_what_the_broker_can_not_take_now_is_sent_again(fake):
     assert [keys.count(key) for key in dict.fromkeys(keys)] == [5, 1]
 
 
-async def test_one_that_takes_too_long_is_given_up(fake):
-    """It would hold up all others for ever."""
+async def test_update_that_keeps_timing_out_is_given_up(fake):
+    """It would block all later updates forever."""
     late = b'{"error":"timeout","error_description":"too long","status_code":504}'
     fake.replies.extend([(504, {}, late)] * 2)
-    async with AsyncConnection(fake.http, settings=QUICK) as app:
+    async with AsyncConnection(fake.http, settings=FAST_RETRIES) as app:
         with pytest.raises(BrokerRefused, match="too long"):
             await app.update("INSERT DATA { <urn:a> <urn:n> 1 }")
 
 
-async def test_a_function_without_a_token_loses_nothing(fake):
-    """Who waits hears what it raised; what nobody waits for is sent as soon as there is a token."""
+async def test_failing_token_function_raises_in_waiting_caller_and_keeps_queued_updates(fake):
     tokens = [KeyError("TOKEN"), KeyError("TOKEN"), KeyError("TOKEN"), "good", "good", "good"]
 
     def token():
-        found = tokens.pop(0)
-        if isinstance(found, Exception):
-            raise found
-        return found
+        outcome = tokens.pop(0)
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome
 
-    async with AsyncConnection(fake.http, settings=QUICK, authorization=token) as app:
+    async with AsyncConnection(fake.http, settings=FAST_RETRIES, authorization=token) as app:
         with pytest.raises(KeyError, match="TOKEN"):
             await app.update("INSERT DATA { <urn:a> <urn:n> 1 }")
         app.send("INSERT DATA { <urn:a> <urn:n> 2 }")
@@ -62,10 +60,9 @@ async def test_a_function_without_a_token_loses_nothing(fake):
     assert len(fake.store) == 2
 
 
-async def test_who_gives_up_in_time_changes_nothing(fake):
-    """An update that has not begun is taken out again."""
-    fake.replies.extend([BUSY] * 4)
-    async with AsyncConnection(fake.http, settings=QUICK) as app:
+async def test_cancelled_update_is_withdrawn_if_not_yet_sent(fake):
+    fake.replies.extend([BUSY_RESPONSE] * 4)
+    async with AsyncConnection(fake.http, settings=FAST_RETRIES) as app:
         app.send("INSERT DATA { <urn:a> <urn:n> 1 }")
         await asyncio.sleep(0)
         with pytest.raises(TimeoutError):
@@ -75,8 +72,7 @@ async def test_who_gives_up_in_time_changes_nothing(fake):
     assert len(fake.store) == 1
 
 
-async def test_a_file_that_fails_for_a_while_ends_nothing(fake, tmp_path, monkeypatch):
-    """What could not be taken out comes again with its key, and what follows is sent."""
+async def test_temporary_file_error_resends_update_with_same_key(fake, tmp_path, monkeypatch):
     monkeypatch.setattr("triplewire.clients.connections.sender.FILE_RETRY_S", 0.01)
     drop, failures = Outbox.drop, [ClientError("no space")] * 2
 
@@ -86,42 +82,41 @@ async def test_a_file_that_fails_for_a_while_ends_nothing(fake, tmp_path, monkey
         drop(self, place)
 
     monkeypatch.setattr(Outbox, "drop", failing)
-    async with AsyncConnection(fake.http, outbox=tmp_path / "out", settings=QUICK) as app:
+    async with AsyncConnection(fake.http, outbox=tmp_path / "out", settings=FAST_RETRIES) as app:
         await app.update("INSERT DATA { <urn:a> <urn:n> 1 }")
         await app.update("INSERT DATA { <urn:a> <urn:n> 2 }")
     keys = [request["headers"]["Idempotency-Key"] for request in fake.requests]
     assert [keys.count(key) for key in dict.fromkeys(keys)] == [3, 1]
 
 
-def test_a_file_is_sent_by_the_next_run(tmp_path):
-    """Closing does not wait for an absent broker: with this timeout, the test would hang."""
-    away = f"http://127.0.0.1:{free_port()}"
-    settings = replace(QUICK, timeout_s=3600)
-    with connect(away, outbox=tmp_path / "out", settings=settings) as app:
+def test_unsent_updates_stay_in_file_for_next_run(tmp_path):
+    """Closing must not wait for an absent broker: with this timeout, the test would hang."""
+    unreachable_url = f"http://127.0.0.1:{free_port()}"
+    settings = replace(FAST_RETRIES, timeout_s=3600)
+    with connect(unreachable_url, outbox=tmp_path / "out", settings=settings) as app:
         app.send("INSERT DATA { <urn:a> <urn:n> 1 }")
 
-    with connect(away, outbox=tmp_path / "out", settings=settings) as app:
+    with connect(unreachable_url, outbox=tmp_path / "out", settings=settings) as app:
         app.send("INSERT DATA { <urn:a> <urn:n> 2 }")
         assert len(app._inner._sender._outbox) == 2
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("restarts", [5, pytest.param(20, marks=pytest.mark.soak)])
-def test_restarts_and_kills(tmp_path, restarts):
-    """Numbered values are there once each and in order, whatever became of the broker on the way."""
+def test_updates_are_applied_once_and_in_order_across_restarts_and_kills(tmp_path, restarts):
     rng = random.Random(25)
     start = ("--data", str(tmp_path / "data"))
     port = str(free_port())
     broker = RunningBroker.start("--http-port", port, *start, memory=False)
     ended = threading.Event()
     sent = 0
-    with connect(f"http://127.0.0.1:{port}", outbox=tmp_path / "out", settings=QUICK) as app:
+    with connect(f"http://127.0.0.1:{port}", outbox=tmp_path / "out", settings=FAST_RETRIES) as app:
         app.update("INSERT DATA { <urn:c> <urn:next> 0 }")
 
         def publish():
             nonlocal sent
             while not ended.is_set():
-                app.send(COUNTED.replace("?item", f"<urn:item:{sent}>"))
+                app.send(APPEND_ITEM.replace("?item", f"<urn:item:{sent}>"))
                 sent += 1
                 time.sleep(0.02)
 

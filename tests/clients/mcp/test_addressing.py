@@ -1,4 +1,4 @@
-"""Where operations go."""
+"""Tests of where the MCP server sends its requests."""
 
 from __future__ import annotations
 
@@ -25,29 +25,29 @@ PROFILE = Profile.of(
 )
 
 
-def test_without_a_profile_all_goes_to_the_broker():
-    """Each to its own path."""
-    at = Addressing("http://b:1", None, "")
-    assert at.query("ASK {}").url == "http://b:1/query"
-    assert at.update("CLEAR ALL").url == "http://b:1/update"
-    assert at.subscription("ASK {}").url == "ws://b:1/subscribe"
+def test_requests_go_to_broker_paths_without_profile():
+    routing = Addressing("http://b:1", None, "")
+    assert routing.query("ASK {}").url == "http://b:1/query"
+    assert routing.update("CLEAR ALL").url == "http://b:1/update"
+    assert routing.subscription("ASK {}").url == "ws://b:1/subscribe"
 
 
-def test_a_profiles_addresses_count_where_no_url_was_given():
-    """With its methods; a text has its prefixes."""
-    at = Addressing(None, Application(PROFILE), "")
-    assert (at.query("Q").url, at.query("Q").method) == ("http://profile.example:8000/q", Method.GET)
-    assert at.update("CLEAR ALL").url == "http://profile.example:8000/u"
-    assert at.subscription("Q").url == "ws://profile.example:9000/s"
-    assert "PREFIX ex: <http://example.org/>" in at.query("ASK { ?s ex:p 1 }").operation.sparql
+def test_profile_endpoints_are_used_without_url():
+    routing = Addressing(None, Application(PROFILE), "")
+    assert (routing.query("Q").url, routing.query("Q").method) == (
+        "http://profile.example:8000/q",
+        Method.GET,
+    )
+    assert routing.update("CLEAR ALL").url == "http://profile.example:8000/u"
+    assert routing.subscription("Q").url == "ws://profile.example:9000/s"
+    assert "PREFIX ex: <http://example.org/>" in routing.query("ASK { ?s ex:p 1 }").operation.sparql
 
 
-def test_a_url_counts_over_the_profiles():
-    """The operations stay the profile's."""
-    at = Addressing("http://b:1", Application(PROFILE), "")
-    assert (at.query("Q").url, at.query("Q").method) == ("http://b:1/query", Method.POST)
-    assert at.update("CLEAR ALL").url == "http://b:1/update"
-    assert at.subscription("Q").url == "ws://b:1/subscribe"
+def test_url_overrides_profile_endpoints():
+    routing = Addressing("http://b:1", Application(PROFILE), "")
+    assert (routing.query("Q").url, routing.query("Q").method) == ("http://b:1/query", Method.POST)
+    assert routing.update("CLEAR ALL").url == "http://b:1/update"
+    assert routing.subscription("Q").url == "ws://b:1/subscribe"
 
 
 @pytest.mark.parametrize(
@@ -58,6 +58,5 @@ def test_a_url_counts_over_the_profiles():
         ("http://[::1]:8000", "http://[::1]:8001"),
     ],
 )
-def test_the_stream_port_is_on_the_same_host(url, expected):
-    """By default at its own default port."""
+def test_default_stream_port_is_on_broker_host(url, expected):
     assert streams_beside(url) == expected

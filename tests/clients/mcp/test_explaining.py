@@ -1,4 +1,4 @@
-"""The same that `triplewire explain` says."""
+"""Tests that the `explain` tool agrees with `triplewire explain`."""
 
 from __future__ import annotations
 
@@ -19,10 +19,9 @@ from triplewire.clients.mcp.tools import explained
         "SELECT * { ?s ?p",
     ],
 )
-def test_it_says_what_the_command_says(sparql):
-    """The way first, then what touches it."""
-    told = explained(Query(sparql))
+def test_explain_tool_matches_explain_command(sparql):
+    explanation = explained(Query(sparql))
     first, *others = CliRunner().invoke(cli, ["explain", sparql]).output.splitlines()
-    assert told["followed"].removeprefix("full: ") == first.partition(": ")[2]
-    assert told["followed"].startswith("full: ") == first.startswith("re-evaluated: ")
-    assert [f"affected by {line}" for line in told["touched_by"]] == others
+    assert explanation["followed"].removeprefix("full: ") == first.partition(": ")[2]
+    assert explanation["followed"].startswith("full: ") == first.startswith("re-evaluated: ")
+    assert [f"affected by {line}" for line in explanation["touched_by"]] == others

@@ -1,4 +1,4 @@
-"""What is kept of a subscription and how it is read, without a broker."""
+"""Tests of how an MCP subscription stores and reports changes, without a broker."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from triplewire.clients.mcp.limits import Limits
 from triplewire.clients.mcp.rows import size
 
 
-class Told:
-    """A subscription whose notifications the test makes."""
+class ScriptedSubscription:
+    """A subscription whose notifications the test supplies."""
 
     def __init__(self, **limits):
         self.calls = 0
@@ -42,123 +42,113 @@ def texts(rows):
     return [row[0].strip('"') for row in rows]
 
 
-def test_a_reading_has_what_came_since_the_last_and_the_answer():
-    """Rows that are there twice are given twice."""
-    told = Told()
-    told.change(["a", "a"])
-    told.change(["b"], ["a"])
-    read = told.read()
-    assert [(texts(each["added"]), texts(each["removed"])) for each in read["changes"]] == [
+def test_read_returns_changes_since_last_read_and_current_results():
+    scripted = ScriptedSubscription()
+    scripted.change(["a", "a"])
+    scripted.change(["b"], ["a"])
+    read = scripted.read()
+    assert [(texts(change["added"]), texts(change["removed"])) for change in read["changes"]] == [
         (["a", "a"], []),
         (["b"], ["a"]),
     ]
     assert (texts(read["answer"]["rows"]), read["answer"]["count"]) == (["a", "b"], 2)
-    assert (read["since"], read["number"], told.read()["changes"]) == (0, 2, [])
-    assert told.calls == 2
+    assert (read["since"], read["number"], scripted.read()["changes"]) == (0, 2, [])
+    assert scripted.calls == 2
 
 
-def test_who_subscribes_has_read_the_first_answer():
-    """And is told of what comes behind it."""
-    told = Told()
-    told.change(["early"])
-    assert told.followed.first(10)["number"] == 1
-    told.change(["late"])
-    assert [texts(each["added"]) for each in told.read()["changes"]] == [["late"]]
+def test_initial_results_mark_earlier_changes_as_read():
+    scripted = ScriptedSubscription()
+    scripted.change(["early"])
+    assert scripted.followed.first(10)["number"] == 1
+    scripted.change(["late"])
+    assert [texts(change["added"]) for change in scripted.read()["changes"]] == [["late"]]
 
 
-def test_a_reading_from_a_number_moves_nothing():
-    """And can be made again."""
-    told = Told()
+def test_read_with_since_does_not_advance_read_position():
+    scripted = ScriptedSubscription()
     for text in "abc":
-        told.change([text])
-    assert [each["number"] for each in told.read(since=1)["changes"]] == [2, 3]
-    assert [each["number"] for each in told.read()["changes"]] == [1, 2, 3]
+        scripted.change([text])
+    assert [change["number"] for change in scripted.read(since=1)["changes"]] == [2, 3]
+    assert [change["number"] for change in scripted.read()["changes"]] == [1, 2, 3]
     with pytest.raises(ToolRefused, match="since: expected a number from 0 to 3, not 4"):
-        told.read(since=4)
+        scripted.read(since=4)
 
 
-def test_what_is_not_kept_is_a_gap():
-    """The present answer is right all the same."""
-    told = Told(history_changes=2)
+def test_dropped_changes_are_reported_as_gap():
+    scripted = ScriptedSubscription(history_changes=2)
     for text in "abcd":
-        told.change([text])
-    read = told.read()
+        scripted.change([text])
+    read = scripted.read()
     assert (read["gap"]["from"], read["gap"]["to"]) == (1, 2)
-    assert [each["number"] for each in read["changes"]] == [3, 4]
+    assert [change["number"] for change in read["changes"]] == [3, 4]
     assert read["answer"]["count"] == 4
-    assert "gap" not in told.read()
+    assert "gap" not in scripted.read()
 
 
-def test_a_change_larger_than_the_history_is_a_gap():
-    """It is never turned into text."""
-    told = Told(history_rows=2)
-    told.change("abc")
-    read = told.read()
+def test_change_larger_than_history_is_reported_as_gap():
+    scripted = ScriptedSubscription(history_rows=2)
+    scripted.change("abc")
+    read = scripted.read()
     assert (read["gap"]["from"], read["gap"]["to"], read["changes"]) == (1, 1, [])
     assert read["number"] == 1
 
 
-def test_changes_that_do_not_fit_wait_for_the_next_reading():
-    """The first is cut where it alone does not fit, and says how many rows it had."""
-    told = Told()
+def test_changes_beyond_row_limit_wait_for_next_read_or_are_truncated():
+    scripted = ScriptedSubscription()
     for rows in (["a", "b"], ["c", "d"], "efghi"):
-        told.change(rows)
-    read = told.read(rows=3)
-    assert [each["number"] for each in read["changes"]] == [1]
+        scripted.change(rows)
+    read = scripted.read(rows=3)
+    assert [change["number"] for change in read["changes"]] == [1]
     assert (read["number"], read["more"]) == (1, "Changes up to 3 are waiting: read again.")
-    assert [each["number"] for each in told.read(rows=3)["changes"]] == [2]
-    (cut,) = told.read(rows=3)["changes"]
+    assert [change["number"] for change in scripted.read(rows=3)["changes"]] == [2]
+    (cut,) = scripted.read(rows=3)["changes"]
     assert (texts(cut["added"]), cut["note"]) == (["e", "f", "g"], "Cut: 5 rows were added and 0 removed.")
-    assert told.read()["changes"] == []
+    assert scripted.read()["changes"] == []
 
 
-def test_no_reading_is_longer_than_an_answer_may_be():
-    """Whatever there is to tell."""
-    told = Told(answer_bytes=600)
+def test_read_stays_within_answer_bytes():
+    scripted = ScriptedSubscription(answer_bytes=600)
     for number in range(50):
-        told.change([f"{number}" * 20])
-    read = told.read()
+        scripted.change([f"{number}" * 20])
+    read = scripted.read()
     assert 100 < size(read["changes"]) <= 301
     assert 100 < size(read["answer"]["rows"]) <= 301
     assert read["answer"]["count"] == 50
     assert "of the 50 rows" in read["answer"]["note"]
 
 
-def test_a_lost_connection_is_said_and_so_is_what_it_hid():
-    """The change behind it is marked, and no other."""
-    told = Told()
-    told.followed.on_disconnect(ConnectionLost("gone"))
-    assert told.read()["state"].startswith("connection lost at ")
-    told.followed.on_reconnect(None)
-    assert told.read()["state"] == "live"
-    told.change(["a"])
-    told.change(["b"])
-    first, second = told.read()["changes"]
+def test_lost_connection_shows_in_state_and_marks_next_change():
+    scripted = ScriptedSubscription()
+    scripted.followed.on_disconnect(ConnectionLost("gone"))
+    assert scripted.read()["state"].startswith("connection lost at ")
+    scripted.followed.on_reconnect(None)
+    assert scripted.read()["state"] == "live"
+    scripted.change(["a"])
+    scripted.change(["b"])
+    first, second = scripted.read()["changes"]
     assert "connection was lost" in first["after_loss"]
     assert "after_loss" not in second
-    assert told.calls == 4
+    assert scripted.calls == 4
 
 
-def test_the_end_says_why():
-    """Once, and nothing moves it."""
-    told = Told()
-    told.followed.on_error(BrokerRefused("forbidden", 403, "revoked"))
-    told.followed.end("another reason")
-    told.followed.on_disconnect(ConnectionLost("gone"))
-    read = told.read()
+def test_first_end_reason_is_kept():
+    scripted = ScriptedSubscription()
+    scripted.followed.on_error(BrokerRefused("forbidden", 403, "revoked"))
+    scripted.followed.end("another reason")
+    scripted.followed.on_disconnect(ConnectionLost("gone"))
+    read = scripted.read()
     assert (read["state"], "revoked" in read["ended"]) == ("ended", True)
 
 
-async def test_waiting_ends_with_a_change_an_end_or_the_time():
-    """And at once where there is something to read."""
-    told = Told()
-    await told.followed.wait(None, 0.01)
-    waiting = asyncio.create_task(told.followed.wait(None, 3600))
+async def test_wait_ends_on_change_end_or_timeout():
+    scripted = ScriptedSubscription()
+    await scripted.followed.wait(None, 0.01)
+    waiting = asyncio.create_task(scripted.followed.wait(None, 3600))
     await asyncio.sleep(0)
-    told.change(["a"])
+    scripted.change(["a"])
     await asyncio.wait_for(waiting, 30)
-    await asyncio.wait_for(told.followed.wait(0, 3600), 30)
-    waiting = asyncio.create_task(told.followed.wait(1, 3600))
+    await asyncio.wait_for(scripted.followed.wait(0, 3600), 30)
+    waiting = asyncio.create_task(scripted.followed.wait(1, 3600))
     await asyncio.sleep(0)
-    told.followed.end("over")
+    scripted.followed.end("over")
     await asyncio.wait_for(waiting, 30)

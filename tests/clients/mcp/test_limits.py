@@ -1,4 +1,4 @@
-"""Limits and what is said of wrong ones."""
+"""Tests of the overrides of `McpLimits`."""
 
 from __future__ import annotations
 
@@ -8,8 +8,7 @@ from triplewire.broker.errors import ConfigError
 from triplewire.clients.mcp.limits import Limits
 
 
-def test_each_limit_can_be_set():
-    """By its name; the others keep their defaults."""
+def test_override_changes_only_the_named_limit():
     limits = Limits.of(["rows=7", "wait_s=0.5"])
     assert (limits.rows, limits.wait_s, limits.items) == (7, 0.5, Limits().items)
 
@@ -17,13 +16,11 @@ def test_each_limit_can_be_set():
 @pytest.mark.parametrize(
     "given", ["rows=0", "rows=-1", "rows=1.5", "rows", "wait_s=nan", "wait_s=inf", "time_s=x"]
 )
-def test_only_positive_numbers_of_its_kind_are_limits(given):
-    """Anything else is named."""
+def test_invalid_value_raises_with_name_of_limit(given):
     with pytest.raises(ConfigError, match=f"^{given.partition('=')[0]}: expected"):
         Limits.of([given])
 
 
-def test_an_unknown_limit_is_named():
-    """With those that there are."""
+def test_unknown_limit_raises_and_lists_valid_names():
     with pytest.raises(ConfigError, match="row is not a limit; there are rows, "):
         Limits.of(["row=1"])

@@ -1,4 +1,4 @@
-"""One caller's requests, against a broker whose answers the test writes."""
+"""Tests of `McpBrokerClient` against a broker with scripted responses."""
 
 from __future__ import annotations
 
@@ -16,13 +16,12 @@ from triplewire.clients.settings import ClientSettings
 
 @pytest.fixture
 async def link():
-    made = Link(ClientSettings(), lambda: "the-token", Limits(scanned_bytes=1000))
-    yield made
-    await made.close()
+    client = Link(ClientSettings(), lambda: "the-token", Limits(scanned_bytes=1000))
+    yield client
+    await client.close()
 
 
-async def test_queries_and_updates_go_with_the_callers_token(fake, link):
-    """By the method that their address has."""
+async def test_queries_and_updates_carry_token_of_caller(fake, link):
     await link.update(
         Addressed(Update("INSERT DATA { <x:s> <x:p> 1 }"), f"{fake.http}/update", Method.URL_ENCODED_POST)
     )
@@ -32,22 +31,20 @@ async def test_queries_and_updates_go_with_the_callers_token(fake, link):
     assert [request["headers"]["Authorization"] for request in fake.requests] == ["Bearer the-token"] * 2
 
 
-async def test_an_answer_is_read_no_further_than_is_allowed(fake, link):
-    """The rest is not counted."""
+async def test_reading_results_stops_at_scanned_bytes(fake, link):
     fake.replies.append((200, {"Content-Type": "text/tab-separated-values"}, b"?a\n" + b"1\n" * 500_000))
     answer = await link.query(Addressed(Query("SELECT"), f"{fake.http}/query"), 3)
     assert (answer["rows"], answer["count_is_exact"]) == ([["1"]] * 3, False)
 
 
-async def test_what_is_no_answer_is_said(fake, link):
-    """A page of a proxy, an error, nobody."""
-    to = Addressed(Query("ASK {}"), f"{fake.http}/query")
+async def test_html_page_refusal_and_unreachable_broker_raise(fake, link):
+    request = Addressed(Query("ASK {}"), f"{fake.http}/query")
     fake.replies.append((200, {"Content-Type": "text/html"}, b"<p>"))
     with pytest.raises(BrokerMisbehaved, match="but text/html"):
-        await link.query(to, 1)
+        await link.query(request, 1)
     fake.replies.append((403, {}, b'{"error": "forbidden", "status_code": 403, "error_description": "no"}'))
     with pytest.raises(BrokerRefused, match="no"):
-        await link.query(to, 1)
+        await link.query(request, 1)
     with pytest.raises(ConnectionLost):
         await link.query(Addressed(Query("ASK {}"), "http://127.0.0.1:1/query"), 1)
 
@@ -55,15 +52,13 @@ async def test_what_is_no_answer_is_said(fake, link):
 @pytest.mark.parametrize(
     "body", [b"", b"[]", b"{}", b'{"dcat:dataset": [{}]}', b'{"dcat:dataset": 1}', b"[" * 900]
 )
-async def test_a_catalogue_that_is_none_is_said(fake, link, body):
-    """Whatever came instead."""
+async def test_invalid_stream_catalog_raises_broker_misbehaved(fake, link, body):
     fake.replies.append((200, {"Content-Type": "application/ld+json"}, body))
-    with pytest.raises(BrokerMisbehaved, match="no catalogue of streams"):
+    with pytest.raises(BrokerMisbehaved, match="catalog"):
         await link.streams(fake.http)
 
 
-async def test_items_that_are_none_or_too_many_are_said(fake, link):
-    """Of a stream whose name is quoted."""
+async def test_invalid_or_oversized_events_raise_and_stream_name_is_quoted(fake, link):
     fake.replies.append((200, {}, b"no item"))
     with pytest.raises(BrokerMisbehaved, match="items can't be read"):
         await link.items(fake.http, "a/../b", 5, None)

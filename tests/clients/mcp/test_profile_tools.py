@@ -1,4 +1,4 @@
-"""A profile's operations as tools: names, types, what is destroyed; and used against a real broker."""
+"""Tests of the tools that are generated from an application profile."""
 
 from __future__ import annotations
 
@@ -46,14 +46,16 @@ DOCUMENT = {
 }
 
 
-def made(*, taken=(), read_only=False):
+def build_tools(*, taken=(), read_only=False):
     profile = Profile.of(DOCUMENT)
-    return {each.tool.name: each for each in profile_tools(profile, Limits(), taken, read_only=read_only)}
+    return {
+        profile_tool.tool.name: profile_tool
+        for profile_tool in profile_tools(profile, Limits(), taken, read_only=read_only)
+    }
 
 
-def test_each_query_is_asked_and_followed_and_each_update_made():
-    """Names have no characters that clients refuse, and no name is there twice."""
-    assert set(made()) == {
+def test_each_query_and_update_gets_tools_with_valid_unique_names():
+    assert set(build_tools()) == {
         "query_VALUES_of",
         "subscribe_VALUES_of",
         "query_limited",
@@ -61,40 +63,36 @@ def test_each_query_is_asked_and_followed_and_each_update_made():
         "update_MEASURE",
         "update_FORGET",
     }
-    assert "query_limited_2" in made(taken=["query_limited"])
-    assert not any(name.startswith("update") for name in made(read_only=True))
+    assert "query_limited_2" in build_tools(taken=["query_limited"])
+    assert not any(name.startswith("update") for name in build_tools(read_only=True))
 
 
-def test_a_name_is_never_too_long():
-    """Longer ones are cut, and stay different."""
+def test_long_tool_names_are_truncated_and_stay_unique():
     document = {"queries": {f"{'q' * 100}{end}": {"sparql": "ASK {}"} for end in "ab"}}
     names = [each.tool.name for each in profile_tools(Profile.of(document), Limits(), (), read_only=False)]
     assert len(set(names)) == 4
     assert max(map(len, names)) == 64
 
 
-def test_forced_bindings_are_typed_arguments():
-    """Datatypes become JSON's types; what has a default is not required."""
-    schema = made()["update_MEASURE"].tool.input_schema
+def test_forced_bindings_become_typed_arguments():
+    schema = build_tools()["update_MEASURE"].tool.input_schema
     types = {name: argument["type"] for name, argument in schema["properties"].items()}
     assert types == {"sensor": "string", "value": "number", "good": "boolean"}
     assert schema["required"] == ["value"]
     assert schema["properties"]["sensor"]["default"] == "ex:one"
     assert "ex:" in schema["properties"]["sensor"]["description"]
-    assert "default" not in schema["properties"]["good"]  # "true" is a text, and no boolean of JSON
-    least = made()["query_VALUES_of"].tool.input_schema["properties"]["least"]
+    assert "default" not in schema["properties"]["good"]  # the default "true" is a string, not a JSON boolean
+    least = build_tools()["query_VALUES_of"].tool.input_schema["properties"]["least"]
     assert (least["type"], least["default"]) == ("integer", 0)
 
 
-def test_a_variable_called_limit_is_the_profiles():
-    """It is not the number of rows."""
-    limit = made()["query_limited"].tool.input_schema["properties"]["limit"]
+def test_variable_named_limit_overrides_row_limit_argument():
+    limit = build_tools()["query_limited"].tool.input_schema["properties"]["limit"]
     assert limit["description"] == "A text in the language en."
 
 
-def test_only_updates_that_remove_are_destructive():
-    """What a comment says does not count."""
-    tools = made()
+def test_only_updates_that_delete_are_marked_destructive():
+    tools = build_tools()
     assert not tools["update_MEASURE"].tool.annotations.destructive_hint
     assert tools["update_FORGET"].tool.annotations.destructive_hint
     assert tools["query_limited"].tool.annotations.read_only_hint
@@ -108,8 +106,7 @@ def broker():
 
 
 @pytest.mark.slow
-async def test_an_agent_uses_the_applications_tools(broker, tmp_path):
-    """With the profile's own addresses: make, ask, follow, and be told what is wrong with a value."""
+async def test_agent_updates_queries_and_subscribes_with_profile_tools(broker, tmp_path):
     file = tmp_path / "sensors.jsap"
     document = DOCUMENT | {
         "sparql11protocol": {
@@ -134,7 +131,7 @@ async def test_an_agent_uses_the_applications_tools(broker, tmp_path):
         assert (await agent.call("query_VALUES_of"))["count"] == 2
         assert (await agent.call("query", sparql="ASK { ex:one ex:value 1.5 }"))["boolean"]
         assert "value: 'x' is not of type 'number'" in await agent.refused("update_MEASURE", value="x")
-        said = await agent.refused("update_MEASURE", value=1, sensor="no iri")
-        assert "The profile does not allow that: updates.MEASURE.forcedBindings.sensor" in said
+        message = await agent.refused("update_MEASURE", value=1, sensor="no iri")
+        assert "The profile does not allow that: updates.MEASURE.forcedBindings.sensor" in message
         await agent.call("update_FORGET", sensor="ex:one")
         assert (await agent.call("query_VALUES_of"))["count"] == 0

@@ -1,4 +1,4 @@
-"""The schemas of the tools' arguments."""
+"""Tests of the JSON schemas of the tools' arguments."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ from triplewire.clients.mcp.schemas import base_tools
 
 
 @pytest.mark.parametrize("tool", base_tools(Limits(), read_only=False), ids=lambda tool: tool.name)
-def test_schemas_are_valid_and_closed(tool):
-    """By JSON Schema 2020-12; an argument that nobody knows is a mistake."""
+def test_schemas_are_valid_and_allow_no_additional_arguments(tool):
     jsonschema.Draft202012Validator.check_schema(tool.input_schema)
     assert tool.input_schema["additionalProperties"] is False
     assert set(tool.input_schema["required"]) <= set(tool.input_schema["properties"])
@@ -19,8 +18,7 @@ def test_schemas_are_valid_and_closed(tool):
     assert tool.annotations.open_world_hint is False
 
 
-def test_limits_stand_in_the_schemas():
-    """So that a model knows them before it asks."""
+def test_schemas_state_the_configured_limits():
     tools = {
         tool.name: tool.input_schema["properties"]
         for tool in base_tools(Limits(rows=7, items=3), read_only=True)

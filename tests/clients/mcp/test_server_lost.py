@@ -1,4 +1,4 @@
-"""A broker that goes and comes back under an agent."""
+"""Tests of the MCP server while its broker restarts."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ pytestmark = pytest.mark.slow
 VALUES = "SELECT ?v WHERE { <http://x/a> <http://x/value> ?v }"
 
 
-async def test_a_subscription_outlives_its_broker(tmp_path):
-    """Meanwhile it says that the connection is lost; then what was missed comes as one change that says so."""
+async def test_subscription_reports_lost_connection_and_continues_after_restart(tmp_path):
     data = ("--data", str(tmp_path / "data"))
     broker = RunningBroker.start(*data, memory=False)
     port = broker.http.rpartition(":")[2]
@@ -44,6 +43,6 @@ async def test_a_subscription_outlives_its_broker(tmp_path):
 
 async def until(agent, uri, condition, query=""):
     async with asyncio.timeout(30):
-        while not condition(read := await agent.read(uri + query)):  # noqa: ASYNC110 - another process
+        while not condition(read := await agent.read(uri + query)):  # noqa: ASYNC110 - polls another process
             await asyncio.sleep(0.1)
     return read

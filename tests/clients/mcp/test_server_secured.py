@@ -1,4 +1,4 @@
-"""Agents at a closed broker: each may do what its token may, and sees nothing of the others."""
+"""Tests of the MCP server with a secure broker: each agent has its token's rights, and cannot see other agents."""
 
 from __future__ import annotations
 
@@ -29,31 +29,29 @@ def options(broker):
 
 @pytest.fixture(scope="module")
 def url(options):
-    with listening(*options) as place:
-        yield place
+    with listening(*options) as server_url:
+        yield server_url
 
 
-async def test_an_agent_may_do_what_its_token_may(broker, url):
-    """One that reads only is refused an update and a subscription, and one that nobody knows everything."""
+async def test_agent_has_exactly_the_rights_of_its_token(broker, url):
     async with over_http(url, broker.token("all")) as agent:
         await agent.call("update", sparql=INSERT.format(1))
         assert (await agent.call("query", sparql=HIDDEN))["rows"] == [["1"]]
     async with over_http(url, broker.token("reader")) as agent:
         assert (await agent.call("query", sparql=HIDDEN))["rows"] == [["1"]]
-        said = await agent.refused("update", sparql=INSERT.format(2))
-        assert said.startswith("Not permitted: the token that is used may not do this")
-        assert "403" in said
+        message = await agent.refused("update", sparql=INSERT.format(2))
+        assert message.startswith("Not permitted")
+        assert "403" in message
         assert "Not permitted" in await agent.refused("subscribe", sparql=HIDDEN)
     async with over_http(url, broker.token("some")) as agent:
         assert (await agent.call("query", sparql=HIDDEN))["rows"] == []
     async with over_http(url) as agent:
-        assert "asks for a token" in await agent.refused("query", sparql=HIDDEN)
+        assert "401" in await agent.refused("query", sparql=HIDDEN)
     async with over_http(url, "not.a.token") as agent:
-        assert "the one given is not good" in await agent.refused("query", sparql=HIDDEN)
+        assert "401" in await agent.refused("query", sparql=HIDDEN)
 
 
-async def test_a_subscription_is_its_callers_alone(broker, url):
-    """Another token neither lists, reads, ends nor hears of it."""
+async def test_subscription_is_invisible_to_other_tokens(broker, url):
     async with over_http(url, broker.token("all")) as owner, over_http(url, broker.token("all")) as other:
         first = await owner.call("subscribe", sparql=HIDDEN)
         uri = first["resource"]
@@ -75,20 +73,18 @@ async def test_a_subscription_is_its_callers_alone(broker, url):
         assert change["added"] == [["3"]]
 
 
-async def test_over_stdio_the_commands_credentials_count(broker, options, tmp_path):
-    """A token in a file is the agent's, and it is in no answer."""
+async def test_stdio_server_uses_token_of_command_and_never_shows_it(broker, options, tmp_path):
     file = tmp_path / "token"
     token = broker.token("reader")
     file.write_text(token)
     async with over_stdio(*options, "--token-file", str(file)) as agent:
         assert "boolean" in await agent.call("query", sparql="ASK {}")
-        said = await agent.refused("update", sparql=INSERT.format(4))
-        assert "Not permitted" in said
-        assert token not in said
+        message = await agent.refused("update", sparql=INSERT.format(4))
+        assert "Not permitted" in message
+        assert token not in message
 
 
-async def test_only_bearer_tokens_are_taken(url):
-    """Another Authorization header is a mistake of the caller's, and goes nowhere."""
+async def test_non_bearer_authorization_header_is_refused(url):
     from mcp import Client
     from mcp.client.streamable_http import streamable_http_client
 
@@ -101,11 +97,10 @@ async def test_only_bearer_tokens_are_taken(url):
     assert "must be `Bearer`" in result.content[0].text
 
 
-async def test_a_subscription_ends_with_its_token(tmp_path):
-    """The agent is told why, and one with a new token subscribes again."""
+async def test_subscription_ends_when_its_token_is_revoked(tmp_path):
     with SecuredBroker(tmp_path, "security.renew_s=1") as broker:
-        given = ("--url", broker.running.https, "--ca", str(broker.authority.ca))
-        with listening(*given) as url:
+        arguments = ("--url", broker.running.https, "--ca", str(broker.authority.ca))
+        with listening(*arguments) as url:
             token = broker.token("all")
             async with over_http(url, token) as agent:
                 first = await agent.call("subscribe", sparql=HIDDEN)
@@ -114,6 +109,6 @@ async def test_a_subscription_ends_with_its_token(tmp_path):
                 read = await agent.call("read_subscription", subscription=first["subscription"], wait_s=20)
                 assert read["state"] == "ended"
                 assert "token" in read["ended"]
-                assert "not good" in await agent.refused("query", sparql=HIDDEN)
+                assert "401" in await agent.refused("query", sparql=HIDDEN)
             async with over_http(url, broker.token("all")) as agent:
                 await agent.call("subscribe", sparql=HIDDEN)

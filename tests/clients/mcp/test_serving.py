@@ -1,4 +1,4 @@
-"""The port: who may speak to it, and by which names."""
+"""Tests of the MCP server's transports: allowed hosts and origins, request size, and signals."""
 
 from __future__ import annotations
 
@@ -13,45 +13,55 @@ import pytest
 from tests.support.agents import PROGRAM, listening
 from triplewire.clients.mcp.serving import Place, is_loopback
 
-ASK = {"jsonrpc": "2.0", "id": 1, "method": "ping"}
+PING_REQUEST = {"jsonrpc": "2.0", "id": 1, "method": "ping"}
 HEADERS = {"Accept": "application/json, text/event-stream", "Content-Type": "application/json"}
 
 
 @pytest.fixture(scope="module")
 def url():
-    # Nobody has to be there: nothing is asked of the broker.
-    given = ("--url", "http://localhost:1", "--allow-host", "agents.example", "--set", "request_bytes=10000")
-    with listening(*given, "--allow-origin", "https://ui.example") as place:
-        yield place
+    # The broker is never contacted, so it need not exist.
+    arguments = (
+        "--url",
+        "http://localhost:1",
+        "--allow-host",
+        "agents.example",
+        "--set",
+        "request_bytes=10000",
+    )
+    with listening(*arguments, "--allow-origin", "https://ui.example") as server_url:
+        yield server_url
 
 
 def status(url, version="2026-07-28", **headers):
     named = {name.replace("_", "-"): value for name, value in headers.items()}
     return httpx.post(
-        url, json=ASK, headers=HEADERS | {"MCP-Protocol-Version": version} | named, timeout=30
+        url, json=PING_REQUEST, headers=HEADERS | {"MCP-Protocol-Version": version} | named, timeout=30
     ).status_code
 
 
 @pytest.mark.parametrize("version", ["2026-07-28", "2025-11-25"])
-def test_a_page_that_names_this_machine_otherwise_is_refused(url, version):
-    """DNS rebinding: the Host is the attacker's name.  Another page's Origin is refused as well."""
+def test_unknown_host_or_origin_header_is_refused(url, version):
+    """This prevents DNS rebinding."""
     assert url.startswith("http://127.0.0.1:")
-    well = status(url, version)
-    assert well not in {403, 421}
+    accepted_status = status(url, version)
+    assert accepted_status not in {403, 421}
     assert status(url, version, Host="attacker.example") == 421
     assert status(url, version, Origin="http://attacker.example") == 403
-    assert status(url, version, Host="agents.example") == well
-    assert status(url, version, Origin="https://ui.example") == well
-    assert status(url, version, Origin="http://localhost:3000") == well
+    assert status(url, version, Host="agents.example") == accepted_status
+    assert status(url, version, Origin="https://ui.example") == accepted_status
+    assert status(url, version, Origin="http://localhost:3000") == accepted_status
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 @pytest.mark.slow
-def test_over_stdio_a_signal_ends_it_while_it_waits_for_input(number):
-    """With 0, and at once."""
+def test_signal_ends_stdio_server_with_status_0(number):
     command = [sys.executable, *PROGRAM, "--url", "http://localhost:1"]
-    asked = {"protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": {"name": "t", "version": "1"}}
-    request = {"jsonrpc": "2.0", "id": 1, "method": "initialize", "params": asked}
+    parameters = {
+        "protocolVersion": "2025-11-25",
+        "capabilities": {},
+        "clientInfo": {"name": "t", "version": "1"},
+    }
+    request = {"jsonrpc": "2.0", "id": 1, "method": "initialize", "params": parameters}
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         process.stdin.write(json.dumps(request).encode() + b"\n")
         process.stdin.flush()
@@ -60,8 +70,7 @@ def test_over_stdio_a_signal_ends_it_while_it_waits_for_input(number):
         assert process.wait(30) == 0
 
 
-def test_a_large_request_is_refused(url):
-    """Before it is read whole."""
+def test_oversized_request_gets_413(url):
     answer = httpx.post(url, content=b" " * 10_001, headers=HEADERS, timeout=30)
     assert answer.status_code == 413
 
@@ -79,13 +88,11 @@ def test_a_large_request_is_refused(url):
         ("localhost.example", False),
     ],
 )
-def test_loopback_addresses_are_known(host, expected):
-    """No other name or address is one, whatever it looks like."""
+def test_only_loopback_addresses_and_localhost_are_loopback(host, expected):
     assert is_loopback(host) is expected
 
 
-def test_any_address_is_answered_by_given_names_only():
-    """At 0.0.0.0 no name is ours by itself."""
+def test_wildcard_address_allows_only_configured_hosts():
     security = Place("0.0.0.0", 1, ("agents.example",)).security()
     assert security.allowed_hosts == ["agents.example"]
     assert security.enable_dns_rebinding_protection

@@ -1,4 +1,4 @@
-"""Terms in SPARQL's notation, as the broker's TSV has them."""
+"""Tests of how terms are formatted for a language model."""
 
 from __future__ import annotations
 
@@ -20,14 +20,12 @@ TERMS = [
 ]
 
 
-def test_terms_are_written_as_in_tsv():
-    """The same text that a query's answer has for the term, but what one of the two writes more plainly."""
+def test_terms_are_formatted_as_in_tsv_results():
     for term in TERMS:
         store = Store()
         tsv = store.query(f"SELECT ?t {{ VALUES ?t {{ {term} }} }}").serialize(format=QueryResultsFormat.TSV)
         assert shown(term) == tsv.decode().split("\n")[1]
 
 
-def test_blank_nodes_and_unbound_variables():
-    """A label, and None."""
+def test_blank_node_is_a_label_and_unbound_variable_is_none():
     assert shown_row((BlankNode("b1"), None)) == ["_:b1", None]

@@ -1,4 +1,4 @@
-"""Calls of tools: arguments and time."""
+"""Tests of the validation and the time limit of tool calls."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from triplewire.clients.mcp.tools import Tools, as_text
 
 
 class SlowCaller:
-    """Whose broker never answers."""
+    """A fake caller whose broker never responds."""
 
     def __init__(self):
         self.link = self
@@ -39,19 +39,16 @@ def tools(**limits):
         ("nothing", {}, "there is no tool 'nothing'"),
     ],
 )
-async def test_wrong_arguments_are_named(name, arguments, expected):
-    """Before anything is asked of the broker."""
+async def test_invalid_arguments_are_named_before_broker_is_called(name, arguments, expected):
     with pytest.raises(ToolRefused, match=f"^{expected}"):
         await tools(sparql_bytes=100).call(None, name, arguments)
 
 
-async def test_no_call_takes_longer_than_is_allowed():
-    """Whatever the broker does."""
+async def test_tool_call_times_out():
     with pytest.raises(TimeoutError):
         await tools(time_s=0.05).call(SlowCaller(), "query", {"sparql": "ASK {}"})
 
 
-def test_texts_stay_as_they_are():
-    """Letters of any language cost no escapes."""
+def test_json_text_does_not_escape_non_ascii():
     assert as_text({"rows": [["ü"]]}) == '{"rows":[["ü"]]}'
     assert json.loads(as_text({"a": None})) == {"a": None}

@@ -1,4 +1,4 @@
-"""The connection to a real MQTT broker: nothing that comes with QoS 1 is lost, and nothing comes twice."""
+"""Tests of `MqttLink` against a real MQTT server: no QoS 1 message is lost or delivered twice."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from triplewire.clients.mqtt.settings import MqttSettings
 
 @pytest.fixture
 def link_to(mosquitto, quick):
-    """A link that runs while the test uses it."""
+    """Provide a context manager that runs a connected link."""
 
     @asynccontextmanager
     async def start(**settings):
@@ -30,8 +30,8 @@ def link_to(mosquitto, quick):
     return start
 
 
-async def takes(link: MqttLink, count: int) -> list[str]:
-    """Deal with so many messages, and what they say."""
+async def process_messages(link: MqttLink, count: int) -> list[str]:
+    """Receive and acknowledge a number of messages, and return their payloads."""
     payloads = []
     for _ in range(count):
         message = await asyncio.wait_for(link.inbox.get(), 30)
@@ -40,8 +40,7 @@ async def takes(link: MqttLink, count: int) -> list[str]:
     return payloads
 
 
-async def test_messages_come_in_order(mosquitto, link_to):
-    """With their topics and payloads as they were published."""
+async def test_messages_arrive_in_order_with_topic_and_payload(mosquitto, link_to):
     async with link_to() as link, mosquitto.publisher() as publish:
         await publish("a/b", "1")
         await publish("a/ü", b"\xff\x00")
@@ -50,84 +49,78 @@ async def test_messages_come_in_order(mosquitto, link_to):
         assert first.arrived <= second.arrived
 
 
-async def test_only_the_chosen_topics_come(mosquitto, link_to):
-    """By MQTT's own wildcards."""
+async def test_only_messages_matching_topic_filters_arrive(mosquitto, link_to):
     async with link_to(topics=("a/#", "b/+/c")) as link, mosquitto.publisher() as publish:
         for topic in ("a/x/y", "b/x/y", "c", "b/x/c"):
             await publish(topic, topic)
-        assert await takes(link, 2) == ["a/x/y", "b/x/c"]
+        assert await process_messages(link, 2) == ["a/x/y", "b/x/c"]
         assert link.inbox.empty()
 
 
-async def test_the_broker_holds_back_what_we_have_no_time_for(mosquitto, link_to):
-    """No more than `in_flight` messages are here at once; the others wait at the MQTT broker."""
+async def test_server_sends_at_most_in_flight_unacknowledged_messages(mosquitto, link_to):
     async with link_to(in_flight=5) as link, mosquitto.publisher() as publish:
         for number in range(50):
             await publish("a", str(number))
         await publish("a", "marker", qos=0)  # QoS 0 is not held back
         await until(lambda: link.inbox.qsize() >= 6)
-        assert await takes(link, 51) == [*map(str, range(5)), "marker", *map(str, range(5, 50))]
+        assert await process_messages(link, 51) == [*map(str, range(5)), "marker", *map(str, range(5, 50))]
 
 
-async def test_what_was_not_dealt_with_comes_to_the_next_run(mosquitto, link_to):
-    """The session outlives the adapter."""
+async def test_unacknowledged_messages_are_delivered_to_next_run(mosquitto, link_to):
     async with mosquitto.publisher() as publish:
         async with link_to() as link:
             for number in range(6):
                 await publish("a", str(number))
-            assert await takes(link, 2) == ["0", "1"]
+            assert await process_messages(link, 2) == ["0", "1"]
         await publish("a", "while we were away")
         async with link_to() as link:
-            assert await takes(link, 5) == ["2", "3", "4", "5", "while we were away"]
+            assert await process_messages(link, 5) == ["2", "3", "4", "5", "while we were away"]
 
 
-async def test_a_broken_connection_loses_and_doubles_nothing(mosquitto, link_to):
-    """Messages that wait here come again by the new connection, and are known."""
+async def test_broken_connection_loses_and_duplicates_nothing(mosquitto, link_to):
     async with link_to() as link, mosquitto.publisher() as publish:
         for _ in range(10):
             await publish("a", "the same")
         await until(lambda: link.inbox.qsize() == 10)
-        held = await link.inbox.get()
+        pending = await link.inbox.get()
         link._client._client.socket().shutdown(2)
         await until(lambda: not link.connected.is_set())
-        link.done(held)  # its acknowledgement can't go out
+        link.done(pending)  # its acknowledgement can't go out
         await until(link.connected.is_set)
         await until(lambda: link.repeated == 10)
-        assert len(await takes(link, 9)) == 9
+        assert len(await process_messages(link, 9)) == 9
         await publish("a", "new")
-        assert await takes(link, 1) == ["new"]
+        assert await process_messages(link, 1) == ["new"]
         assert link.inbox.empty()
     async with link_to() as link, mosquitto.publisher() as publish:
         await publish("a", "marker")
-        assert await takes(link, 1) == ["marker"]  # an unacknowledged message would come first
+        assert await process_messages(link, 1) == ["marker"]  # an unacknowledged message would come first
 
 
-async def test_a_broker_that_restarts_loses_and_doubles_nothing(mosquitto, link_to):
-    """It keeps its sessions; what it has forgotten is here still."""
+async def test_server_restart_loses_and_duplicates_nothing(mosquitto, link_to):
     async with link_to() as link:
         async with mosquitto.publisher() as publish:
             for number in range(10):
                 await publish("a", str(number))
-        assert await takes(link, 3) == ["0", "1", "2"]
+        assert await process_messages(link, 3) == ["0", "1", "2"]
         mosquitto.stop()
         await until(lambda: not link.connected.is_set())
         mosquitto.start()
         await asyncio.wait_for(link.connected.wait(), 30)
         async with mosquitto.publisher() as publish:
             await publish("a", "10")
-            assert await takes(link, 8) == [str(number) for number in range(3, 11)]
+            assert await process_messages(link, 8) == [str(number) for number in range(3, 11)]
             await publish("a", "marker")
-            assert await takes(link, 1) == ["marker"]
+            assert await process_messages(link, 1) == ["marker"]
 
 
-async def test_a_broker_that_forgot_the_session_loses_nothing_that_is_here(mosquitto, link_to, tmp_path):
-    """Packet identifiers begin anew, and an equal message under an old one is a message of its own."""
+async def test_reused_packet_id_after_lost_session_is_a_new_message(mosquitto, link_to, tmp_path):
     async with link_to() as link:
         async with mosquitto.publisher() as publish:
             for _ in range(4):
                 await publish("a", "x")
         await until(lambda: link.inbox.qsize() == 4)
-        await takes(link, 1)
+        await process_messages(link, 1)
         mosquitto.stop()
         (tmp_path / "mosquitto.db").unlink()
         await until(lambda: not link.connected.is_set())
@@ -135,34 +128,31 @@ async def test_a_broker_that_forgot_the_session_loses_nothing_that_is_here(mosqu
         await asyncio.wait_for(link.connected.wait(), 30)
         async with mosquitto.publisher() as publish:
             await publish("a", "x")
-        assert await takes(link, 4) == ["x"] * 4
+        assert await process_messages(link, 4) == ["x"] * 4
         assert link.repeated == 0
 
 
-async def test_retained_messages_come_once(mosquitto, link_to):
-    """When the subscription is new; not again at each connection."""
+async def test_retained_message_arrives_only_for_new_subscription(mosquitto, link_to):
     async with mosquitto.publisher() as publish:
         await publish("a", "last known", retain=True)
         async with link_to() as link:
-            assert await takes(link, 1) == ["last known"]
+            assert await process_messages(link, 1) == ["last known"]
         async with link_to() as link:
             await publish("b", "next")
-            assert await takes(link, 1) == ["next"]
+            assert await process_messages(link, 1) == ["next"]
 
 
-async def test_too_much_of_qos_0_is_lost_and_counted(mosquitto, link_to):
-    """It has no acknowledgements that could hold it back; QoS 1 is never lost for it."""
+async def test_qos_0_messages_beyond_queue_are_lost_and_counted(mosquitto, link_to):
     async with link_to(queue=5) as link, mosquitto.publisher() as publish:
         for number in range(8):
             await publish("a", str(number), qos=0)
         await publish("a", "certain")
         await until(lambda: link.inbox.qsize() == 6)
         assert link.lost == 3
-        assert await takes(link, 6) == ["0", "1", "2", "3", "4", "certain"]
+        assert await process_messages(link, 6) == ["0", "1", "2", "3", "4", "certain"]
 
 
-async def test_an_absent_broker_is_waited_for(mosquitto, quick, caplog):
-    """With a line for each attempt."""
+async def test_link_retries_until_server_is_available(mosquitto, quick, caplog):
     mosquitto.stop()
     link = MqttLink(MqttSettings(host="127.0.0.1", port=mosquitto.port), quick)
     async with running(link.run()):
@@ -171,8 +161,7 @@ async def test_an_absent_broker_is_waited_for(mosquitto, quick, caplog):
         await asyncio.wait_for(link.connected.wait(), 30)
 
 
-async def test_a_broker_that_says_nothing_is_given_up(caplog):
-    """And tried again; to be stopped meanwhile takes no longer than its time-out, and leaves nothing open."""
+async def test_silent_server_times_out_and_is_retried(caplog):
     with socket.create_server(("127.0.0.1", 0)) as server:
         settings = MqttSettings(host="127.0.0.1", port=server.getsockname()[1])
         link = MqttLink(settings, ClientSettings(timeout_s=0.2, backoff_first_s=0.01, backoff_longest_s=0.02))
@@ -196,8 +185,7 @@ async def test_link_falls_back_if_the_server_closes_on_mqtt_5(quick):
     assert versions[:2] == [5, 4]
 
 
-def test_without_its_library_the_adapter_says_what_to_install():
-    """The other agents do not need it."""
+def test_missing_aiomqtt_names_the_extra_and_affects_only_the_adapter():
     blocked = "import sys; sys.modules['aiomqtt'] = None; import triplewire.conf.monitoring"
     program = [sys.executable, "-P", "-c"]
     others = (

@@ -1,4 +1,4 @@
-"""How to reach the MQTT broker."""
+"""Tests of `MqttSettings`."""
 
 from __future__ import annotations
 
@@ -12,38 +12,33 @@ from triplewire.clients.mqtt.settings import MqttSettings, Tls
 from triplewire.jsap import Profile
 
 
-def test_a_profile_need_not_say_anything():
-    """And the shipped one says what the defaults are."""
+def test_empty_and_shipped_profile_give_default_settings():
     assert MqttSettings.of({}) == MqttSettings() == MqttSettings.of(Profile.load(MONITORING).extended)
 
 
-def test_everything_can_be_said():
-    """By the names in the documentation."""
-    said = {"host": "mqtt.example", "port": 8884, "client": "me", "username": "anna", "queue": 6}
+def test_every_setting_is_read_from_profile():
+    same_named = {"host": "mqtt.example", "port": 8884, "client": "me", "username": "anna", "queue": 6}
     mqtt = {"topics": ["a/#", "b/+"], "password-file": "secret", "in-flight": 5, "session-s": 7}
     tls = {"authority": "ca.pem", "certificate": "me.pem", "key": "me.key"}
-    assert MqttSettings.of({"mqtt": {**said, **mqtt, "tls": {"enable": True, **tls}}}) == MqttSettings(
-        **said, topics=("a/#", "b/+"), password_file="secret", in_flight=5, session_s=7, tls=Tls(**tls)
+    assert MqttSettings.of({"mqtt": {**same_named, **mqtt, "tls": {"enable": True, **tls}}}) == MqttSettings(
+        **same_named, topics=("a/#", "b/+"), password_file="secret", in_flight=5, session_s=7, tls=Tls(**tls)
     )
 
 
-def test_tls_has_a_port_of_its_own():
-    """Unless the profile says another."""
+def test_tls_changes_default_port_to_8883():
     assert MqttSettings.of({"mqtt": {"tls": {"enable": True}}}).port == 8883
     assert MqttSettings.of({"mqtt": {"tls": {"enable": True}, "port": 1883}}).port == 1883
     assert MqttSettings.of({"mqtt": {"tls": {"enable": False}}}).tls is None
 
 
-def test_tls_checks_the_server():
-    """By the system's authorities, where no other is given."""
+def test_tls_context_verifies_server_and_missing_ca_file_raises():
     context = Tls().context()
     assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)
     with pytest.raises(OSError, match="No such file"):
         Tls(authority="/nowhere/ca.pem").context()
 
 
-def test_the_password_is_in_a_file(tmp_path):
-    """Its first line; the profile holds no secret."""
+def test_password_is_first_line_of_password_file(tmp_path):
     (tmp_path / "password").write_text("s3cret\n", encoding="utf-8")
     assert MqttSettings(password_file=str(tmp_path / "password")).password() == "s3cret"
     assert MqttSettings().password() is None
@@ -61,8 +56,7 @@ def test_the_password_is_in_a_file(tmp_path):
         ({"tls": {"enable": "perhaps"}}, "extended.mqtt.tls.enable"),
     ],
 )
-def test_a_wrong_setting_is_told_by_its_path(mqtt, path):
-    """When the adapter starts."""
+def test_invalid_setting_raises_with_its_path(mqtt, path):
     with pytest.raises(ProfileError) as caught:
         MqttSettings.of({"mqtt": mqtt})
     assert caught.value.path == path

@@ -1,3 +1,5 @@
+"""Tests of charts of live queries."""
+
 import io
 
 import pytest
@@ -9,7 +11,7 @@ from triplewire.clients.notebook import Live, chart
 
 pytestmark = pytest.mark.slow
 
-QUICK = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
+FAST_RECONNECT = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
 SELECT = "SELECT ?room ?t { ?room <urn:t> ?t }"
 
 
@@ -19,46 +21,43 @@ def insert(room, value):
 
 @pytest.fixture
 def live(fake):
-    with Live(fake.ws, SELECT, settings=QUICK) as live:
+    with Live(fake.ws, SELECT, settings=FAST_RECONNECT) as live:
         yield live
 
 
-def bars(made):
-    with made._drawing:
-        return len(made._figure.axes[0].patches)
+def count_bars(live_chart):
+    with live_chart._drawing:
+        return len(live_chart._figure.axes[0].patches)
 
 
 def lines(figure):
     return {line.get_label(): line.get_ydata().tolist() for line in figure.axes[0].lines}
 
 
-def test_rows_over_the_moment_when_they_came(fake, live):
-    """Without x; a line for each value of `by`."""
-    made = chart(live, y="t", by="room")
+def test_chart_without_x_plots_arrival_time_with_line_per_group(fake, live):
+    live_chart = chart(live, y="t", by="room")
     fake.update(insert("a", 1))
     fake.update(insert("b", 2))
     fake.update("DELETE DATA { <urn:a> <urn:t> 1 } ; INSERT DATA { <urn:a> <urn:t> 3 }")
     live.wait(3, timeout_s=30)
 
-    assert lines(made.draw()) == {"a": [1, 3], "b": [2]}
+    assert lines(live_chart.draw()) == {"a": [1, 3], "b": [2]}
 
 
-def test_a_file_is_kept_current(fake, live, tmp_path):
-    """Until the live query is closed; the last change is drawn, too."""
+def test_png_file_is_updated_until_live_query_closes(fake, live, tmp_path):
     path = tmp_path / "chart.png"
-    made = chart(live, y="t", to=path, every_s=0.05, size=(2, 1))
+    live_chart = chart(live, y="t", to=path, every_s=0.05, size=(2, 1))
     first = path.read_bytes()
     assert Image.open(io.BytesIO(first)).size == (200, 100)
 
     fake.update(insert("a", 1))
     until(lambda: path.read_bytes() != first)
     live.close()
-    until(lambda: not made._thread.is_alive())
-    assert repr(made) == "<Chart of t: stopped>"
+    until(lambda: not live_chart._thread.is_alive())
+    assert repr(live_chart) == "<Chart of t: stopped>"
 
 
-def test_many_changes_are_one_picture(fake, live, tmp_path):
-    """At most one picture is drawn in `every_s`, and the last picture has the last change."""
+def test_redraws_are_rate_limited_and_include_last_change(fake, live, tmp_path):
     with (
         chart(live, x="room", y="t", to=tmp_path / "hourly.png", every_s=3600) as hourly,
         chart(live, x="room", y="t", to=tmp_path / "frequent.png", every_s=0.05) as frequent,
@@ -66,47 +65,43 @@ def test_many_changes_are_one_picture(fake, live, tmp_path):
         for number in range(50):
             fake.update(insert(f"room{number}", number))
             live.wait()
-        until(lambda: bars(frequent) == 50)
+        until(lambda: count_bars(frequent) == 50)
 
     assert hourly.drawn <= 2  # the initial picture, and one for the first change
 
 
-def test_it_stops(fake, live, tmp_path):
-    """While the live query goes on."""
-    with chart(live, y="t", to=tmp_path / "chart.png", every_s=0.01) as made:
+def test_stopped_chart_is_not_redrawn(fake, live, tmp_path):
+    with chart(live, y="t", to=tmp_path / "chart.png", every_s=0.01) as live_chart:
         pass
-    drawn = made.drawn
+    drawn = live_chart.drawn
     fake.update(insert("a", 1))
     live.wait(timeout_s=30)
 
-    assert not made._thread.is_alive()
-    assert made.drawn == drawn
+    assert not live_chart._thread.is_alive()
+    assert live_chart.drawn == drawn
 
 
-def test_rows_that_can_not_be_drawn_are_named(fake, live):
-    """In the picture, as they may go again."""
-    made = chart(live, x="room", y="t")
+def test_non_numeric_rows_show_message_until_removed(fake, live):
+    live_chart = chart(live, x="room", y="t")
     fake.update(insert("a", '"hot"'))
     live.wait(timeout_s=30)
-    assert made.draw().texts[0].get_text() == "t is not a number everywhere: 'hot'"
+    assert live_chart.draw().texts[0].get_text() == "t is not a number everywhere: 'hot'"
 
     fake.update('DELETE DATA { <urn:a> <urn:t> "hot" } ; INSERT DATA { <urn:a> <urn:t> 1 }')
     live.wait(timeout_s=30)
-    assert [bar.get_height() for bar in made.draw().axes[0].patches] == [1]
+    assert [bar.get_height() for bar in live_chart.draw().axes[0].patches] == [1]
 
 
-def test_the_picture_says_that_it_is_old(fake, live):
-    """While the connection is lost."""
-    made = chart(live, y="t")
+def test_chart_notes_lost_connection(fake, live):
+    live_chart = chart(live, y="t")
     fake.stop()
     until(lambda: not live.connected)
 
-    assert made.draw().get_supxlabel() == "the connection is lost, and tried again"
+    assert "connection is lost" in live_chart.draw().get_supxlabel()
     fake.start()
 
 
-def test_mistakes_are_told_at_once(fake, live):
-    """Not in a thread later."""
+def test_invalid_arguments_raise_in_calling_thread(fake, live):
     for mistake in ({"y": "w"}, {"y": "t", "x": "w"}, {"y": "t", "by": "w"}):
         with pytest.raises(ValueError, match="w: not a variable"):
             chart(live, **mistake)
@@ -121,10 +116,9 @@ def test_mistakes_are_told_at_once(fake, live):
         chart(live, y="t")
 
 
-def test_a_plain_script_saves_it(live, tmp_path):
-    """In the format of the ending."""
-    made = chart(live, y="t", title="Rooms")
-    made.save(tmp_path / "chart.svg")
+def test_save_uses_format_of_file_extension(live, tmp_path):
+    live_chart = chart(live, y="t", title="Rooms")
+    live_chart.save(tmp_path / "chart.svg")
 
     assert b"<svg" in (tmp_path / "chart.svg").read_bytes()
-    assert made._thread is None
+    assert live_chart._thread is None

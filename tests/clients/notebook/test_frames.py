@@ -1,3 +1,5 @@
+"""Tests of `frame` and `query`."""
+
 import pandas as pd
 import pytest
 from pyoxigraph import Literal, NamedNode, Triple
@@ -10,18 +12,16 @@ from triplewire.clients.notebook import frame, query
 ONE, TWO = Literal(1), Literal(2)
 
 
-def test_bindings_keep_order_and_duplicates():
-    """A row for each row."""
-    made = frame(Bindings(("b", "a"), ((TWO, None), (ONE, NamedNode("urn:x")), (ONE, NamedNode("urn:x")))))
+def test_frame_of_bindings_keeps_order_and_duplicates():
+    result = frame(Bindings(("b", "a"), ((TWO, None), (ONE, NamedNode("urn:x")), (ONE, NamedNode("urn:x")))))
 
-    assert list(made.columns) == ["b", "a"]
-    assert made["b"].tolist() == [2, 1, 1]
-    assert made["a"].tolist() == [pd.NA, "urn:x", "urn:x"]
-    assert made.index.tolist() == [0, 1, 2]
+    assert list(result.columns) == ["b", "a"]
+    assert result["b"].tolist() == [2, 1, 1]
+    assert result["a"].tolist() == [pd.NA, "urn:x", "urn:x"]
+    assert result.index.tolist() == [0, 1, 2]
 
 
-def test_solutions_tell_their_variables_by_what_is_bound():
-    """Or they are given."""
+def test_columns_of_solutions_are_bound_variables_unless_given():
     rows = [{"a": ONE}, {"b": TWO, "a": ONE}]
 
     assert list(frame(rows).columns) == ["a", "b"]
@@ -30,29 +30,25 @@ def test_solutions_tell_their_variables_by_what_is_bound():
     assert given["c"].isna().all()
 
 
-def test_triples():
-    """As CONSTRUCT answers."""
-    made = frame([Triple(NamedNode("urn:s"), NamedNode("urn:p"), ONE)])
+def test_frame_of_triples_has_subject_predicate_and_object():
+    result = frame([Triple(NamedNode("urn:s"), NamedNode("urn:p"), ONE)])
 
-    assert made.to_dict("records") == [{"subject": "urn:s", "predicate": "urn:p", "object": 1}]
+    assert result.to_dict("records") == [{"subject": "urn:s", "predicate": "urn:p", "object": 1}]
 
 
-def test_answers_without_rows_or_variables():
-    """Neither loses the other."""
+def test_frame_without_rows_or_variables_keeps_other_dimension():
     assert frame(Bindings(("a",), ())).shape == (0, 1)
     assert frame(Bindings((), ((), ()))).shape == (2, 0)
     assert frame([]).shape == (0, 0)
 
 
 @pytest.mark.parametrize("nonsense", [1, "SELECT", [1], [{"a": ONE}, 2]])
-def test_other_things_are_refused(nonsense):
-    """With what it was."""
+def test_frame_of_other_object_raises_type_error(nonsense):
     with pytest.raises(TypeError, match=type(nonsense).__name__):
         frame(nonsense)
 
 
-def test_the_forms_of_a_query(broker):
-    """At a real broker: SELECT, ASK, CONSTRUCT with and without triples."""
+def test_query_returns_frame_for_each_query_form(broker):
     with SparqlClient(broker.http) as client:
         client.update("INSERT DATA { <urn:s> <urn:p> 1, 2.5 }")
 
@@ -66,8 +62,7 @@ def test_the_forms_of_a_query(broker):
     ]
 
 
-def test_what_the_broker_says_against_it_is_kept(broker):
-    """And who is not there is told of."""
+def test_query_raises_for_refusal_and_unreachable_broker(broker):
     with pytest.raises(BrokerRefused, match="line 1"):
         query(broker.http, "SELECT nonsense")
     with pytest.raises(ConnectionLost):

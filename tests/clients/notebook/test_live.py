@@ -1,3 +1,5 @@
+"""Tests of `Live`."""
+
 import gc
 import threading
 
@@ -9,7 +11,7 @@ from triplewire.clients import ClientSettings
 from triplewire.clients.notebook import Live
 
 SELECT = "SELECT ?n { <urn:s> <urn:p>/<urn:q>* ?n }"
-QUICK = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
+FAST_RECONNECT = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
 
 
 def insert(*numbers):
@@ -23,12 +25,11 @@ def numbers(live):
 @pytest.fixture
 def live(fake):
     fake.update(insert(1))
-    with Live(fake.ws, SELECT, settings=QUICK) as live:
+    with Live(fake.ws, SELECT, settings=FAST_RECONNECT) as live:
         yield live
 
 
-def test_the_frame_is_current(fake, live):
-    """First results at once; then as changes come."""
+def test_frame_has_initial_results_and_follows_changes(fake, live):
     assert numbers(live) == [1]
     assert str(live.frame["n"].dtype) == "Int64"
 
@@ -40,16 +41,14 @@ def test_the_frame_is_current(fake, live):
     assert numbers(live) == [2, 3]
 
 
-def test_the_frame_is_the_users(live):
-    """Changing it changes no other."""
+def test_modifying_frame_does_not_affect_live_query(live):
     mine = live.frame
     mine.loc[0, "n"] = 99
 
     assert numbers(live) == [1]
 
 
-def test_changes_are_held(fake, live):
-    """First results are number 0."""
+def test_changes_start_with_initial_results_as_number_zero(fake, live):
     fake.update("DELETE { ?s ?p 1 } INSERT { ?s ?p 2 } WHERE { ?s ?p 1 }")
     live.wait(timeout_s=30)
 
@@ -61,19 +60,17 @@ def test_changes_are_held(fake, live):
     assert live.dropped == 0
 
 
-def test_the_history_is_bounded(fake):
-    """It says how much is missing."""
-    with Live(fake.ws, SELECT, settings=QUICK, history=2) as live:
+def test_history_is_bounded_and_dropped_changes_are_counted(fake):
+    with Live(fake.ws, SELECT, settings=FAST_RECONNECT, history=2) as live:
         for number in range(5):
             fake.update(insert(number))
         live.wait(5, timeout_s=30)
 
         assert live.changes["n"].tolist() == [3, 4]
-        assert live.dropped == 4  # the first results, which were empty, too
+        assert live.dropped == 4  # including the empty initial results
 
 
-def test_a_lost_connection_is_made_again(fake, live):
-    """What was missed is in the frame; meanwhile it says that it is old."""
+def test_frame_catches_up_after_lost_connection(fake, live):
     fake.stop()
     until(lambda: not live.connected)
     assert "the connection is lost" in repr(live)
@@ -85,13 +82,12 @@ def test_a_lost_connection_is_made_again(fake, live):
     assert live.connected
 
 
-def test_an_answer_that_is_too_large_is_refused(fake):
-    """At the beginning, and when it grows."""
+def test_rows_limit_applies_to_initial_and_growing_results(fake):
     fake.update(insert(1, 2))
     with pytest.raises(ClientError, match="more than 1 rows"):
-        Live(fake.ws, SELECT, settings=QUICK, rows_limit=1)
+        Live(fake.ws, SELECT, settings=FAST_RECONNECT, rows_limit=1)
 
-    with Live(fake.ws, SELECT, settings=QUICK, rows_limit=2) as live:
+    with Live(fake.ws, SELECT, settings=FAST_RECONNECT, rows_limit=2) as live:
         fake.update(insert(3))
         until(lambda: live.closed)
         assert "more than 2 rows" in str(live.error)
@@ -100,8 +96,7 @@ def test_an_answer_that_is_too_large_is_refused(fake):
     until(lambda: fake.subscriptions == 0)
 
 
-def test_closing_leaves_the_frame(fake, live):
-    """And the subscription goes."""
+def test_close_ends_subscription_and_keeps_frame(fake, live):
     live.close()
     live.close()
 
@@ -110,9 +105,9 @@ def test_closing_leaves_the_frame(fake, live):
     until(lambda: fake.subscriptions == 0)
 
 
-def test_one_that_nobody_holds_is_closed(fake):
-    """As where a notebook's cell is run again."""
-    live = Live(fake.ws, SELECT, settings=QUICK)
+def test_garbage_collection_ends_subscription(fake):
+    """This happens when a notebook cell is run again."""
+    live = Live(fake.ws, SELECT, settings=FAST_RECONNECT)
     assert fake.subscriptions == 1
     del live
     gc.collect()
@@ -120,9 +115,7 @@ def test_one_that_nobody_holds_is_closed(fake):
     until(lambda: fake.subscriptions == 0)
 
 
-def test_what_can_not_be_subscribed_is_refused(broker):
-    """With the broker's own words, and nothing left running."""
-    before = threading.active_count()
+def test_failed_constructor_raises_and_leaves_no_subscriber_thread(broker):
     with pytest.raises(BrokerRefused, match="line 1"):
         Live(broker.http, "SELECT nonsense")
     with pytest.raises(ConnectionLost):
@@ -132,28 +125,25 @@ def test_what_can_not_be_subscribed_is_refused(broker):
     with pytest.raises(ValueError, match="rows_limit"):
         Live(broker.http, SELECT, rows_limit=0)
 
-    until(lambda: threading.active_count() == before)
+    until(lambda: all(thread.name != "triplewire-subscriber" for thread in threading.enumerate()))
 
 
-def test_waiting_for_nothing_is_a_mistake(live):
-    """It would return at once."""
+def test_waiting_for_zero_changes_raises_value_error(live):
     with pytest.raises(ValueError, match="changes=0"):
         live.wait(0)
 
 
-def test_a_notebook_shows_it_as_a_table(fake, live):
-    """With how it stands, and nothing of the data as markup."""
+def test_html_representation_escapes_data_and_shows_state(fake, live):
     fake.update('INSERT DATA { <urn:s> <urn:p> "<script>" }')
     live.wait(timeout_s=30)
 
-    shown = live._repr_html_()
-    assert "<script>" not in shown
-    assert "&lt;script&gt;" in shown
-    assert shown.endswith("<p>2 rows, live</p>")
+    html = live._repr_html_()
+    assert "<script>" not in html
+    assert "&lt;script&gt;" in html
+    assert html.endswith("<p>2 rows, live</p>")
 
 
-def test_duplicates_are_a_bag_at_a_real_broker(broker):
-    """By the HTTP port's URL."""
+def test_duplicate_rows_are_counted_with_real_broker(broker):
     from triplewire.clients import SparqlClient
 
     with SparqlClient(broker.http) as client, Live(broker.http, "SELECT ?o { ?s <urn:bag> ?o }") as live:

@@ -1,3 +1,5 @@
+"""Tests of how xsd:dateTime and xsd:date are parsed for DataFrames."""
+
 from datetime import UTC, datetime
 
 import pytest
@@ -22,14 +24,12 @@ def nanoseconds(*parts):
         ("0001-01-01T00:00:00Z", nanoseconds(1, 1, 1)),
     ],
 )
-def test_moments_are_counted_from_1970(text, expected):
-    """Of UTC, and exactly: no float on the way."""
+def test_timestamp_with_zone_is_exact_nanoseconds_since_1970(text, expected):
     assert Moment.of(text) == Moment(expected, has_zone=True)
 
 
 @pytest.mark.parametrize("text", ["2026-05-04T00:00:00", "2026-05-04"])
-def test_without_a_zone_they_are_of_a_clock_on_the_wall(text):
-    """A date is its beginning."""
+def test_timestamp_without_zone_is_local_and_date_is_midnight(text):
     assert Moment.of(text) == Moment(nanoseconds(2026, 5, 4), has_zone=False)
 
 
@@ -49,6 +49,5 @@ def test_without_a_zone_they_are_of_a_clock_on_the_wall(text):
         "٢٠٢٦-05-04T12:30:15Z",
     ],
 )
-def test_what_can_not_be_counted_is_none(text):
-    """Or is no dateTime at all."""
+def test_invalid_or_unrepresentable_timestamp_gives_none(text):
     assert Moment.of(text) is None

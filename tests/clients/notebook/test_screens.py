@@ -1,23 +1,23 @@
+"""Tests of where charts are shown."""
+
 import pytest
 
 from triplewire.clients.notebook.charts import FileScreen, in_notebook
 
 
-def test_a_file_is_replaced_as_a_whole(tmp_path):
-    """And nothing is left beside it."""
+def test_png_file_is_replaced_atomically(tmp_path):
     path = tmp_path / "chart.png"
     screen = FileScreen(path)
     screen.show(b"first", "words")
     with path.open("rb") as reader:
         screen.show(b"second", "words")
-        assert reader.read() == b"first", "who had begun reads on in the picture before"
+        assert reader.read() == b"first", "an open reader keeps the old image"
 
     assert path.read_bytes() == b"second"
     assert list(tmp_path.iterdir()) == [path]
 
 
-def test_a_file_that_can_not_be_written(tmp_path):
-    """The folder is not there; or there is a folder in its place, and then nothing is left beside it."""
+def test_unwritable_file_raises_and_leaves_no_temporary_file(tmp_path):
     with pytest.raises(FileNotFoundError, match="absent"):
         FileScreen(tmp_path / "absent" / "chart.png").show(b"", "")
     folder = tmp_path / "folder"
@@ -28,6 +28,6 @@ def test_a_file_that_can_not_be_written(tmp_path):
     assert list(tmp_path.iterdir()) == [folder]
 
 
-def test_this_is_no_notebook():
-    """The cell's screen is tested where there is a kernel: in the example notebook."""
+def test_pytest_process_is_not_a_notebook():
+    """`test_examples.py` tests the output to a cell, in a real kernel."""
     assert not in_notebook()

@@ -1,3 +1,5 @@
+"""Tests of how series are extracted from a DataFrame."""
+
 import numpy as np
 import pandas as pd
 import pytest
@@ -16,57 +18,53 @@ DATA = pd.DataFrame(
 )
 
 
-def test_points_are_in_the_order_of_x():
-    """Without those that have no y; moments are UTC."""
-    (one,) = Choice("at", ("t",)).series(DATA)
+def test_points_are_sorted_by_x_without_missing_values():
+    (series,) = Choice("at", ("t",)).series(DATA)
 
-    assert one.name == "t"
-    assert one.y.tolist() == [1, 3, 4]
-    assert one.x.astype("datetime64[m]").astype(str).tolist() == [f"2026-05-04T12:0{n}" for n in (0, 2, 3)]
+    assert series.name == "t"
+    assert series.y.tolist() == [1, 3, 4]
+    assert series.x.astype("datetime64[m]").astype(str).tolist() == [f"2026-05-04T12:0{n}" for n in (0, 2, 3)]
 
 
-def test_a_series_for_each_value():
-    """In order; rows without that value are in none."""
-    made = Choice("at", ("u",), by="room").series(DATA)
+def test_by_gives_one_sorted_series_for_each_value():
+    all_series = Choice("at", ("u",), by="room").series(DATA)
 
-    assert [(one.name, one.y.tolist()) for one in made] == [("attic", [1.5]), ("hall", [2.5, 0.5])]
-    names = [one.name for one in Choice("at", ("t", "u"), by="room").series(DATA)]
+    assert [(series.name, series.y.tolist()) for series in all_series] == [
+        ("attic", [1.5]),
+        ("hall", [2.5, 0.5]),
+    ]
+    names = [series.name for series in Choice("at", ("t", "u"), by="room").series(DATA)]
     assert names == ["attic t", "attic u", "hall t", "hall u"]
 
 
-def test_the_last_points_are_shown():
-    """Of each series."""
-    (one,) = Choice("at", ("u",), points=2).series(DATA)
+def test_only_last_points_are_kept():
+    (series,) = Choice("at", ("u",), points=2).series(DATA)
 
-    assert one.y.tolist() == [0.5, 3.5]
-
-
-def test_texts_keep_their_order():
-    """They are the places of bars."""
-    (one,) = Choice("room", ("u",)).series(DATA)
-
-    assert one.x.tolist() == ["hall", "attic", "hall"]
-    assert one.x.dtype == object
+    assert series.y.tolist() == [0.5, 3.5]
 
 
-def test_numbers_that_are_kept_exactly_can_be_drawn():
-    """As doubles: a picture has no more digits."""
+def test_text_x_values_keep_their_order():
+    (series,) = Choice("room", ("u",)).series(DATA)
+
+    assert series.x.tolist() == ["hall", "attic", "hall"]
+    assert series.x.dtype == object
+
+
+def test_huge_integers_are_plotted_as_doubles():
     data = pd.DataFrame(
         {"x": np.array([2**70, 1], dtype=object), "y": np.array([pd.NA, 2**64], dtype=object)}
     )
-    (one,) = Choice("x", ("y",)).series(data)
+    (series,) = Choice("x", ("y",)).series(data)
 
-    assert (one.x.tolist(), one.y.tolist()) == ([1.0], [2.0**64])
+    assert (series.x.tolist(), series.y.tolist()) == ([1.0], [2.0**64])
 
 
 @pytest.mark.parametrize("choice", [Choice("at", ("w",)), Choice("w", ("t",)), Choice("at", ("t",), by="w")])
-def test_unknown_variables_are_named(choice):
-    """With those that there are."""
+def test_unknown_variable_raises_and_lists_available_ones(choice):
     with pytest.raises(ValueError, match="w: not a variable of the query; there are room, at, t, u"):
         choice.check(DATA)
 
 
-def test_text_is_no_y():
-    """It says which text."""
+def test_text_y_variable_raises_with_offending_value():
     with pytest.raises(ValueError, match="room is not a number everywhere: 'hall'"):
         Choice("at", ("room",)).check(DATA)

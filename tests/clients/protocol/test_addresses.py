@@ -1,11 +1,12 @@
+"""Tests of how endpoints are derived from a URL."""
+
 import pytest
 
 from triplewire.clients.protocol.addresses import Addresses, socket_url
 
 
 @pytest.mark.parametrize("url", ["http://localhost:8000", "http://localhost:8000/"])
-def test_a_host_is_a_broker(url):
-    """Its paths are those of SEPA and of the Graph Store Protocol."""
+def test_base_url_gives_sepa_and_graph_store_paths(url):
     assert Addresses.of(url) == Addresses(
         query="http://localhost:8000/query",
         update="http://localhost:8000/update",
@@ -17,25 +18,22 @@ def test_a_host_is_a_broker(url):
     )
 
 
-def test_a_broker_can_be_below_a_path():
-    """Which ends with a slash."""
-    at = Addresses.of("https://example.org/events/")
+def test_path_with_trailing_slash_is_a_base_url():
+    endpoints = Addresses.of("https://example.org/events/")
 
-    assert at.query == "https://example.org/events/query"
-    assert at.subscribe == "wss://example.org/events/subscribe"
+    assert endpoints.query == "https://example.org/events/query"
+    assert endpoints.subscribe == "wss://example.org/events/subscribe"
 
 
-def test_any_other_url_is_one_endpoint():
-    """For queries and updates alike."""
-    at = Addresses.of("https://example.org/sparql")
+def test_other_path_is_endpoint_for_queries_and_updates():
+    endpoints = Addresses.of("https://example.org/sparql")
 
-    assert at.query == at.update == "https://example.org/sparql"
-    assert at.subscribe == "wss://example.org/subscribe"
+    assert endpoints.query == endpoints.update == "https://example.org/sparql"
+    assert endpoints.subscribe == "wss://example.org/subscribe"
 
 
 @pytest.mark.parametrize("url", ["localhost:8000", "ftp://example.org", "http://", "", "/query"])
-def test_what_is_no_broker_is_refused(url):
-    """Before anything is sent."""
+def test_non_http_url_raises_value_error(url):
     with pytest.raises(ValueError, match="http://"):
         Addresses.of(url)
 
@@ -50,12 +48,10 @@ def test_what_is_no_broker_is_refused(url):
         ("https://example.org/secure/subscribe?a=b", "wss://example.org/secure/subscribe?a=b"),
     ],
 )
-def test_a_websocket_url_can_be_made_of_an_http_url(url, socket):
-    """A path that is given stays."""
+def test_websocket_url_keeps_given_path_and_defaults_to_subscribe(url, socket):
     assert socket_url(url) == socket
 
 
-def test_a_url_without_a_scheme_is_no_websocket_url():
-    """It is refused before anything is opened."""
+def test_websocket_url_without_scheme_raises_value_error():
     with pytest.raises(ValueError, match="ws://"):
         socket_url("localhost:9000")

@@ -1,4 +1,4 @@
-"""What is known of tokens, by itself; `test_connection.py` has it in its place."""
+"""Tests of `SessionTokenState` in isolation. `test_session_runner.py` tests it within a session."""
 
 import pytest
 
@@ -6,17 +6,17 @@ from triplewire.broker.wire.subscribe import RenewMessage, decode_client
 from triplewire.clients.protocol.authorization import RENEW, Bearer, Token
 
 
-class Tokens:
+class FakeTokenSource:
     def __init__(self, token=None):
-        self.held = token
+        self.cached = token
 
-    def known(self, refused=None):  # noqa: ARG002 - as the session asks
-        return self.held
+    def known(self, refused=None):  # noqa: ARG002 - the signature of `TokenSource`
+        return self.cached
 
 
 @pytest.fixture
 def tokens():
-    return Tokens(Token("one", 10, 20))
+    return FakeTokenSource(Token("one", 10, 20))
 
 
 @pytest.fixture
@@ -24,8 +24,7 @@ def bearer(tokens):
     return Bearer(tokens)
 
 
-def test_it_speaks_with_what_is_known(bearer):
-    """And knows when that should be followed by another."""
+def test_cached_token_is_used_and_sets_renewal_time(bearer):
     assert bearer.renew_at is None
 
     assert bearer.speaks().text == "one"
@@ -33,9 +32,8 @@ def test_it_speaks_with_what_is_known(bearer):
     assert (bearer.told_text, bearer.renew_at, bearer.wanted) == ("one", 10, False)
 
 
-def test_where_nothing_is_known_a_token_is_wanted(bearer, tokens):
-    """Messages wait, and are said with the one that is brought, whatever its age."""
-    tokens.held = None
+def test_messages_wait_for_fetched_token_if_none_is_cached(bearer, tokens):
+    tokens.cached = None
     assert bearer.speaks() is None
     assert bearer.wanted
 
@@ -45,8 +43,7 @@ def test_where_nothing_is_known_a_token_is_wanted(bearer, tokens):
     assert bearer.speaks() is None
 
 
-def test_a_refused_token_is_not_spoken_with_again(bearer):
-    """Nor is the same one taken for another."""
+def test_refused_token_is_not_used_again(bearer):
     bearer.speaks()
     assert bearer.refuse("one")
 
@@ -54,26 +51,23 @@ def test_a_refused_token_is_not_spoken_with_again(bearer):
     assert not bearer.brings(Token("one"))
 
 
-def test_a_token_that_was_followed_already_is_refused_in_vain(bearer, tokens):
-    """The answer was late."""
+def test_late_refusal_of_replaced_token_is_ignored(bearer, tokens):
     bearer.speaks()
-    tokens.held = Token("two")
+    tokens.cached = Token("two")
     bearer.speaks()
 
     assert bearer.refuse("one")
     assert (bearer.refused, bearer.wanted) == (None, False)
 
 
-def test_without_a_token_there_is_none_better(bearer, tokens):
-    """A broker that wants one gets none."""
+def test_anonymous_client_cannot_retry_after_refusal(bearer, tokens):
     assert not bearer.refuse(None)
-    tokens.held = Token(None)
+    tokens.cached = Token(None)
     bearer.speaks()
     assert not bearer.speaks_by_name
 
 
-def test_a_renewal_is_said_once(bearer):
-    """Where the token is another one, or something is held back."""
+def test_renewal_is_sent_once_for_new_token_or_suspended_subscription(bearer):
     bearer.speaks()
     bearer.brings(Token("one", 20, 20))
     assert bearer.renew(muted=False) is None
@@ -85,8 +79,8 @@ def test_a_renewal_is_said_once(bearer):
     assert decode_client(bearer.renew(muted=False)) == RenewMessage("two", RENEW)
 
 
-def test_a_lost_connection_takes_with_it_what_the_broker_knew(bearer):
-    """The next broker may know renewals."""
+def test_lost_connection_resets_token_state(bearer):
+    """The next broker may support renewals."""
     bearer.speaks()
     bearer.refuse("one")
     bearer.understood = False

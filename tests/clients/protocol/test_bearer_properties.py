@@ -1,4 +1,4 @@
-"""A session and a model of a secure broker: tokens run out at any time, and the connection breaks anywhere."""
+"""Property tests of a session against a model of a secure broker, with tokens that expire and connections that break."""
 
 from collections import Counter, deque
 
@@ -27,8 +27,8 @@ bags = st.lists(st.tuples(st.integers(0, 3).map(Literal)), max_size=4).map(Count
 queries = st.sampled_from(QUERIES)
 
 
-class Tokens:
-    """Gives numbered tokens; `stale` where the clock says that the last one has ended."""
+class NumberedTokenSource:
+    """A source of numbered tokens. `stale` means that the client's clock considers the last token expired."""
 
     def __init__(self):
         self.number = 0
@@ -48,102 +48,102 @@ class Tokens:
 
 
 class SecureBroker:
-    """Holds subscriptions back (`mutes`) when their token has run out, and may know renewals."""
+    """A model of a broker that may suspend subscriptions when their token expires (`mutes`), and may support renewals."""
 
     def __init__(self, *, mutes, renews):
         self.mutes, self.renews = mutes, renews
-        self.answers = {query: Counter() for query in QUERIES}
-        self.held = {}  # by spuid: query, alias, the answer that was told last, the number
+        self.results = {query: Counter() for query in QUERIES}
+        self.subscriptions = {}  # by spuid: query, alias, last results sent, sequence number
         self.muted = False
-        self.good = 1  # tokens from this number on are good
+        self.min_valid_token = 1  # the lowest valid token number
         self.to_client = deque()
-        self.made = 0
-        self.stuck = 0  # goodbyes that were refused, and are not said again
+        self.created_count = 0
+        self.refused_unsubscribes = 0  # refused unsubscribes, which the client does not repeat
 
-    def tell(self, message):
+    def send(self, message):
         self.to_client.append(encode_broker(message))
 
-    def hear(self, text):
+    def receive(self, text):
         try:
             message = decode_client(text)
         except ValueError:
             message = None
         if message is None or (isinstance(message, RenewMessage) and not self.renews):
-            self.tell(Failure("unsupported", 400, "what?"))
-        elif int(message.authorization.split()[1]) < self.good:
-            self.stuck += message.alias == LEFT
-            self.tell(Failure("invalid_grant", 401, "no", message.alias))
+            self.send(Failure("unsupported", 400, "what?"))
+        elif int(message.authorization.split()[1]) < self.min_valid_token:
+            self.refused_unsubscribes += message.alias == LEFT
+            self.send(Failure("invalid_grant", 401, "no", message.alias))
         else:
-            self.take(message)
+            self.handle(message)
 
-    def take(self, message):
+    def handle(self, message):
         if isinstance(message, SubscribeMessage):
-            self.begin_anew(message)
+            self.drop_duplicate(message)
         self.release()
         if isinstance(message, SubscribeMessage):
-            self.made += 1
-            spuid, query = f"spuid:{self.made}", message.query.sparql
-            now = self.answers[query]
-            self.held[spuid] = [query, message.alias, now, 0]
-            self.tell(
+            self.created_count += 1
+            spuid, query = f"spuid:{self.created_count}", message.query.sparql
+            now = self.results[query]
+            self.subscriptions[spuid] = [query, message.alias, now, 0]
+            self.send(
                 Notification(
                     spuid, message.alias, 0, BindingsDelta.first(Bindings(("x",), tuple(now.elements())))
                 )
             )
         elif isinstance(message, RenewMessage):
-            self.tell(Renewed(5, message.alias))
-        elif self.held.pop(message.spuid, None) is None:
-            self.tell(Failure("sid_not_found", 500, "no such", message.alias))
+            self.send(Renewed(5, message.alias))
+        elif self.subscriptions.pop(message.spuid, None) is None:
+            self.send(Failure("sid_not_found", 500, "no such", message.alias))
         else:
-            self.tell(Unsubscribed(message.spuid))
+            self.send(Unsubscribed(message.spuid))
 
-    def begin_anew(self, message):
+    def drop_duplicate(self, message):
         if self.muted:
-            for spuid, (query, alias, *_) in tuple(self.held.items()):
+            for spuid, (query, alias, *_) in tuple(self.subscriptions.items()):
                 if (query, alias) == (message.query.sparql, message.alias):
-                    del self.held[spuid]
+                    del self.subscriptions[spuid]
 
     def release(self):
         self.muted = False
-        for spuid in self.held:
+        for spuid in self.subscriptions:
             self.change(spuid)
 
     def change(self, spuid):
-        query, _, told, number = place = self.held[spuid]
-        delta = BindingsDelta.between(("x",), told, self.answers[query])
+        query, _, last_results, number = record = self.subscriptions[spuid]
+        delta = BindingsDelta.between(("x",), last_results, self.results[query])
         if delta and not self.muted:
-            place[2:] = self.answers[query], number + 1
-            self.tell(Notification(spuid, None, number + 1, delta))
+            record[2:] = self.results[query], number + 1
+            self.send(Notification(spuid, None, number + 1, delta))
 
     def update(self, query, after):
-        self.answers[query] = after
-        for spuid, place in self.held.items():
-            if place[0] == query:
+        self.results[query] = after
+        for spuid, record in self.subscriptions.items():
+            if record[0] == query:
                 self.change(spuid)
 
-    def run_out(self, number):
-        self.good = number + 1
-        if self.mutes and self.held and not self.muted:
+    def expire_token(self, number):
+        self.min_valid_token = number + 1
+        if self.mutes and self.subscriptions and not self.muted:
             self.muted = True
-            for spuid, (_, alias, *_) in self.held.items():
-                self.tell(Failure("invalid_grant", 401, "run out", alias, spuid))
+            for spuid, (_, alias, *_) in self.subscriptions.items():
+                self.send(Failure("invalid_grant", 401, "run out", alias, spuid))
 
-    def let_go(self):
-        for spuid, (_, alias, *_) in self.held.items():
-            self.tell(Failure("subscription_failed", 401, "not renewed in time", alias, spuid))
-        self.held.clear()
+    def drop_subscriptions(self):
+        for spuid, (_, alias, *_) in self.subscriptions.items():
+            self.send(Failure("subscription_failed", 401, "not renewed in time", alias, spuid))
+        self.subscriptions.clear()
         self.muted = False
 
 
-class Hearer:
-    """What a user knows from the events alone."""
+class EventObserver:
+    """The results of a subscription as a user would reconstruct them from its events."""
 
     def __init__(self):
         self.first = 0
         self.rows = Counter()
         self.ended = False
 
-    def hear(self, event):
+    def receive(self, event):
         assert not self.ended
         match event:
             case FirstResults(_, notification):
@@ -160,46 +160,46 @@ class Hearer:
                 self.ended = True
 
 
-class Renewals(RuleBasedStateMachine):
-    """What the events add up to is the broker's present answer, and nobody's live query fails."""
+class RenewalMachine(RuleBasedStateMachine):
+    """A state machine that checks that the events add up to the broker's results, and that no subscription fails."""
 
     @initialize(window=st.integers(1, 3), kind=st.sampled_from(["ours", "ours", "lax", "SEPA"]))
     def begin(self, window, kind):
-        self.tokens = Tokens()
+        self.tokens = NumberedTokenSource()
         self.broker = SecureBroker(mutes=kind == "ours", renews=kind != "SEPA")
         self.session = Session(window=window, authorization=self.tokens)
         self.to_broker = deque()
-        self.hearers = {}
+        self.observers = {}
         self.leaving = set()
         self.connect()
         for query in QUERIES:
             self.subscribe(query, None)
-        self.carry_everything()
+        self.deliver_all()
 
-    def take(self, events):
+    def handle(self, events):
         for event in events:
-            self.hearers[event.live].hear(event)
+            self.observers[event.live].receive(event)
         self.to_broker.extend(self.session.outgoing())
 
     @rule(query=queries, alias=st.sampled_from([None, "a", "b"]))
     def subscribe(self, query, alias):
         live = self.session.subscribe(Query(query), alias, Callbacks())
-        self.hearers[live] = Hearer()
-        self.take([])
+        self.observers[live] = EventObserver()
+        self.handle([])
 
-    @precondition(lambda self: self.hearers)
+    @precondition(lambda self: self.observers)
     @rule(data=st.data())
     def unsubscribe(self, data):
-        live = data.draw(st.sampled_from(list(self.hearers)))
+        live = data.draw(st.sampled_from(list(self.observers)))
         self.leaving.add(live)
-        self.take(self.session.unsubscribe(live))
+        self.handle(self.session.unsubscribe(live))
 
     @rule(query=queries, after=bags)
     def update(self, query, after):
         self.broker.update(query, after)
 
     def settled(self):
-        """No message is under way with an old token: what is refused twice in a row is given up."""
+        """Return whether no message with an old token is in flight. The client gives up after two refusals in a row."""
         present = f"Bearer token {self.tokens.number}"
         return (
             not self.session._retried
@@ -210,79 +210,79 @@ class Renewals(RuleBasedStateMachine):
 
     @precondition(lambda self: self.settled())
     @rule(clocks_agree=st.booleans())
-    def run_out(self, clocks_agree):
-        """The broker says so; our clock may say the same, or know nothing of it."""
-        self.broker.run_out(self.tokens.number)
+    def expire_token(self, clocks_agree):
+        """Expire the token at the broker. The client's clock may or may not agree."""
+        self.broker.expire_token(self.tokens.number)
         self.tokens.stale = self.tokens.stale or clocks_agree
 
     @precondition(lambda self: self.session.connected)
     @rule(clocks_agree=st.booleans(), query=queries, after=bags, too_long=st.booleans())
-    def run_out_unnoticed(self, clocks_agree, query, after, too_long):
-        """The token ends while nothing is under way, something happens, and the broker may not wait for ever."""
-        self.carry_everything()
-        self.run_out(clocks_agree)
+    def expire_token_unnoticed(self, clocks_agree, query, after, too_long):
+        """Expire the token while no message is in flight, apply an update, and possibly drop the subscriptions."""
+        self.deliver_all()
+        self.expire_token(clocks_agree)
         self.broker.update(query, after)
         if too_long and self.broker.muted:
-            self.broker.let_go()
+            self.broker.drop_subscriptions()
 
     @precondition(lambda self: self.broker.muted)
     @rule()
     def wait_too_long(self):
-        self.broker.let_go()
+        self.broker.drop_subscriptions()
 
     @precondition(lambda self: self.session.connected)
     @rule()
-    def end_soon(self):
-        """The token is renewed before its end."""
+    def renew_early(self):
+        """Renew the token before it expires."""
         self.tokens.stale = True
         self.session.want_token()
 
     @precondition(lambda self: self.session.token_wanted)
     @rule()
     def fetch(self):
-        self.take(self.session.authorized(self.tokens.fetch(self.session.refused_token)))
+        self.handle(self.session.authorized(self.tokens.fetch(self.session.refused_token)))
 
     @precondition(lambda self: self.session.renewing)
     @rule()
-    def not_be_answered_in_time(self):
+    def time_out_renewal(self):
         self.session.renew_unanswered()
-        self.take([])
+        self.handle([])
 
     @precondition(lambda self: not self.session.connected)
     @rule()
     def connect(self):
         self.session.opened()
-        self.take([])
+        self.handle([])
 
     @precondition(lambda self: self.session.connected)
     @rule(really=st.sampled_from([True, False, False]))
     def disconnect(self, really):
         if not really:
             return
-        self.broker.held.clear()
+        self.broker.subscriptions.clear()
         self.broker.muted = False
         self.broker.to_client.clear()
         self.to_broker.clear()
-        self.take(self.session.lost(ConnectionLost("gone")))
+        self.handle(self.session.lost(ConnectionLost("gone")))
 
     @precondition(lambda self: self.session.connected and self.to_broker)
     @rule()
-    def carry_one_to_the_broker(self):
-        self.broker.hear(self.to_broker.popleft())
+    def deliver_one_to_broker(self):
+        self.broker.receive(self.to_broker.popleft())
 
     @precondition(lambda self: self.session.connected and self.broker.to_client)
     @rule()
-    def carry_one_to_the_client(self):
-        self.take(self.session.received(self.broker.to_client.popleft()))
+    def deliver_one_to_client(self):
+        self.handle(self.session.received(self.broker.to_client.popleft()))
 
     @precondition(lambda self: self.session.connected)
     @rule()
-    def carry_everything(self):
+    def deliver_all(self):
         for _ in range(200):
             while self.to_broker:
-                self.carry_one_to_the_broker()
+                self.deliver_one_to_broker()
             while self.broker.to_client:
-                self.carry_one_to_the_client()
+                self.deliver_one_to_client()
             if self.session.token_wanted:
                 self.fetch()
             elif not self.to_broker and not self.broker.to_client:
@@ -292,28 +292,28 @@ class Renewals(RuleBasedStateMachine):
         self.compare()
 
     def compare(self):
-        """Every message has arrived: users know what the broker knows."""
-        for live, hearer in self.hearers.items():
-            assert hearer.ended == (live in self.leaving) == (live.state is State.ENDED)
-            if not hearer.ended:
+        """Check that the users have the broker's results, once every message has been delivered."""
+        for live, observer in self.observers.items():
+            assert observer.ended == (live in self.leaving) == (live.state is State.ENDED)
+            if not observer.ended:
                 assert live.state is State.LIVE
-                assert hearer.rows == self.broker.answers[live.query.sparql]
-        surplus = len(self.broker.held) - sum(live.state is State.LIVE for live in self.hearers)
-        assert 0 <= surplus <= self.broker.stuck
+                assert observer.rows == self.broker.results[live.query.sparql]
+        surplus = len(self.broker.subscriptions) - sum(live.state is State.LIVE for live in self.observers)
+        assert 0 <= surplus <= self.broker.refused_unsubscribes
 
     @invariant()
-    def the_session_and_its_user_agree(self):
-        for live, hearer in getattr(self, "hearers", {}).items():
-            assert hearer.first <= 1
+    def session_results_match_events(self):
+        for live, observer in getattr(self, "observers", {}).items():
+            assert observer.first <= 1
             if live.state is State.LIVE:
-                assert live.kept.rows == hearer.rows
+                assert live.kept.rows == observer.rows
 
     def teardown(self):
         if hasattr(self, "session"):
             if not self.session.connected:
                 self.connect()
-            self.carry_everything()
+            self.deliver_all()
 
 
-TestRenewals = Renewals.TestCase
+TestRenewals = RenewalMachine.TestCase
 TestRenewals.settings = settings(max_examples=examples(150), stateful_step_count=40, deadline=None)

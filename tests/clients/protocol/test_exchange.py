@@ -1,3 +1,5 @@
+"""Tests of the blocking and the asyncio HTTP driver."""
+
 import httpx
 import pytest
 
@@ -10,73 +12,69 @@ SETTINGS = ClientSettings()
 GET = Call("GET", "http://broker/query")
 
 
-def once(step):
+def single_step_flow(step):
     return (yield step)
 
 
-def either(step):
+def flow_returning_error(step):
     try:
         yield step
     except ClientError as error:
         return error
 
 
-def test_a_flow_is_run_to_its_end():
-    """And its result is returned."""
+def test_driver_returns_result_of_flow():
     driver = HttpDriver(SETTINGS, transport=httpx.MockTransport(lambda _: httpx.Response(200, text="yes")))
 
-    reply = driver.run(once(GET))
+    reply = driver.run(single_step_flow(GET))
 
     assert (reply.status, reply.body) == (200, b"yes")
     driver.close()
 
 
-async def test_a_flow_is_run_to_its_end_under_asyncio():
-    """And its result is returned."""
+async def test_async_driver_returns_result_of_flow():
     transport = httpx.MockTransport(lambda _: httpx.Response(200, text="yes"))
     driver = AsyncHttpDriver(SETTINGS, transport=transport)
 
-    reply = await driver.run(once(GET))
+    reply = await driver.run(single_step_flow(GET))
 
     assert (reply.status, reply.body) == (200, b"yes")
     await driver.close()
 
 
-def test_parameters_join_those_of_the_url():
-    """An endpoint may have a query of its own."""
+def test_parameters_are_merged_with_query_string_of_url():
     seen = []
     transport = httpx.MockTransport(lambda request: seen.append(request.url) or httpx.Response(200))
     driver = HttpDriver(SETTINGS, transport=transport)
 
-    driver.run(once(Call("GET", "http://broker/query?apikey=1", (("query", "ASK {}"), ("query", "b")))))
-    driver.run(once(Call("POST", "http://broker/query?apikey=1", body=b"ASK {}")))
+    driver.run(
+        single_step_flow(Call("GET", "http://broker/query?apikey=1", (("query", "ASK {}"), ("query", "b"))))
+    )
+    driver.run(single_step_flow(Call("POST", "http://broker/query?apikey=1", body=b"ASK {}")))
 
     assert [*seen[0].params.multi_items()] == [("apikey", "1"), ("query", "ASK {}"), ("query", "b")]
     assert str(seen[1]) == "http://broker/query?apikey=1"
     driver.close()
 
 
-def test_header_names_are_in_lower_case():
-    """So that flows find them."""
+def test_response_header_names_are_lowercase():
     transport = httpx.MockTransport(lambda _: httpx.Response(200, headers={"Retry-After": "1"}))
     driver = HttpDriver(SETTINGS, transport=transport)
 
-    assert driver.run(once(GET)).headers["retry-after"] == "1"
+    assert driver.run(single_step_flow(GET)).headers["retry-after"] == "1"
     driver.close()
 
 
-def test_waiting_is_the_clocks_business():
-    """Which is passed in."""
+def test_wait_step_calls_sleep():
     waited = []
     driver = HttpDriver(SETTINGS, sleep=waited.append)
 
-    assert driver.run(once(Wait(2.5))) is None
+    assert driver.run(single_step_flow(Wait(2.5))) is None
     assert waited == [2.5]
     driver.close()
 
 
-async def test_waiting_is_the_clocks_business_under_asyncio():
-    """Which is passed in."""
+async def test_async_wait_step_calls_sleep():
     waited = []
 
     async def sleep(seconds):
@@ -84,29 +82,27 @@ async def test_waiting_is_the_clocks_business_under_asyncio():
 
     driver = AsyncHttpDriver(SETTINGS, sleep=sleep)
 
-    await driver.run(once(Wait(2.5)))
+    await driver.run(single_step_flow(Wait(2.5)))
 
     assert waited == [2.5]
     await driver.close()
 
 
-def failing(_):
+def reset_connection(_):
     raise httpx.ReadError("reset by peer")
 
 
-def test_what_breaks_is_thrown_into_the_flow():
-    """As an error of ours."""
-    driver = HttpDriver(SETTINGS, transport=httpx.MockTransport(failing))
+def test_network_error_is_thrown_into_flow():
+    driver = HttpDriver(SETTINGS, transport=httpx.MockTransport(reset_connection))
 
-    assert isinstance(driver.run(either(GET)), Dropped)
+    assert isinstance(driver.run(flow_returning_error(GET)), Dropped)
     driver.close()
 
 
-async def test_what_breaks_is_thrown_into_the_flow_under_asyncio():
-    """As an error of ours."""
-    driver = AsyncHttpDriver(SETTINGS, transport=httpx.MockTransport(failing))
+async def test_async_network_error_is_thrown_into_flow():
+    driver = AsyncHttpDriver(SETTINGS, transport=httpx.MockTransport(reset_connection))
 
-    assert isinstance(await driver.run(either(GET)), Dropped)
+    assert isinstance(await driver.run(flow_returning_error(GET)), Dropped)
     await driver.close()
 
 
@@ -122,16 +118,15 @@ async def test_what_breaks_is_thrown_into_the_flow_under_asyncio():
         (httpx.DecodingError("not gzip"), BrokerMisbehaved),
     ],
 )
-def test_each_error_of_httpx_is_one_of_ours(error, kind):
-    """With the URL in its sentence."""
+def test_httpx_errors_are_translated_with_url(error, kind):
     translation = translated(error, "http://broker/query")
 
     assert type(translation) is kind
     assert "http://broker/query" in str(translation)
 
 
-class Torn(httpx.SyncByteStream, httpx.AsyncByteStream):
-    """A body that breaks in its middle."""
+class BrokenBody(httpx.SyncByteStream, httpx.AsyncByteStream):
+    """A response body that breaks halfway."""
 
     closed = False
 
@@ -150,11 +145,10 @@ class Torn(httpx.SyncByteStream, httpx.AsyncByteStream):
         self.closed = True
 
 
-def test_a_streamed_body_that_breaks_is_told_and_closed():
-    """After the pieces that came."""
-    body, got = Torn(), []
+def test_broken_streamed_body_raises_and_is_closed():
+    body, got = BrokenBody(), []
     driver = HttpDriver(SETTINGS, transport=httpx.MockTransport(lambda _: httpx.Response(200, stream=body)))
-    reply = driver.run(once(Call("GET", "http://broker/query", streamed=True)))
+    reply = driver.run(single_step_flow(Call("GET", "http://broker/query", streamed=True)))
 
     with pytest.raises(ConnectionLost):
         got.extend(driver.chunks(reply))
@@ -163,12 +157,11 @@ def test_a_streamed_body_that_breaks_is_told_and_closed():
     driver.close()
 
 
-async def test_a_streamed_body_that_breaks_is_told_and_closed_under_asyncio():
-    """After the pieces that came."""
-    body = Torn()
+async def test_async_broken_streamed_body_raises_and_is_closed():
+    body = BrokenBody()
     transport = httpx.MockTransport(lambda _: httpx.Response(200, stream=body))
     driver = AsyncHttpDriver(SETTINGS, transport=transport)
-    reply = await driver.run(once(Call("GET", "http://broker/query", streamed=True)))
+    reply = await driver.run(single_step_flow(Call("GET", "http://broker/query", streamed=True)))
 
     with pytest.raises(ConnectionLost):
         [chunk async for chunk in driver.chunks(reply)]
@@ -177,12 +170,11 @@ async def test_a_streamed_body_that_breaks_is_told_and_closed_under_asyncio():
     await driver.close()
 
 
-def test_an_error_is_read_whole_though_a_stream_was_asked_for():
-    """So that the flow can tell what it says."""
+def test_error_response_is_read_completely_for_streamed_call():
     transport = httpx.MockTransport(lambda _: httpx.Response(400, text="no"))
     driver = HttpDriver(SETTINGS, transport=transport)
 
-    reply = driver.run(once(Call("GET", "http://broker/query", streamed=True)))
+    reply = driver.run(single_step_flow(Call("GET", "http://broker/query", streamed=True)))
 
     assert reply == Reply(400, reply.headers, b"no")
     driver.close()

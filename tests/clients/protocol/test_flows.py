@@ -1,3 +1,5 @@
+"""Tests of the HTTP flows, stepped by hand."""
+
 import json
 
 import pytest
@@ -22,8 +24,8 @@ from triplewire.clients.settings import ClientSettings
 
 URL = "http://broker/query"
 JSON = {"content-type": "application/sparql-results+json; charset=utf-8"}
-EMPTY = Reply(200, JSON, b'{"head":{"vars":["x"]},"results":{"bindings":[]}}')
-ASKED = Query("SELECT ?x {}", ("http://g/1", "http://g/2"), ("http://g/3",))
+EMPTY_RESULTS = Reply(200, JSON, b'{"head":{"vars":["x"]},"results":{"bindings":[]}}')
+QUERY = Query("SELECT ?x {}", ("http://g/1", "http://g/2"), ("http://g/3",))
 GRAPHS = (
     ("default-graph-uri", "http://g/1"),
     ("default-graph-uri", "http://g/2"),
@@ -38,11 +40,11 @@ def finish(flow, reply):
 
 
 def query(**settings):
-    return SparqlFlows(ClientSettings(**settings)).query(URL, ASKED)
+    return SparqlFlows(ClientSettings(**settings)).query(URL, QUERY)
 
 
-def test_a_query_is_posted_as_it_is():
-    """With its dataset in the URL (SPARQL 1.1 Protocol, 2.1.3)."""
+def test_direct_post_query_has_dataset_in_url():
+    """SPARQL 1.1 Protocol, 2.1.3."""
     call = next(query())
 
     assert call == Call(
@@ -55,9 +57,9 @@ def test_a_query_is_posted_as_it_is():
     )
 
 
-def test_a_query_can_travel_in_a_form():
-    """With its dataset (SPARQL 1.1 Protocol, 2.1.2)."""
-    call = query_call(URL, ASKED, Method.URL_ENCODED_POST)
+def test_form_query_has_dataset_in_body():
+    """SPARQL 1.1 Protocol, 2.1.2."""
+    call = query_call(URL, QUERY, Method.URL_ENCODED_POST)
 
     assert call.headers == {"content-type": "application/x-www-form-urlencoded"}
     assert call.params == ()
@@ -67,15 +69,15 @@ def test_a_query_can_travel_in_a_form():
     )
 
 
-def test_a_query_can_travel_by_get():
-    """All in the URL (SPARQL 1.1 Protocol, 2.1.1)."""
-    call = query_call(URL, ASKED, Method.GET)
+def test_get_query_has_everything_in_url():
+    """SPARQL 1.1 Protocol, 2.1.1."""
+    call = query_call(URL, QUERY, Method.GET)
 
     assert (call.method, call.params, call.body) == ("GET", (("query", "SELECT ?x {}"), *GRAPHS), b"")
 
 
-def test_an_update_is_posted_as_it_is():
-    """With its dataset in the URL (SPARQL 1.1 Protocol, 2.2.2)."""
+def test_direct_post_update_has_dataset_in_url():
+    """SPARQL 1.1 Protocol, 2.2.2."""
     flow = SparqlFlows().update(URL, Update("CLEAR ALL", ("http://g/1",), ("http://g/2",)))
 
     call = next(flow)
@@ -87,21 +89,21 @@ def test_an_update_is_posted_as_it_is():
     assert finish(flow, Reply(204)) is None
 
 
-def test_an_update_can_travel_in_a_form():
-    """With its dataset (SPARQL 1.1 Protocol, 2.2.1)."""
+def test_form_update_has_dataset_in_body():
+    """SPARQL 1.1 Protocol, 2.2.1."""
     call = update_call(URL, Update("CLEAR ALL", ("http://g/1",)), Method.URL_ENCODED_POST)
 
     assert call.body == b"update=CLEAR+ALL&using-graph-uri=http%3A%2F%2Fg%2F1"
 
 
-def test_an_update_can_not_travel_by_get():
-    """GET is safe (RFC 9110, 9.2.1)."""
+def test_update_with_get_raises_value_error():
+    """GET must be safe (RFC 9110, 9.2.1)."""
     with pytest.raises(ValueError, match="GET"):
         update_call(URL, Update("CLEAR ALL"), Method.GET)
 
 
-def test_triples_are_added_to_a_graph():
-    """By POST (Graph Store Protocol, 5.5)."""
+def test_add_to_graph_posts_n_triples():
+    """Graph Store Protocol, 5.5."""
     flow = SparqlFlows().add_to_graph("http://broker/rdf-graph-store", "http://g/1", b"<a:> <b:> <c:> .")
 
     call = next(flow)
@@ -110,21 +112,19 @@ def test_triples_are_added_to_a_graph():
     assert call.headers["content-type"] == "application/n-triples"
 
 
-def test_the_default_graph_has_no_name():
-    """The Graph Store Protocol has a parameter for it (4.2)."""
+def test_add_to_default_graph_uses_default_parameter():
+    """Graph Store Protocol, 4.2."""
     assert next(SparqlFlows().add_to_graph(URL, None, b"")).params == (("default", ""),)
 
 
-def test_rows_come_as_bindings():
-    """SELECT and ASK."""
+def test_select_response_is_parsed_to_bindings():
     flow = query()
     next(flow)
 
-    assert finish(flow, EMPTY) == Bindings(("x",), ())
+    assert finish(flow, EMPTY_RESULTS) == Bindings(("x",), ())
 
 
-def test_truth_comes_as_bindings():
-    """One row over `boolean`."""
+def test_ask_response_is_parsed_to_one_boolean_row():
     flow = query()
     next(flow)
 
@@ -133,8 +133,7 @@ def test_truth_comes_as_bindings():
     )
 
 
-def test_triples_come_as_a_list():
-    """CONSTRUCT and DESCRIBE."""
+def test_n_triples_response_is_parsed_to_list_of_triples():
     flow = query()
     next(flow)
 
@@ -154,8 +153,7 @@ def test_triples_come_as_a_list():
         ("", b""),
     ],
 )
-def test_an_answer_that_can_not_be_read_is_the_brokers_fault(media_type, body):
-    """Whatever it says it is."""
+def test_unparsable_response_raises_broker_misbehaved(media_type, body):
     flow = query()
     next(flow)
 
@@ -163,18 +161,17 @@ def test_an_answer_that_can_not_be_read_is_the_brokers_fault(media_type, body):
         flow.send(Reply(200, {"content-type": media_type}, body))
 
 
-def test_a_busy_broker_is_asked_again_when_it_says():
-    """Retry-After is in seconds (RFC 9110, 10.2.3)."""
+def test_busy_broker_is_retried_after_retry_after_seconds():
+    """RFC 9110, 10.2.3."""
     flow = query()
     call = next(flow)
 
     assert flow.send(Reply(503, {"retry-after": "7"})) == Wait(7)
     assert flow.send(None) == call
-    assert finish(flow, EMPTY) == Bindings(("x",), ())
+    assert finish(flow, EMPTY_RESULTS) == Bindings(("x",), ())
 
 
-def test_a_busy_broker_that_does_not_say_when_is_asked_ever_later():
-    """Also where it says it by a date."""
+def test_retry_delay_doubles_without_usable_retry_after():
     flow = query()
     next(flow)
 
@@ -183,8 +180,7 @@ def test_a_busy_broker_that_does_not_say_when_is_asked_ever_later():
     assert flow.send(Reply(429, {"retry-after": "Fri, 31 Dec 2027 23:59:59 GMT"})) == Wait(1.0)
 
 
-def test_a_broker_can_not_make_us_wait_for_ever():
-    """The wait is bounded, and so is the number of attempts."""
+def test_retry_delay_and_number_of_retries_are_bounded():
     flow = query(retries=2, retry_after_max_s=10)
     next(flow)
 
@@ -197,8 +193,8 @@ def test_a_broker_can_not_make_us_wait_for_ever():
     assert refusal.value.status == 503
 
 
-def test_a_query_whose_connection_broke_is_repeated_once():
-    """A kept-alive connection may have been closed just then; asking twice changes nothing."""
+def test_query_is_retried_once_after_dropped_connection():
+    """The broker may have just closed an idle connection, and a query changes nothing."""
     flow = query()
     call = next(flow)
 
@@ -207,8 +203,8 @@ def test_a_query_whose_connection_broke_is_repeated_once():
         flow.throw(Dropped("gone"))
 
 
-def test_an_update_whose_connection_broke_is_never_repeated():
-    """It may have been made."""
+def test_update_is_not_retried_after_dropped_connection():
+    """The broker may have applied it."""
     flow = SparqlFlows().update(URL, Update("CLEAR ALL"))
     next(flow)
 
@@ -216,8 +212,7 @@ def test_an_update_whose_connection_broke_is_never_repeated():
         flow.throw(Dropped("gone"))
 
 
-def test_a_broker_that_is_away_is_not_asked_twice():
-    """Only a connection that had been there is worth another attempt."""
+def test_query_is_not_retried_if_broker_is_unreachable():
     flow = query()
     next(flow)
 
@@ -225,10 +220,9 @@ def test_a_broker_that_is_away_is_not_asked_twice():
         flow.throw(ConnectionLost("nobody there"))
 
 
-def test_each_attempt_carries_the_present_token():
-    """It may have been renewed while we waited."""
+def test_each_attempt_carries_current_token():
     tokens = iter(["one", "two"])
-    flow = SparqlFlows(authorization=lambda: next(tokens)).query(URL, ASKED)
+    flow = SparqlFlows(authorization=lambda: next(tokens)).query(URL, QUERY)
 
     first = next(flow)
     flow.send(Reply(503))
@@ -238,13 +232,11 @@ def test_each_attempt_carries_the_present_token():
     assert second.headers["authorization"] == "Bearer two"
 
 
-def test_without_a_token_there_is_no_header():
-    """Also where there is somebody who could have one."""
-    assert "authorization" not in next(SparqlFlows(authorization=lambda: None).query(URL, ASKED)).headers
+def test_anonymous_request_has_no_authorization_header():
+    assert "authorization" not in next(SparqlFlows(authorization=lambda: None).query(URL, QUERY)).headers
 
 
-def test_a_refusal_tells_what_the_broker_said():
-    """SEPA's flat object."""
+def test_sepa_error_object_gives_code_status_and_description():
     body = {"error": "parsing failed", "status_code": 400, "error_description": "no such word: SELEKT"}
 
     error = refused(Reply(400, {}, json.dumps(body).encode()))
@@ -255,29 +247,26 @@ def test_a_refusal_tells_what_the_broker_said():
 @pytest.mark.parametrize(
     "body", [b"Not here", b'"Not here"', b"[1]", b'{"error": {"code": 1}}', b"\xff\xfe", b"[" * 100_000]
 )
-def test_a_refusal_may_be_any_text(body):
-    """Other servers send pages, or nothing of use."""
+def test_arbitrary_error_body_gives_bounded_description(body):
     error = refused(Reply(404, {}, body))
 
     assert error.status == 404
     assert 0 < len(error.description) <= 500
 
 
-def test_a_refusal_may_be_silent():
-    """The status remains."""
+def test_empty_error_body_still_reports_status():
     assert str(refused(Reply(403))) == "no reason given (http_error, 403)"
 
 
-def test_a_redirection_is_told_and_not_followed():
-    """A POST can't be redirected without asking (RFC 9110, 15.4)."""
+def test_redirect_is_reported_and_not_followed():
+    """A POST must not be redirected without confirmation (RFC 9110, 15.4)."""
     error = refused(Reply(301, {"location": "https://elsewhere/"}, b"moved"))
 
     assert error.description == "redirected to https://elsewhere/"
 
 
-def test_a_download_is_streamed():
-    """In the format that was asked for."""
-    flow = SparqlFlows().download(URL, ASKED, "text/csv")
+def test_download_is_streamed_with_requested_accept_header():
+    flow = SparqlFlows().download(URL, QUERY, "text/csv")
 
     call = next(flow)
 
@@ -285,8 +274,8 @@ def test_a_download_is_streamed():
     assert call.headers["accept"] == "text/csv"
 
 
-class Tokens:
-    """A source whose fetching is a step for the test."""
+class FakeTokenSource:
+    """A token source that has only a cached token, so that the test supplies fetched ones."""
 
     def __init__(self, text=None):
         self.text = text
@@ -295,21 +284,20 @@ class Tokens:
         return Token(self.text) if self.text not in {None, refused} else None
 
 
-def test_a_token_is_fetched_where_none_is_known():
-    """By the driver, before the request is made."""
-    tokens = Tokens()
-    flow = SparqlFlows(authorization=tokens).query(URL, ASKED)
+def test_token_is_fetched_if_none_is_cached():
+    tokens = FakeTokenSource()
+    flow = SparqlFlows(authorization=tokens).query(URL, QUERY)
 
     assert next(flow) == Authorize(tokens, None)
     assert flow.send(Token("one")).headers["authorization"] == "Bearer one"
 
 
 @pytest.mark.parametrize("operation", ["query", "update"])
-def test_what_is_refused_for_its_token_is_repeated_once_with_another(operation):
-    """Updates too: a 401 says that nothing was done."""
-    tokens = Tokens("one")
+def test_request_is_retried_once_with_new_token_after_401(operation):
+    """This is safe for updates too: a 401 means that nothing was applied."""
+    tokens = FakeTokenSource("one")
     flows = SparqlFlows(authorization=tokens)
-    flow = flows.query(URL, ASKED) if operation == "query" else flows.update(URL, Update("CLEAR ALL"))
+    flow = flows.query(URL, QUERY) if operation == "query" else flows.update(URL, Update("CLEAR ALL"))
     assert next(flow).headers["authorization"] == "Bearer one"
 
     assert flow.send(Reply(401)) == Authorize(tokens, "one")
@@ -319,10 +307,9 @@ def test_what_is_refused_for_its_token_is_repeated_once_with_another(operation):
     assert (raised.value.code, raised.value.status) == ("invalid_grant", 401)
 
 
-def test_a_token_that_somebody_else_renewed_is_used_at_once():
-    """Nothing is fetched for it."""
-    tokens = Tokens("one")
-    flow = SparqlFlows(authorization=tokens).query(URL, ASKED)
+def test_token_renewed_by_another_client_is_used_without_fetching():
+    tokens = FakeTokenSource("one")
+    flow = SparqlFlows(authorization=tokens).query(URL, QUERY)
     next(flow)
     tokens.text = "two"
 
@@ -330,18 +317,16 @@ def test_a_token_that_somebody_else_renewed_is_used_at_once():
 
 
 @pytest.mark.parametrize("token", [None, "always"])
-def test_the_same_token_is_not_sent_twice(token):
-    """A function that has no other one, or none."""
-    flow = SparqlFlows(authorization=lambda: token).query(URL, ASKED)
+def test_request_is_not_retried_with_same_token(token):
+    flow = SparqlFlows(authorization=lambda: token).query(URL, QUERY)
     next(flow)
 
     with pytest.raises(BrokerRefused):
         flow.send(Reply(401))
 
 
-def test_what_is_forbidden_is_told_at_once():
-    """Another token would not help."""
-    flow = SparqlFlows(authorization=Tokens("one")).query(URL, ASKED)
+def test_403_raises_without_fetching_new_token():
+    flow = SparqlFlows(authorization=FakeTokenSource("one")).query(URL, QUERY)
     next(flow)
 
     with pytest.raises(BrokerRefused) as raised:
@@ -349,10 +334,9 @@ def test_what_is_forbidden_is_told_at_once():
     assert raised.value.status == 403
 
 
-def test_a_refused_token_is_still_refused_after_a_busy_broker():
-    """The wait between does not begin it anew."""
-    tokens = Tokens("one")
-    flow = SparqlFlows(authorization=tokens).query(URL, ASKED)
+def test_busy_response_does_not_allow_a_second_token_retry():
+    tokens = FakeTokenSource("one")
+    flow = SparqlFlows(authorization=tokens).query(URL, QUERY)
     next(flow)
     flow.send(Reply(401))
     flow.send(Token("two"))
@@ -364,8 +348,9 @@ def test_a_refused_token_is_still_refused_after_a_busy_broker():
         flow.send(Reply(401))
 
 
-def test_a_token_is_in_no_repr():
-    """Of what travels."""
-    flow = SparqlFlows(authorization=lambda: "t0ken").query(URL, ASKED)
+def test_reprs_do_not_contain_token():
+    flow = SparqlFlows(authorization=lambda: "t0ken").query(URL, QUERY)
 
-    assert "t0ken" not in repr(next(flow)) + repr(Token("t0ken")) + repr(Authorize(Tokens(), "t0ken"))
+    assert "t0ken" not in repr(next(flow)) + repr(Token("t0ken")) + repr(
+        Authorize(FakeTokenSource(), "t0ken")
+    )

@@ -1,4 +1,4 @@
-"""Coroutines for blocking code."""
+"""Tests of `LoopThread`."""
 
 from __future__ import annotations
 
@@ -11,13 +11,12 @@ import pytest
 from triplewire.clients.protocol.loop_thread import LoopThread
 
 
-def test_results_and_errors_come_back():
-    """To whoever waits, on one thread for all."""
+def test_run_returns_results_and_raises_errors_from_one_background_thread():
     loop = LoopThread()
-    seen = set()
+    threads = set()
 
     async def work(fails):
-        seen.add(threading.current_thread())
+        threads.add(threading.current_thread())
         await asyncio.sleep(0)
         if fails:
             raise ValueError("so")
@@ -26,13 +25,12 @@ def test_results_and_errors_come_back():
     assert loop.run(work(fails=False)) == 7
     with pytest.raises(ValueError, match="so"):
         loop.run(work(fails=True))
-    assert len(seen) == 1
-    assert threading.current_thread() not in seen
+    assert len(threads) == 1
+    assert threading.current_thread() not in threads
 
 
-def test_many_threads_share_it():
-    """Nobody waits for another's work."""
-    loop, gate, found = LoopThread(), threading.Event(), []
+def test_waiting_thread_does_not_block_other_threads():
+    loop, gate, results = LoopThread(), threading.Event(), []
 
     async def first():
         await asyncio.to_thread(gate.wait, 5)
@@ -41,17 +39,17 @@ def test_many_threads_share_it():
     async def second():
         return "second"
 
-    waiting = threading.Thread(target=lambda: found.append(loop.run(first())))
+    waiting = threading.Thread(target=lambda: results.append(loop.run(first())))
     waiting.start()
-    found.append(loop.run(second()))
+    results.append(loop.run(second()))
     gate.set()
     waiting.join(30)
-    assert found == ["second", "first"]
+    assert results == ["second", "first"]
 
 
-@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")  # that is what it is about
-def test_a_forked_process_has_a_thread_of_its_own():
-    """As the workers of web servers that import an application first."""
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")  # forking is what this tests
+def test_forked_child_starts_its_own_loop():
+    """Web servers import an application and then fork their workers."""
     loop = LoopThread()
     loop.run(asyncio.sleep(0))
     child = multiprocessing.get_context("fork").Process(target=lambda: loop.run(asyncio.sleep(0)))

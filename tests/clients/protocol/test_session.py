@@ -1,3 +1,5 @@
+"""Tests of `SubscriberSession`."""
+
 import json
 
 import pytest
@@ -39,41 +41,39 @@ def outgoing(session):
     return [decode_client(text) for text in session.outgoing()]
 
 
-def asked(label, resume=None):
+def subscribe_message(label, resume=None):
     return SubscribeMessage(QUERY, label, None, resumable=True, resume=resume)
 
 
-def answer(session, label, spuid, *rows):
+def receive_initial_results(session, label, spuid, *rows):
     first = BindingsDelta.first(Bindings(("x",), rows))
     return session.received(encode_broker(Notification(spuid, label, 0, first)))
 
 
-def change(session, spuid, sequence, added=(), removed=()):
+def receive_notification(session, spuid, sequence, added=(), removed=()):
     delta = BindingsDelta.between(("x",), Bindings((), removed).bag(), Bindings((), added).bag())
     return session.received(encode_broker(Notification(spuid, None, sequence, delta)))
 
 
-def fail(session, code="parsing failed", status=400, **where):
+def receive_failure(session, code="parsing failed", status=400, **where):
     return session.received(encode_broker(Failure(code, status, "no", **where)))
 
 
 def subscribe(session, alias=None, *rows):
     live = session.subscribe(QUERY, alias, Callbacks())
     session.outgoing()
-    answer(session, live.label, f"spuid:{live.label}", *rows)
+    receive_initial_results(session, live.label, f"spuid:{live.label}", *rows)
     return live
 
 
-def test_a_subscribe_says_the_query_and_its_dataset(session):
-    """With the alias."""
+def test_subscribe_message_has_query_dataset_and_alias(session):
     session.subscribe(QUERY, "mine", Callbacks())
 
-    assert outgoing(session) == [asked("mine")]
+    assert outgoing(session) == [subscribe_message("mine")]
     assert outgoing(session) == []
 
 
-def test_before_there_is_a_connection_nothing_is_said():
-    """When there is one, all of it is."""
+def test_subscribes_are_sent_only_once_connected():
     session = Session()
     session.subscribe(QUERY, "a", Callbacks())
     session.subscribe(QUERY, "b", Callbacks())
@@ -82,15 +82,14 @@ def test_before_there_is_a_connection_nothing_is_said():
     session.opened()
 
     assert before == []
-    assert outgoing(session) == [asked("a"), asked("b")]
+    assert outgoing(session) == [subscribe_message("a"), subscribe_message("b")]
 
 
-def test_first_results_come_once(session):
-    """And the changes after them as they are."""
+def test_initial_results_and_changes_become_events(session):
     live = session.subscribe(QUERY, "mine", Callbacks())
 
-    (first,) = answer(session, "mine", "spuid:1", ONE, ONE)
-    (changed,) = change(session, "spuid:1", 1, [TWO], [ONE])
+    (first,) = receive_initial_results(session, "mine", "spuid:1", ONE, ONE)
+    (changed,) = receive_notification(session, "spuid:1", 1, [TWO], [ONE])
 
     assert isinstance(first, FirstResults)
     assert first.notification.delta == BindingsDelta.first(Bindings(("x",), (ONE, ONE)))
@@ -100,32 +99,29 @@ def test_first_results_come_once(session):
     assert live.answer == [{"x": Literal(1)}, {"x": Literal(2)}]
 
 
-def test_two_with_one_alias_are_told_apart(session):
-    """On the wire their aliases differ."""
+def test_subscriptions_with_same_alias_are_distinguished(session):
     one = session.subscribe(QUERY, "mine", Callbacks())
     other = session.subscribe(QUERY, "mine", Callbacks())
     labels = [message.alias for message in outgoing(session)]
 
-    (second,) = answer(session, labels[1], "spuid:2")
-    (first,) = answer(session, labels[0], "spuid:1")
+    (second,) = receive_initial_results(session, labels[1], "spuid:2")
+    (first,) = receive_initial_results(session, labels[0], "spuid:1")
 
     assert (second.live, first.live) == (other, one)
     assert second.notification.alias == first.notification.alias == "mine"
 
 
-def test_many_without_an_alias_are_told_apart(session):
-    """Users need not give one."""
+def test_subscriptions_without_alias_are_distinguished(session):
     lives = [session.subscribe(QUERY, None, Callbacks()) for _ in range(3)]
 
     assert len({message.alias for message in outgoing(session)}) == 3
     for live in lives:
-        (first,) = answer(session, live.label, f"spuid:{live.label}")
+        (first,) = receive_initial_results(session, live.label, f"spuid:{live.label}")
         assert first.live is live
         assert first.notification.alias is None
 
 
-def test_a_label_of_ours_can_be_an_alias_of_the_users(session):
-    """Whichever came first."""
+def test_user_alias_equal_to_generated_alias_stays_unique(session):
     first = session.subscribe(QUERY, None, Callbacks())
     second = session.subscribe(QUERY, first.label, Callbacks())
     third = session.subscribe(QUERY, second.label, Callbacks())
@@ -133,66 +129,60 @@ def test_a_label_of_ours_can_be_an_alias_of_the_users(session):
     assert len({first.label, second.label, third.label}) == 3
 
 
-def test_a_second_answer_to_one_question_is_passed_over(session):
-    """The first one counts."""
+def test_second_response_to_one_subscribe_is_ignored(session):
     live = subscribe(session, "mine", ONE)
 
-    assert answer(session, "mine", "spuid:other", TWO) == []
+    assert receive_initial_results(session, "mine", "spuid:other", TWO) == []
     assert live.spuid == "spuid:mine"
-    assert change(session, "spuid:other", 1, [TWO]) == []
+    assert receive_notification(session, "spuid:other", 1, [TWO]) == []
 
 
-def test_what_was_not_sent_on_one_connection_is_not_sent_on_the_next(session):
-    """Each begins with what it needs."""
+def test_unsent_messages_are_discarded_with_their_connection(session):
     live = subscribe(session, "old")
     session.subscribe(QUERY, "new", Callbacks())
     session.unsubscribe(live)
     session.lost(LOST)
     session.opened()
 
-    assert outgoing(session) == [asked("new")]
+    assert outgoing(session) == [subscribe_message("new")]
 
 
-def test_a_message_for_nobody_is_passed_over(session):
-    """As one that was on its way while we unsubscribed."""
-    assert change(session, "spuid:unknown", 3, [ONE]) == []
-    assert answer(session, "unknown", "spuid:unknown") == []
+def test_message_for_unknown_subscription_is_ignored(session):
+    assert receive_notification(session, "spuid:unknown", 3, [ONE]) == []
+    assert receive_initial_results(session, "unknown", "spuid:unknown") == []
     assert session.received(encode_broker(Unsubscribed("spuid:unknown"))) == []
-    assert fail(session) == []
+    assert receive_failure(session) == []
 
 
-def test_an_unsubscribe_ends_when_the_broker_says_so(session):
-    """Until then nothing more is told."""
+def test_unsubscribe_suppresses_changes_and_ends_on_confirmation(session):
     live = subscribe(session, "mine", ONE)
 
     assert session.unsubscribe(live) == []
-    said = outgoing(session)
-    meanwhile = change(session, "spuid:mine", 1, [TWO])
+    sent = outgoing(session)
+    meanwhile = receive_notification(session, "spuid:mine", 1, [TWO])
     (ended,) = session.received(encode_broker(Unsubscribed("spuid:mine")))
 
-    assert said == [UnsubscribeMessage("spuid:mine", "mine")]
+    assert sent == [UnsubscribeMessage("spuid:mine", "mine")]
     assert meanwhile == []
     assert ended == Ended(live, "spuid:mine")
     assert live.state is State.ENDED
     assert session.unsubscribe(live) == []
 
 
-def test_unsubscribing_before_the_first_results_waits_for_them(session):
-    """Only they tell the spuid; users never see them."""
+def test_early_unsubscribe_waits_for_spuid_in_initial_results(session):
     live = session.subscribe(QUERY, "mine", Callbacks())
     session.outgoing()
     session.unsubscribe(live)
 
     before = outgoing(session)
-    events = answer(session, "mine", "spuid:1", ONE)
+    events = receive_initial_results(session, "mine", "spuid:1", ONE)
 
     assert (before, events) == ([], [])
     assert outgoing(session) == [UnsubscribeMessage("spuid:1", "mine")]
     assert session.received(encode_broker(Unsubscribed("spuid:1"))) == [Ended(live, "spuid:1")]
 
 
-def test_unsubscribing_without_a_connection_needs_no_broker():
-    """With the connection the subscription had gone."""
+def test_unsubscribe_while_disconnected_ends_immediately():
     session = Session()
     session.opened()
     live = subscribe(session, "mine", ONE)
@@ -203,16 +193,14 @@ def test_unsubscribing_without_a_connection_needs_no_broker():
     assert outgoing(session) == []
 
 
-def test_an_alias_can_be_used_again(session):
-    """After its live query has ended."""
+def test_alias_is_reusable_after_subscription_ends(session):
     session.unsubscribe(subscribe(session, "mine"))
     session.received(encode_broker(Unsubscribed("spuid:mine")))
 
     assert session.subscribe(QUERY, "mine", Callbacks()).label == "mine"
 
 
-def test_a_live_query_of_another_session_is_let_be(session):
-    """Only its owner can end it."""
+def test_unsubscribe_ignores_subscription_of_another_session(session):
     other = Session()
     other.opened()
     live = subscribe(other, "mine")
@@ -223,58 +211,54 @@ def test_a_live_query_of_another_session_is_let_be(session):
     assert own.state is live.state is State.LIVE
 
 
-def test_a_refused_subscribe_fails_alone(session):
-    """By its alias."""
+def test_refused_subscribe_does_not_affect_other_subscriptions(session):
     good = subscribe(session, "good")
     bad = session.subscribe(QUERY, "bad", Callbacks())
 
-    (failed,) = fail(session, alias="bad")
+    (failed,) = receive_failure(session, alias="bad")
 
     assert failed.live is bad
     assert isinstance(failed.error, BrokerRefused)
     assert (bad.state, good.state) == (State.ENDED, State.LIVE)
 
 
-def test_a_refusal_without_an_alias_is_for_the_one_that_waits(session):
-    """SEPA's engine forgets it where the query can't be parsed."""
+def test_failure_without_alias_fails_the_only_waiting_subscription(session):
+    """SEPA's engine omits the alias if it cannot parse the query."""
     subscribe(session, "good")
     bad = session.subscribe(QUERY, "bad", Callbacks())
 
-    assert [event.live for event in fail(session)] == [bad]
+    assert [event.live for event in receive_failure(session)] == [bad]
 
 
-def test_a_refusal_without_an_alias_is_nobodys_where_two_wait(session):
-    """A wrong guess would be worse than a wait."""
+def test_failure_without_alias_is_ignored_if_two_subscriptions_wait(session):
+    """A wrong guess would be worse than a timeout."""
     session.subscribe(QUERY, "a", Callbacks())
     session.subscribe(QUERY, "b", Callbacks())
 
-    assert fail(session) == []
+    assert receive_failure(session) == []
 
 
-def test_a_subscription_that_the_broker_ends_has_failed(session):
-    """By its spuid."""
+def test_failure_with_spuid_ends_that_subscription(session):
     live = subscribe(session, "mine")
 
-    assert [event.live for event in fail(session, spuid="spuid:mine")] == [live]
+    assert [event.live for event in receive_failure(session, spuid="spuid:mine")] == [live]
     assert live.state is State.ENDED
 
 
-def test_an_unsubscribe_that_the_broker_does_not_know_has_ended_all_the_same(session):
-    """That is what was wanted."""
+def test_unsubscribe_of_subscription_unknown_to_broker_succeeds(session):
     live = subscribe(session, "mine")
     session.unsubscribe(live)
 
-    assert fail(session, "sid_not_found", 500, alias="mine") == [Ended(live, "spuid:mine")]
+    assert receive_failure(session, "sid_not_found", 500, alias="mine") == [Ended(live, "spuid:mine")]
 
 
-def test_after_a_reconnection_only_the_difference_is_told(session):
-    """As a change under the new spuid."""
+def test_new_initial_results_after_reconnect_are_reported_as_difference(session):
     live = subscribe(session, "mine", ONE, ONE, TWO)
 
     assert session.lost(LOST) == []
     session.opened()
-    assert outgoing(session) == [asked("mine", Resume("spuid:mine", 0))]
-    (changed,) = answer(session, "mine", "spuid:new", THREE, ONE)
+    assert outgoing(session) == [subscribe_message("mine", Resume("spuid:mine", 0))]
+    (changed,) = receive_initial_results(session, "mine", "spuid:new", THREE, ONE)
 
     assert isinstance(changed, Changed)
     assert changed.notification.delta == BindingsDelta(
@@ -283,53 +267,48 @@ def test_after_a_reconnection_only_the_difference_is_told(session):
     assert changed.notification.spuid == live.spuid == "spuid:new"
 
 
-def test_after_a_reconnection_nothing_is_told_where_nothing_is_different(session):
-    """Users need not know that the connection was away."""
+def test_unchanged_results_after_reconnect_cause_no_event(session):
     subscribe(session, "mine", ONE, TWO)
     session.lost(LOST)
     session.opened()
 
-    assert answer(session, "mine", "spuid:new", TWO, ONE) == []
+    assert receive_initial_results(session, "mine", "spuid:new", TWO, ONE) == []
 
 
-def test_changes_after_a_reconnection_go_on_from_there(session):
-    """With the broker's own sequence."""
+def test_changes_after_reconnect_use_new_sequence_numbers(session):
     live = subscribe(session, "mine", ONE)
     session.lost(LOST)
     session.opened()
-    answer(session, "mine", "spuid:new", ONE)
+    receive_initial_results(session, "mine", "spuid:new", ONE)
 
-    (changed,) = change(session, "spuid:new", 1, [TWO])
+    (changed,) = receive_notification(session, "spuid:new", 1, [TWO])
 
     assert changed.notification.sequence == 1
     assert live.answer == [{"x": Literal(1)}, {"x": Literal(2)}]
 
 
-def test_the_old_spuid_means_nothing_on_a_new_connection(session):
-    """It belonged to the old one."""
+def test_old_spuid_is_ignored_on_new_connection(session):
     subscribe(session, "mine", ONE)
     session.lost(LOST)
     session.opened()
 
-    assert change(session, "spuid:mine", 1, [TWO]) == []
+    assert receive_notification(session, "spuid:mine", 1, [TWO]) == []
 
 
-def test_first_results_that_never_came_come_with_the_next_connection(session):
-    """As first results."""
+def test_missing_initial_results_arrive_on_next_connection(session):
     session.subscribe(QUERY, "mine", Callbacks())
     session.lost(LOST)
     session.opened()
 
-    (first,) = answer(session, "mine", "spuid:new", ONE)
+    (first,) = receive_initial_results(session, "mine", "spuid:new", ONE)
 
     assert isinstance(first, FirstResults)
 
 
-def test_a_broker_may_begin_an_answer_anew(session):
-    """Sequence 0 is always the whole answer."""
+def test_sequence_zero_always_replaces_the_results(session):
     live = subscribe(session, "mine", ONE)
 
-    (changed,) = answer(session, "mine", "spuid:mine", TWO)
+    (changed,) = receive_initial_results(session, "mine", "spuid:mine", TWO)
 
     assert (changed.notification.delta.added, changed.notification.delta.removed) == (
         Bindings((), (TWO,)).bag(),
@@ -338,16 +317,14 @@ def test_a_broker_may_begin_an_answer_anew(session):
     assert live.answer == [{"x": Literal(2)}]
 
 
-def test_an_unsubscribe_under_way_ends_with_the_connection(session):
-    """The broker drops the subscription anyway."""
+def test_pending_unsubscribe_ends_when_connection_is_lost(session):
     live = subscribe(session, "mine")
     session.unsubscribe(live)
 
     assert session.lost(LOST) == [Ended(live, "spuid:mine")]
 
 
-def test_without_reconnection_everything_fails_with_the_connection():
-    """And nothing is asked for again."""
+def test_lost_connection_fails_subscriptions_if_reconnect_is_disabled():
     session = Session(reconnect=False)
     session.opened()
     live = subscribe(session, "mine")
@@ -360,61 +337,59 @@ def test_without_reconnection_everything_fails_with_the_connection():
 @pytest.mark.parametrize(
     ("code", "status"), [("too_many_requests", 500), ("shutting_down", 503), ("odd", 429)]
 )
-def test_a_busy_broker_is_asked_again_for_what_was_there_before(session, code, status):
-    """A broker that has just come back has much to do."""
+def test_resubscribe_at_busy_broker_is_postponed_and_retried(session, code, status):
+    """A broker that has just restarted is often busy."""
     live = subscribe(session, "mine", ONE)
     session.lost(LOST)
     session.opened()
     session.outgoing()
 
-    assert fail(session, code, status, alias="mine") == []
+    assert receive_failure(session, code, status, alias="mine") == []
     assert session.postponed
     session.ask_again()
     assert not session.postponed
-    assert outgoing(session) == [asked("mine", Resume("spuid:mine", 0))]
-    answer(session, "mine", "spuid:new", ONE)
+    assert outgoing(session) == [subscribe_message("mine", Resume("spuid:mine", 0))]
+    receive_initial_results(session, "mine", "spuid:new", ONE)
     assert live.state is State.LIVE
 
 
-def test_a_busy_broker_is_not_asked_again_for_what_is_new(session):
-    """Whoever asked for it is there to decide."""
+def test_new_subscribe_at_busy_broker_fails(session):
+    """The caller is still waiting, and can decide whether to retry."""
     session.subscribe(QUERY, "mine", Callbacks())
 
-    (failed,) = fail(session, "too_many_requests", 500, alias="mine")
+    (failed,) = receive_failure(session, "too_many_requests", 500, alias="mine")
 
     assert failed.error.code == "too_many_requests"
 
 
-def test_what_is_postponed_can_be_unsubscribed(session):
-    """The broker does not hold it."""
+def test_postponed_subscription_can_be_unsubscribed_without_message(session):
     live = subscribe(session, "mine", ONE)
     session.lost(LOST)
     session.opened()
     session.outgoing()
-    fail(session, "too_many_requests", 500, alias="mine")
+    receive_failure(session, "too_many_requests", 500, alias="mine")
 
     assert session.unsubscribe(live) == [Ended(live, None)]
     assert not session.postponed
     assert outgoing(session) == []
 
 
-def test_only_so_many_subscribes_are_on_their_way():
-    """Each answer makes room for one more."""
+def test_subscribes_in_flight_are_limited():
     session = Session(window=2)
     session.opened()
     lives = [session.subscribe(QUERY, name, Callbacks()) for name in "abcde"]
 
-    asked = [message.alias for message in outgoing(session)]
-    answer(session, "a", "spuid:a")
-    fail(session, alias="b")
+    first_aliases = [message.alias for message in outgoing(session)]
+    receive_initial_results(session, "a", "spuid:a")
+    receive_failure(session, alias="b")
 
-    assert asked == ["a", "b"]
+    assert first_aliases == ["a", "b"]
     assert [message.alias for message in outgoing(session)] == ["c", "d"]
     assert session.unsubscribe(lives[4]) == [Ended(lives[4], None)]
 
 
-def test_whoever_gives_up_waiting_makes_room():
-    """A broker may have forgotten the alias in its refusal."""
+def test_unsubscribing_unanswered_subscribe_frees_its_slot():
+    """The broker may have omitted the alias from its refusal."""
     session = Session(window=1)
     session.opened()
     lost = session.subscribe(QUERY, "lost", Callbacks())
@@ -426,8 +401,7 @@ def test_whoever_gives_up_waiting_makes_room():
     assert [message.alias for message in outgoing(session)] == ["next"]
 
 
-def test_after_a_reconnection_everything_is_asked_for_again_in_turn():
-    """What was on its way on the old connection takes no room on the new one."""
+def test_in_flight_limit_starts_afresh_after_reconnect():
     session = Session(window=1)
     session.opened()
     for name in "ab":
@@ -437,24 +411,22 @@ def test_after_a_reconnection_everything_is_asked_for_again_in_turn():
     session.opened()
 
     assert [message.alias for message in outgoing(session)] == ["a"]
-    answer(session, "a", "spuid:a")
+    receive_initial_results(session, "a", "spuid:a")
     assert [message.alias for message in outgoing(session)] == ["b"]
 
 
-def test_the_present_token_goes_with_each_message():
-    """It is asked for each time."""
+def test_each_message_carries_current_token():
     tokens = iter(["one", "two"])
     session = Session(authorization=lambda: next(tokens))
     session.opened()
     live = session.subscribe(QUERY, "mine", Callbacks())
-    answer(session, "mine", "spuid:1")
+    receive_initial_results(session, "mine", "spuid:1")
     session.unsubscribe(live)
 
     assert [message.authorization for message in outgoing(session)] == ["one", "two"]
 
 
-def test_abandoned_everything_fails(session):
-    """Whatever state it is in."""
+def test_fail_all_fails_subscriptions_in_any_state(session):
     lives = [subscribe(session, "live"), session.subscribe(QUERY, "waiting", Callbacks())]
 
     assert session.abandon(LOST) == [Failed(live, LOST) for live in lives]
@@ -474,14 +446,13 @@ def test_abandoned_everything_fails(session):
         b"\xff",
     ],
 )
-def test_what_is_no_message_can_not_be_trusted(session, text):
-    """The driver begins a new connection."""
+def test_invalid_message_raises_broker_misbehaved(session, text):
     with pytest.raises(BrokerMisbehaved):
         session.received(text)
 
 
-def test_an_older_broker_may_leave_the_removed_side_empty(session):
-    """`{}` rather than no rows, in the protocol's draft."""
+def test_empty_object_is_accepted_as_removed_results(session):
+    """The protocol's draft, and older brokers, send `{}` for no rows."""
     live = session.subscribe(QUERY, "mine", Callbacks())
     rows = {"head": {"vars": ["x"]}, "results": {"bindings": [{"x": {"type": "uri", "value": "a:b"}}]}}
     body = {"spuid": "s", "alias": "mine", "sequence": 0, "addedResults": rows, "removedResults": {}}
@@ -492,24 +463,23 @@ def test_an_older_broker_may_leave_the_removed_side_empty(session):
     assert len(first.notification.delta.added) == 1
 
 
-# --- the broker kept the subscription ---------------------------------------------------------------------------
+# Resuming subscriptions that the broker has kept
 
 
-def resumed(session, spuid, sequence, added=(), removed=()):
+def receive_resume_response(session, spuid, sequence, added=(), removed=()):
     delta = BindingsDelta.between(("x",), Bindings((), removed).bag(), Bindings((), added).bag())
     return session.received(encode_broker(Notification(spuid, "mine", sequence, delta)))
 
 
-def test_what_was_missed_comes_as_one_change(session):
-    """Under the spuid that it had, with the number after the last."""
+def test_resumed_subscription_gets_missed_changes_as_one_event(session):
     live = subscribe(session, "mine", ONE)
-    change(session, "spuid:mine", 1, [TWO])
+    receive_notification(session, "spuid:mine", 1, [TWO])
     session.lost(LOST)
     session.opened()
 
-    assert outgoing(session) == [asked("mine", Resume("spuid:mine", 1))]
-    (changed,) = resumed(session, "spuid:mine", 2, [THREE], [ONE])
-    (next_,) = change(session, "spuid:mine", 3, [ONE])
+    assert outgoing(session) == [subscribe_message("mine", Resume("spuid:mine", 1))]
+    (changed,) = receive_resume_response(session, "spuid:mine", 2, [THREE], [ONE])
+    (next_,) = receive_notification(session, "spuid:mine", 3, [ONE])
 
     assert isinstance(changed, Changed)
     assert changed.notification.delta == BindingsDelta(
@@ -520,64 +490,59 @@ def test_what_was_missed_comes_as_one_change(session):
     assert {row["x"].value for row in live.answer} == {"1", "2", "3"}
 
 
-def test_whoever_missed_nothing_is_told_nothing(session):
-    """The empty answer to its subscribe is for us."""
+def test_resume_without_missed_changes_causes_no_event(session):
     live = subscribe(session, "mine", ONE)
     session.lost(LOST)
     session.opened()
 
-    assert resumed(session, "spuid:mine", 1) == []
+    assert receive_resume_response(session, "spuid:mine", 1) == []
     assert (live.state, live.sequence) == (State.LIVE, 1)
 
 
-def test_what_was_heard_is_said_again_on_each_connection(session):
-    """Until the broker has answered."""
+def test_resume_point_is_sent_on_each_connection_until_answered(session):
     subscribe(session, "mine", ONE)
     for _ in range(3):
         session.lost(LOST)
         session.opened()
-        assert outgoing(session) == [asked("mine", Resume("spuid:mine", 0))]
+        assert outgoing(session) == [subscribe_message("mine", Resume("spuid:mine", 0))]
 
 
 @pytest.mark.parametrize(("spuid", "sequence"), [("spuid:mine", 5), ("spuid:other", 1)])
-def test_an_answer_that_does_not_follow_on_is_passed_over(session, spuid, sequence):
-    """It would not add up."""
+def test_resume_response_with_wrong_spuid_or_sequence_is_ignored(session, spuid, sequence):
     live = subscribe(session, "mine", ONE)
     session.lost(LOST)
     session.opened()
 
-    assert resumed(session, spuid, sequence, [TWO]) == []
+    assert receive_resume_response(session, spuid, sequence, [TWO]) == []
     assert live.state is State.WAITING
 
 
-def test_after_nonsense_the_answer_is_asked_for_anew(session):
-    """What we know may be wrong."""
+def test_subscription_is_not_resumed_after_invalid_message(session):
+    """The results may be wrong by then."""
     subscribe(session, "mine", ONE)
     with pytest.raises(BrokerMisbehaved):
         session.received("nonsense")
     session.lost(LOST)
     session.opened()
-    assert outgoing(session) == [asked("mine")]
-    answer(session, "mine", "spuid:new", ONE)
+    assert outgoing(session) == [subscribe_message("mine")]
+    receive_initial_results(session, "mine", "spuid:new", ONE)
     session.lost(LOST)
     session.opened()
-    assert outgoing(session) == [asked("mine", Resume("spuid:new", 0))]
+    assert outgoing(session) == [subscribe_message("mine", Resume("spuid:new", 0))]
 
 
-def test_a_resumed_one_that_is_let_go_meanwhile_is_unsubscribed(session):
-    """By the spuid that it has."""
+def test_unsubscribe_during_resume_uses_resumed_spuid(session):
     live = subscribe(session, "mine", ONE)
     session.lost(LOST)
     session.opened()
     session.outgoing()
     session.unsubscribe(live)
 
-    assert resumed(session, "spuid:mine", 1, [TWO]) == []
+    assert receive_resume_response(session, "spuid:mine", 1, [TWO]) == []
     assert outgoing(session) == [UnsubscribeMessage("spuid:mine", "mine")]
 
 
-def test_without_reconnection_there_is_nothing_to_resume():
-    """The broker need not keep anything."""
+def test_subscribe_is_not_resumable_if_reconnect_is_disabled():
     session = Session(reconnect=False)
     session.opened()
     session.subscribe(QUERY, "mine", Callbacks())

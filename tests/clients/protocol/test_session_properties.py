@@ -1,4 +1,4 @@
-"""A session and a model of a broker, face to face over the real codec, with a connection that breaks anywhere."""
+"""Property tests of a session against a model of a broker, with the real codec and connections that break."""
 
 from collections import Counter, deque
 
@@ -22,66 +22,69 @@ queries = st.sampled_from(QUERIES)
 
 
 class ModelBroker:
-    """The answers, and one connection's subscriptions; texts wait in two queues until they are carried."""
+    """A model of a broker: the results of each query, and the subscriptions of one connection. Messages wait in a queue."""
 
     def __init__(self):
-        self.answers = {query: Counter() for query in QUERIES}
-        self.held = {}
-        self.lost = {}  # of lost connections: the query, and of each number the answer after it
+        self.results = {query: Counter() for query in QUERIES}
+        self.subscriptions = {}
+        self.lost = {}  # subscriptions of lost connections: the query, and the results at each sequence number
         self.to_client = deque()
         self.busy = 0
-        self.made = 0
+        self.created_count = 0
 
-    def hear(self, text):
+    def receive(self, text):
         message = decode_client(text)
         if not isinstance(message, SubscribeMessage):
-            self.held.pop(message.spuid)
-            self.tell(Unsubscribed(message.spuid))
+            self.subscriptions.pop(message.spuid)
+            self.send(Unsubscribed(message.spuid))
         elif self.busy:
             self.busy -= 1
-            self.tell(Failure("too_many_requests", 500, "later", message.alias))
+            self.send(Failure("too_many_requests", 500, "later", message.alias))
         elif message.resume is not None and message.resume.spuid in self.lost:
             self.resume(message.resume, message.alias)
         else:
-            self.made += 1
-            spuid, query = f"spuid:{self.made}", message.query.sparql
-            self.held[spuid] = [query, [self.answers[query]]]
-            rows = tuple(self.answers[query].elements())
-            self.tell(Notification(spuid, message.alias, 0, BindingsDelta.first(Bindings(("x", "y"), rows))))
+            self.created_count += 1
+            spuid, query = f"spuid:{self.created_count}", message.query.sparql
+            self.subscriptions[spuid] = [query, [self.results[query]]]
+            rows = tuple(self.results[query].elements())
+            self.send(Notification(spuid, message.alias, 0, BindingsDelta.first(Bindings(("x", "y"), rows))))
 
     def resume(self, resume, alias):
-        query, known = self.lost.pop(resume.spuid)
-        assert 0 <= resume.sequence < len(known)
-        missed = BindingsDelta.between(("x", "y"), known[resume.sequence], self.answers[query])
-        self.held[resume.spuid] = [query, [*known[: resume.sequence + 1], self.answers[query]]]
-        self.tell(Notification(resume.spuid, alias, resume.sequence + 1, missed))
+        query, past_results = self.lost.pop(resume.spuid)
+        assert 0 <= resume.sequence < len(past_results)
+        missed = BindingsDelta.between(("x", "y"), past_results[resume.sequence], self.results[query])
+        self.subscriptions[resume.spuid] = [
+            query,
+            [*past_results[: resume.sequence + 1], self.results[query]],
+        ]
+        self.send(Notification(resume.spuid, alias, resume.sequence + 1, missed))
 
     def change(self, query, after):
-        delta = BindingsDelta.between(("x", "y"), self.answers[query], after)
-        self.answers[query] = after
-        for spuid, place in self.held.items():
-            if place[0] == query and delta:
-                place[1].append(after)
-                self.tell(Notification(spuid, None, len(place[1]) - 1, delta))
+        delta = BindingsDelta.between(("x", "y"), self.results[query], after)
+        self.results[query] = after
+        for spuid, record in self.subscriptions.items():
+            if record[0] == query and delta:
+                record[1].append(after)
+                self.send(Notification(spuid, None, len(record[1]) - 1, delta))
 
-    def tell(self, message):
+    def send(self, message):
         self.to_client.append(encode_broker(message))
 
     def hang_up(self, keeps):
-        self.lost = self.held | self.lost if keeps else {}
-        self.held = {}
+        self.lost = self.subscriptions | self.lost if keeps else {}
+        self.subscriptions = {}
         self.to_client.clear()
 
 
-class Follower:
-    """What a user knows from the events alone."""
+class EventObserver:
+    """The results of a subscription as a user would reconstruct them from its events."""
 
     def __init__(self):
         self.first = 0
         self.rows = Counter()
         self.ended = False
 
-    def hear(self, event):
+    def receive(self, event):
         assert not self.ended
         match event:
             case FirstResults(_, notification):
@@ -98,34 +101,34 @@ class Follower:
                 self.ended = True
 
 
-class Reconnections(RuleBasedStateMachine):
-    """Any user, any updates, any losses: what the events add up to is the broker's present answer."""
+class ReconnectionMachine(RuleBasedStateMachine):
+    """A state machine that checks that the events add up to the broker's results, despite updates and lost connections."""
 
     @initialize(window=st.integers(1, 3))
     def begin(self, window):
         self.broker = ModelBroker()
         self.session = Session(window=window)
         self.to_broker = deque()
-        self.followers = {}
+        self.observers = {}
         self.leaving = set()
 
-    def take(self, events):
+    def handle(self, events):
         for event in events:
-            self.followers[event.live].hear(event)
+            self.observers[event.live].receive(event)
         self.to_broker.extend(self.session.outgoing())
 
     @rule(query=queries, alias=st.sampled_from([None, "a", "b"]))
     def subscribe(self, query, alias):
         live = self.session.subscribe(Query(query), alias, Callbacks())
-        self.followers[live] = Follower()
-        self.take([])
+        self.observers[live] = EventObserver()
+        self.handle([])
 
-    @precondition(lambda self: self.followers)
+    @precondition(lambda self: self.observers)
     @rule(data=st.data())
     def unsubscribe(self, data):
-        live = data.draw(st.sampled_from(list(self.followers)))
+        live = data.draw(st.sampled_from(list(self.observers)))
         self.leaving.add(live)
-        self.take(self.session.unsubscribe(live))
+        self.handle(self.session.unsubscribe(live))
 
     @rule(query=queries, after=bags)
     def update(self, query, after):
@@ -139,67 +142,67 @@ class Reconnections(RuleBasedStateMachine):
     @rule()
     def connect(self):
         self.session.opened()
-        self.take([])
+        self.handle([])
 
     @precondition(lambda self: self.session.connected)
     @rule(keeps=st.booleans())
     def disconnect(self, keeps):
-        """The broker may keep the subscriptions, or be one that does not know how."""
+        """Break the connection. The broker may or may not keep the subscriptions for resuming."""
         self.broker.hang_up(keeps)
         self.to_broker.clear()
-        self.take(self.session.lost(ConnectionLost("gone")))
+        self.handle(self.session.lost(ConnectionLost("gone")))
 
     @precondition(lambda self: self.session.connected and self.to_broker)
     @rule()
-    def carry_one_to_the_broker(self):
-        self.broker.hear(self.to_broker.popleft())
+    def deliver_one_to_broker(self):
+        self.broker.receive(self.to_broker.popleft())
 
     @precondition(lambda self: self.session.connected and self.broker.to_client)
     @rule()
-    def carry_one_to_the_client(self):
-        self.take(self.session.received(self.broker.to_client.popleft()))
+    def deliver_one_to_client(self):
+        self.handle(self.session.received(self.broker.to_client.popleft()))
 
     @precondition(lambda self: self.session.connected)
     @rule()
-    def carry_everything(self):
+    def deliver_all(self):
         for _ in range(100):
             while self.to_broker:
-                self.carry_one_to_the_broker()
+                self.deliver_one_to_broker()
             while self.broker.to_client:
-                self.carry_one_to_the_client()
+                self.deliver_one_to_client()
             if self.session.postponed:
                 self.session.ask_again()
-                self.take([])
+                self.handle([])
             if not self.to_broker and not self.broker.to_client and not self.session.postponed:
                 break
         self.compare()
 
     def compare(self):
-        """Every message has arrived: users know what the broker knows."""
-        for live, follower in self.followers.items():
-            assert follower.ended == (live.state is State.ENDED)
+        """Check that the users have the broker's results, once every message has been delivered."""
+        for live, observer in self.observers.items():
+            assert observer.ended == (live.state is State.ENDED)
             if live in self.leaving:
                 assert live.state is State.ENDED
-            elif not follower.ended:
+            elif not observer.ended:
                 assert live.state is State.LIVE
-                assert follower.first == 1
-                assert follower.rows == self.broker.answers[live.query.sparql]
-        assert len(self.broker.held) == sum(live.state is State.LIVE for live in self.followers)
+                assert observer.first == 1
+                assert observer.rows == self.broker.results[live.query.sparql]
+        assert len(self.broker.subscriptions) == sum(live.state is State.LIVE for live in self.observers)
 
     @invariant()
-    def the_session_and_its_user_agree(self):
-        """At any time, whatever is still on its way."""
-        for live, follower in getattr(self, "followers", {}).items():
-            assert follower.first <= 1
+    def session_results_match_events(self):
+        """Check that the session's results equal those reconstructed from events, even with messages in flight."""
+        for live, observer in getattr(self, "observers", {}).items():
+            assert observer.first <= 1
             if live.state is State.LIVE:
-                assert live.kept.rows == follower.rows
+                assert live.kept.rows == observer.rows
 
     def teardown(self):
         if hasattr(self, "session") and not self.session.connected:
             self.connect()
         if hasattr(self, "session"):
-            self.carry_everything()
+            self.deliver_all()
 
 
-TestReconnections = Reconnections.TestCase
+TestReconnections = ReconnectionMachine.TestCase
 TestReconnections.settings = settings(max_examples=examples(150), stateful_step_count=40, deadline=None)

@@ -1,4 +1,4 @@
-"""A live graph is what the broker would answer now."""
+"""Tests of `LiveGraph`."""
 
 from __future__ import annotations
 
@@ -15,19 +15,18 @@ from triplewire.clients import ClientSettings
 from triplewire.clients.rdflib import LiveGraph
 
 CONSTRUCT = "CONSTRUCT { ?s <urn:is> ?o } WHERE { ?s <urn:p> ?o }"
-QUICK = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
+FAST_RECONNECT = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.05)
 A, B, IS = URIRef("urn:a"), URIRef("urn:b"), URIRef("urn:is")
 
 
 @pytest.fixture
 def live(fake):
     fake.update("INSERT DATA { <urn:a> <urn:p> 1 }")
-    with LiveGraph(fake.ws, CONSTRUCT, settings=QUICK) as live:
+    with LiveGraph(fake.ws, CONSTRUCT, settings=FAST_RECONNECT) as live:
         yield live
 
 
-def test_it_is_current(fake, live):
-    """Initial results at once; then what comes and goes."""
+def test_graph_has_initial_results_and_follows_changes(fake, live):
     assert set(live) == {(A, IS, Literal(1))}
     fake.update("INSERT DATA { <urn:b> <urn:p> 1, 2 }")
     live.wait()
@@ -37,8 +36,7 @@ def test_it_is_current(fake, live):
     assert len(live) == 2
 
 
-def test_it_is_read_like_any_graph(fake, live):
-    """By patterns, by SPARQL, by operators and serialized."""
+def test_graph_supports_patterns_sparql_operators_and_serialization(fake, live):
     fake.update("INSERT DATA { <urn:b> <urn:p> 1, 'x' }")
     live.wait()
     assert set(live.subjects(IS, Literal(1))) == {A, B}
@@ -52,8 +50,7 @@ def test_it_is_read_like_any_graph(fake, live):
     assert not live - other
 
 
-def test_nothing_of_what_went_is_held(fake, live):
-    """Values that are replaced for years must not pile up."""
+def test_indexes_keep_no_entries_of_removed_triples(fake, live):
     for number in range(20):
         fake.update(f"DELETE {{ ?s ?p ?o }} INSERT {{ <urn:{number}> ?p {number} }} WHERE {{ ?s ?p ?o }}")
         live.wait()
@@ -61,8 +58,7 @@ def test_nothing_of_what_went_is_held(fake, live):
     assert [len(by) for by in live.store._by] == [1, 1, 1]
 
 
-def test_it_follows_the_broker_and_nobody_else(live):
-    """What was added here would be wrong."""
+def test_adding_or_removing_triples_raises_type_error(live):
     with pytest.raises(TypeError, match="update the broker"):
         live.add((A, IS, Literal(2)))
     with pytest.raises(TypeError, match="update the broker"):
@@ -70,18 +66,18 @@ def test_it_follows_the_broker_and_nobody_else(live):
     assert len(live) == 1
 
 
-def test_changes_are_told_in_rdflibs_terms(fake):
-    """The initial results first."""
-    told = []
+def test_on_change_receives_added_and_removed_rdflib_triples(fake):
+    changes = []
     fake.update("INSERT DATA { <urn:a> <urn:p> 1 }")
-    with LiveGraph(fake.ws, CONSTRUCT, settings=QUICK, on_change=lambda *change: told.append(change)) as live:
+    with LiveGraph(
+        fake.ws, CONSTRUCT, settings=FAST_RECONNECT, on_change=lambda *change: changes.append(change)
+    ) as live:
         fake.update("DELETE DATA { <urn:a> <urn:p> 1 }")
         live.wait()
-    assert told == [([(A, IS, Literal(1))], []), ([], [(A, IS, Literal(1))])]
+    assert changes == [([(A, IS, Literal(1))], []), ([], [(A, IS, Literal(1))])]
 
 
-def test_it_stands_still_while_its_lock_is_held(fake, live):
-    """A query of several patterns sees one state."""
+def test_graph_does_not_change_while_lock_is_held(fake, live):
     with live.lock:
         fake.update("DELETE DATA { <urn:a> <urn:p> 1 }")
         threading.Event().wait(0.2)
@@ -90,8 +86,7 @@ def test_it_stands_still_while_its_lock_is_held(fake, live):
     assert not len(live)
 
 
-def test_it_can_be_read_while_it_changes(fake, live):
-    """No iterator is disturbed."""
+def test_graph_can_be_iterated_while_it_changes(fake, live):
     done = threading.Event()
 
     def change():
@@ -109,21 +104,18 @@ def test_it_can_be_read_while_it_changes(fake, live):
 
 
 @pytest.mark.parametrize("query", ["SELECT * { ?s ?p ?o }", "# CONSTRUCT\nASK {}"])
-def test_rows_are_no_graph(fake, query):
-    """Before anybody is asked."""
+def test_select_or_ask_query_raises_value_error(fake, query):
     with pytest.raises(ValueError, match="a live graph needs CONSTRUCT or DESCRIBE"):
         LiveGraph(fake.ws, query)
 
 
-def test_the_brokers_refusal_is_raised(fake):
-    """By the constructor."""
+def test_constructor_raises_refusal_of_broker(fake):
     fake.refusals.append(Failure("parsing failed", 400, "no"))
     with pytest.raises(BrokerRefused):
-        LiveGraph(fake.ws, CONSTRUCT, settings=QUICK)
+        LiveGraph(fake.ws, CONSTRUCT, settings=FAST_RECONNECT)
 
 
-def test_a_wait_for_nothing_ends(fake, live):
-    """In time, and at once when it is closed."""
+def test_wait_raises_after_timeout_or_close(fake, live):
     with pytest.raises(TimeoutError, match="0 of 1 changes"):
         live.wait(timeout_s=0.05)
     live.close()
@@ -133,8 +125,7 @@ def test_a_wait_for_nothing_ends(fake, live):
     assert len(live) == 1
 
 
-def test_who_forgets_it_leaves_no_thread(fake):
-    """The subscription ends with the last reference."""
-    LiveGraph(fake.ws, CONSTRUCT, settings=QUICK)
+def test_garbage_collection_ends_subscriber_thread(fake):
+    LiveGraph(fake.ws, CONSTRUCT, settings=FAST_RECONNECT)
     gc.collect()
     until(lambda: all(thread.name != "triplewire-subscriber" for thread in threading.enumerate()))

@@ -1,4 +1,4 @@
-"""Terms of rdflib are those of the broker, as they were sent."""
+"""Tests of the conversion of terms to rdflib."""
 
 from __future__ import annotations
 
@@ -21,27 +21,24 @@ from triplewire.clients.rdflib import graph, rows, term
         (Literal("many", datatype=NamedNode(str(XSD.integer))), rdflib.Literal("many", datatype=XSD.integer)),
     ],
 )  # fmt: skip
-def test_each_kind_of_term(given, expected):
-    """Kind, lexical form, language and datatype."""
-    made = term(given)
-    assert (type(made), made, str(made)) == (type(expected), expected, str(expected))
+def test_term_keeps_kind_lexical_form_language_and_datatype(given, expected):
+    converted = term(given)
+    assert (type(converted), converted, str(converted)) == (type(expected), expected, str(expected))
 
 
-def test_values_are_pythons():
-    """As people want them."""
+def test_converted_rows_give_python_values():
     ((row),) = rows([{"t": Literal(21.5), "n": Literal(3), "is": Literal(True)}])
     assert {name: value.toPython() for name, value in row.items()} == {"t": 21.5, "n": 3, "is": True}
 
 
-def test_a_graph_can_be_serialized():
-    """With rdflib's own writers."""
-    made = graph([Triple(NamedNode("urn:a"), NamedNode("urn:b"), Literal(1))])
+def test_converted_graph_can_be_serialized():
+    converted = graph([Triple(NamedNode("urn:a"), NamedNode("urn:b"), Literal(1))])
     assert (
-        made.serialize(format="nt") == '<urn:a> <urn:b> "1"^^<http://www.w3.org/2001/XMLSchema#integer> .\n'
+        converted.serialize(format="nt")
+        == '<urn:a> <urn:b> "1"^^<http://www.w3.org/2001/XMLSchema#integer> .\n'
     )
 
 
-def test_what_rdflib_does_not_have_is_refused():
-    """A triple term of RDF 1.2."""
+def test_triple_term_raises_value_error():
     with pytest.raises(ValueError, match="rdflib has no term"):
         term(Triple(NamedNode("urn:a"), NamedNode("urn:b"), Literal(1)))
