@@ -130,7 +130,7 @@ def test_record_has_observation_type_sensor_and_latest_time(spark, sorted_):
         each.append(quad_factory(column_term("p"), constant_term('"1970-01-01T00:00:01Z"^^<urn:t>')))
     result = build_record(spark, row, *each)
     assert (result.typed, result.sensor, result.time) == (True, "urn:sensor", 2_000_000)
-    none = made(
+    none = build_record(
         spark,
         row,
         quad_factory(constant_term(TYPE), constant_term("<urn:x>")),
