@@ -2,10 +2,10 @@
 
 - `Dataset` (dataset.py) applies deltas, and is the entry point for other packages. `open_dataset` (opening.py) creates it.
 - `CurrentStore` (current_store.py) holds the Oxigraph store and its locks, for the parts below.
-- `Persistence` (persistence.py) writes the journal and the snapshots. `DiskEngine` (disk_engine.py) flushes the files of an
+- `DurableWriter` (persistence.py) writes the journal and the snapshots. `DiskEngine` (disk_engine.py) flushes the files of an
   on-disk store, and reopens them after a failure.
-- `Compactor` (compaction.py) frees deleted quads when `Churn` (churn.py) finds that worthwhile.
-- `Maintenance` (maintenance.py) decides when the slow tasks run.
+- `Compactor` (compaction.py) frees deleted quads when `ChurnTracker` (churn.py) finds that worthwhile.
+- `DatasetMaintenance` (maintenance.py) decides when the slow tasks run.
 
 Only the core thread writes. Syncs, snapshots and compactions run on other threads.
 """

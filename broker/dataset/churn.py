@@ -1,11 +1,12 @@
-"""How much of what an Oxigraph store goes through is dead, and when it pays to build the store anew.
+"""An estimate of what deleted quads cost, which decides when to compact the store.
 
-In memory Oxigraph never frees a quad that was deleted: it stays in the lists of its subject, predicate, object and
-graph, and whoever walks a list walks over it.  On disk the same is true of RocksDB's tombstones until it compacts.
-Replacing one sensor's value again and again makes every look at that sensor slower without bound.
+In memory, Oxigraph never frees a deleted quad. The *dead* quad stays in the index lists of its subject,
+predicate, object and graph, and every scan of such a list has to skip it. On disk, RocksDB's tombstones have
+the same effect until it compacts. So replacing one sensor's value again and again slows down every lookup of
+that sensor without bound.
 
-The cost of a renewal is known, so is about what the dead have cost since the last one.  A renewal when the second
-exceeds the first never costs more than twice the least possible, whatever comes (renting skis or buying them).
+A compaction is due when the dead quads have cost as much time as the compaction would. Whatever the workload,
+this costs at most twice the optimum (the ski rental problem).
 """
 
 from __future__ import annotations
@@ -14,63 +15,65 @@ from array import array
 
 from triplewire.broker.model import QuadDelta
 
-# Measured with Oxigraph 0.5 in memory: walking over a dead quad, and dumping and loading a live one.
-_WALK_S = 0.2e-6
-_REBUILD_S = 3e-6
-# What a renewal costs however little there is: copies of the process, and readers that begin anew.
-_RENEWAL_S = 0.02
-# Readers and subscriptions look at what an update changes, too.
-_LOOKS = 4
-# Dead quads that memory may be spent on: this many, and this part of the live ones.
-_DEAD_LEAST = 20_000
-_DEAD_PART = 0.5
-_BUCKETS = 1 << 16
+# Measured with Oxigraph 0.5 in memory: skipping a dead quad, and dumping and loading a live quad.
+_SKIP_DEAD_QUAD_S = 0.2e-6
+_COPY_LIVE_QUAD_S = 3e-6
+# The fixed cost of a compaction: forking, and restarting the reader processes.
+_COMPACTION_OVERHEAD_S = 0.02
+# Queries and subscriptions also look up what an update changes.
+_LOOKUPS_PER_CHANGE = 4
+# To bound memory, the dead quads may number this allowance plus this fraction of the live quads.
+_DEAD_QUAD_ALLOWANCE = 20_000
+_MAX_DEAD_FRACTION = 0.5
+_SUBJECT_BUCKETS = 1 << 16
 
 
 class Churn:
-    """Counts dead quads by subject, a subject being one of 65,536 buckets: its memory is bounded.
+    """Counter of a store's live and dead quads, and of the time that lookups waste on the dead quads.
 
-    Not thread-safe: the core thread counts.
+    Subjects are hashed into 65,536 buckets, so the memory is bounded. Only the core thread counts; there is no lock.
     """
 
-    def __init__(self, live: int) -> None:
-        self.live = live
+    def __init__(self, live_quads: int) -> None:
+        self.live = live_quads
         self.dead = 0
         self.extra_s = 0.0
-        self._by_subject = array("I", bytes(4 * _BUCKETS))
+        self._dead_by_subject = array("I", bytes(4 * _SUBJECT_BUCKETS))
 
     def count(self, delta: QuadDelta) -> None:
-        """Take note of a change that was written."""
+        """Count the quads that a written delta inserted and deleted."""
         self.live += len(delta.inserted) - len(delta.deleted)
         if not delta.deleted:
             return
         self.dead += len(delta.deleted)
-        if self._has_too_many_dead:  # whose they are does not matter any more
+        if self._has_too_many_dead_quads:  # a compaction is due anyway, so the subjects no longer matter
             return
-        walked = 0
-        by_subject = self._by_subject
+        skipped_quads = 0
+        dead_by_subject = self._dead_by_subject
         for quad in delta.deleted:
-            bucket = hash(quad.subject) % _BUCKETS
-            walked += by_subject[bucket]
-            by_subject[bucket] += 1
-        self.extra_s += walked * _WALK_S * _LOOKS
+            bucket = hash(quad.subject) % _SUBJECT_BUCKETS
+            skipped_quads += dead_by_subject[bucket]
+            dead_by_subject[bucket] += 1
+        self.extra_s += skipped_quads * _SKIP_DEAD_QUAD_S * _LOOKUPS_PER_CHANGE
 
-    def renewed(self, dead: int) -> None:
-        """Begin anew: what was dead by then is gone.  What died meanwhile is not forgotten."""
-        self.dead = max(0, self.dead - dead)
+    def renewed(self, removed_quads: int) -> None:
+        """Subtract the dead quads that a compaction removed. Quads that were deleted during it stay counted."""
+        self.dead = max(0, self.dead - removed_quads)
         self.extra_s = 0.0
-        self._by_subject = array("I", bytes(4 * _BUCKETS))
+        self._dead_by_subject = array("I", bytes(4 * _SUBJECT_BUCKETS))
 
     @property
     def rebuild_s(self) -> float:
-        """About what a renewal costs, in seconds of a processor."""
-        return _RENEWAL_S + self.live * _REBUILD_S
+        """The estimated processor time of a compaction, in seconds."""
+        return _COMPACTION_OVERHEAD_S + self.live * _COPY_LIVE_QUAD_S
 
     @property
-    def _has_too_many_dead(self) -> bool:
-        return self.dead > _DEAD_LEAST + self.live * _DEAD_PART
+    def _has_too_many_dead_quads(self) -> bool:
+        return self.dead > _DEAD_QUAD_ALLOWANCE + self.live * _MAX_DEAD_FRACTION
 
     @property
     def is_due(self) -> bool:
-        """Whether the store should be renewed."""
-        return self._has_too_many_dead or (self.dead > _LOOKS and self.extra_s > self.rebuild_s)
+        """Whether the store should be compacted."""
+        return self._has_too_many_dead_quads or (
+            self.dead > _LOOKUPS_PER_CHANGE and self.extra_s > self.rebuild_s
+        )

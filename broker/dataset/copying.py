@@ -1,7 +1,7 @@
-"""A copy of an Oxigraph store in memory, as it was when the copying began, without what is dead in it.
+"""Copying and comparing in-memory Oxigraph stores.
 
-Blank nodes keep their labels.  Oxigraph's dump and its loader work without Python's lock for nearly all of the time,
-so the broker goes on beside it.
+A copy has the quads that were live when the copying started, and blank nodes keep their labels. Oxigraph's
+dumper and loader release the GIL nearly all the time, so the broker keeps running.
 """
 
 from __future__ import annotations
@@ -20,98 +20,98 @@ from triplewire.broker.model import QuadDelta
 
 from .delta_writer import write_delta
 
-# Loaded at once: each load is a transaction, small enough that its log does not matter.
-_BLOCK_BYTES = 4 * 1024 * 1024
+# Each chunk is one transaction, which is small enough that the memory for its log does not matter.
+_LOAD_CHUNK_BYTES = 4 * 1024 * 1024
 
 
-def copy_of(store: pyoxigraph.Store, check: Callable[[], None]) -> pyoxigraph.Store:
-    """The copy.  `check` is called now and then, and stops the copying by raising.
+def copy_of(store: pyoxigraph.Store, check_canceled: Callable[[], None]) -> pyoxigraph.Store:
+    """Copy a store into a new in-memory store. `check_canceled` is called between chunks, and raises to abort.
 
     Raises:
         StoreError: Oxigraph failed.
     """
-    with _loading(check) as loader:
+    with _open_loader(check_canceled) as loader:
         graphs = list(store.named_graphs())
         store.dump(loader, format=RdfFormat.N_QUADS)  # type: ignore[arg-type]  # write() and flush() are enough
         return loader.finish(graphs)
 
 
 def copy_from(
-    file: IO[bytes], graphs: Iterable[NamedNode | BlankNode], check: Callable[[], None]
+    file: IO[bytes], graphs: Iterable[NamedNode | BlankNode], check_canceled: Callable[[], None]
 ) -> pyoxigraph.Store:
-    """A store with the quads of a file of N-Quads, blank nodes by their labels, and these graphs.
+    """Load an N-Quads file into a new in-memory store, preserving blank node labels, and create the named `graphs`.
 
     Raises:
         StoreError: Oxigraph failed.
     """
-    with _loading(check) as loader:
-        shutil.copyfileobj(file, loader, _BLOCK_BYTES)
+    with _open_loader(check_canceled) as loader:
+        shutil.copyfileobj(file, loader, _LOAD_CHUNK_BYTES)
         return loader.finish(graphs)
 
 
 @contextmanager
-def _loading(check: Callable[[], None]) -> Iterator[_Loader]:
+def _open_loader(check_canceled: Callable[[], None]) -> Iterator[_NQuadsLoader]:
     try:
-        yield _Loader(check)
+        yield _NQuadsLoader(check_canceled)
     except (OSError, RuntimeError, SyntaxError, ValueError) as error:
         raise StoreError(f"the store could not be copied: {error!s:.300}") from error
 
 
 def bring_forward(store: pyoxigraph.Store, deltas: Iterable[QuadDelta]) -> int:
-    """Carry out changes in a store that nobody else has yet; how many quads came, less those that went.
+    """Apply deltas to a store that is not in use yet, and return the net change in its number of quads.
 
     Raises:
         StoreError: Oxigraph failed.
     """
-    more = 0
+    growth = 0
     for delta in deltas:
         write_delta(store, delta)
-        more += len(delta.inserted) - len(delta.deleted)
-    return more
+        growth += len(delta.inserted) - len(delta.deleted)
+    return growth
 
 
 def difference(old: pyoxigraph.Store, new: pyoxigraph.Store) -> QuadDelta:
-    """What makes the old one be the new one."""
+    """Return the delta that turns the store `old` into the store `new`."""
     inserted = frozenset(quad for quad in new if quad not in old)
     deleted = frozenset(quad for quad in old if quad not in new)
-    before, after = set(old.named_graphs()), set(new.named_graphs())
-    created = after - before - {quad.graph_name for quad in inserted}
-    return QuadDelta(inserted, deleted, frozenset(created), frozenset(before - after))  # type: ignore[arg-type]
+    old_graphs, new_graphs = set(old.named_graphs()), set(new.named_graphs())
+    created = new_graphs - old_graphs - {quad.graph_name for quad in inserted}
+    return QuadDelta(inserted, deleted, frozenset(created), frozenset(old_graphs - new_graphs))  # type: ignore[arg-type]
 
 
-class _Loader:
-    """A binary file to Oxigraph, that loads what is written into a new store."""
+class _NQuadsLoader:
+    """A writable binary file that loads the N-Quads written to it into a new store."""
 
-    def __init__(self, check: Callable[[], None]) -> None:
+    def __init__(self, check_canceled: Callable[[], None]) -> None:
         self._store = pyoxigraph.Store()
-        self._check = check
+        self._check_canceled = check_canceled
         self._parts: list[bytes] = []
-        self._size = 0
+        self._buffered_bytes = 0
 
     def write(self, data: bytes) -> int:
-        """Take some bytes."""
+        """Buffer N-Quads bytes, and load the buffer when it is full."""
         self._parts.append(data)
-        self._size += len(data)
-        if self._size >= _BLOCK_BYTES:
-            self._load()
+        self._buffered_bytes += len(data)
+        if self._buffered_bytes >= _LOAD_CHUNK_BYTES:
+            self._load_complete_lines()
         return len(data)
 
     def flush(self) -> None:
-        """Nothing: `finish` does it."""
+        """Do nothing, because `finish` loads the remaining bytes."""
 
     def finish(self, graphs: Iterable[NamedNode | BlankNode]) -> pyoxigraph.Store:
-        """The store, with what is left to load, and with these graphs: those without a quad are in no line."""
-        self._load()
+        """Load the remaining bytes and return the store. `graphs` are created too, because N-Quads omits empty graphs."""
+        self._load_complete_lines()
         for graph in graphs:
             self._store.add_graph(graph)
         return self._store
 
-    def _load(self) -> None:
-        self._check()
+    def _load_complete_lines(self) -> None:
+        self._check_canceled()
         text = b"".join(self._parts)
         end = text.rfind(b"\n") + 1
-        whole, rest = text[:end], text[end:]
-        self._parts, self._size = [rest], len(rest)
-        plain, labeled = by_blank_nodes(whole)
+        complete_lines, partial_line = text[:end], text[end:]
+        self._parts, self._buffered_bytes = [partial_line], len(partial_line)
+        plain, labeled = by_blank_nodes(complete_lines)
         load_plain(self._store, plain)
         load_labeled(self._store, labeled)

@@ -49,21 +49,21 @@ class Dataset:
         self,
         store: pyoxigraph.Store,
         churn: Churn,
-        kept: Kept | None = None,
+        storage: Kept | None = None,
         outgoing: Outgoing | None = None,
     ) -> None:
         self._current = CurrentStore(store)
-        self._persistence = None if kept is None else Persistence(self._current, kept)
-        self._compactor = Compactor(self._current, None if kept is None else kept.directory)
+        self._persistence = None if storage is None else Persistence(self._current, storage)
+        self._compactor = Compactor(self._current, None if storage is None else storage.directory)
         self._maintenance = Maintenance(churn, self._compactor, self._persistence)
         self._maintenance_lock = threading.Lock()
         self._write_listeners: list[Callable[[QuadDelta], None]] = [self._maintenance.record_write]
         self.quiet = self._current.store_lock
         self.churn = churn
-        self.kept = kept
+        self.kept = storage
         self.outgoing = outgoing
         self.upkeep = self._maintenance.stats
-        self.sequence = 0 if kept is None else kept.journal.last_sequence
+        self.sequence = 0 if storage is None else storage.journal.last_sequence
 
     @property
     def store(self) -> pyoxigraph.Store:

@@ -1,7 +1,8 @@
-"""Writing an exact change into Oxigraph: all or nothing, at once for every reader, blank nodes by their labels.
+"""Writing a delta into Oxigraph atomically, with the labels of its blank nodes preserved.
 
-SPARQL has no way to name a blank node that is already there.  What it has is variables and functions: a function of
-ours gives back the term that the text can't name.
+pyoxigraph has no transactions, so a delta that both deletes and inserts is written as one SPARQL update.
+SPARQL text can't name an existing blank node. Such terms are therefore bound to variables by custom
+functions, which return the terms from Python.
 """
 
 from __future__ import annotations
@@ -18,57 +19,59 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.quad_lines import graphs_of
 from triplewire.broker.model import QuadDelta
 
-Functions: TypeAlias = dict[NamedNode, Callable[..., Any]]
+CustomFunctions: TypeAlias = dict[NamedNode, Callable[..., Any]]
 
-_TERM = NamedNode("urn:x-triplewire:term")
-_POSITIONS = ("subject", "predicate", "object", "graph_name")
-_FUNCTIONS = tuple(NamedNode(f"urn:x-triplewire:{position}") for position in _POSITIONS)
-# Each variable is one more level of Oxigraph's plan: 16 are fast, 5000 overflow its stack.
+_TERM_FUNCTION = NamedNode("urn:x-triplewire:term")
+_QUAD_POSITIONS = ("subject", "predicate", "object", "graph_name")
+_POSITION_FUNCTIONS = tuple(NamedNode(f"urn:x-triplewire:{position}") for position in _QUAD_POSITIONS)
+# Each variable adds a level to Oxigraph's plan: 16 are fast, and 5000 overflow its stack.
 _VARIABLES = 16
-_PART = 1000
-_FEW = 100
+_INSERT_BATCH_QUADS = 1000
+_MAX_QUADS_CLEARED_SINGLY = 100
 
 
 def with_implied(store: pyoxigraph.Store, delta: QuadDelta) -> QuadDelta:
-    """The change, with the graphs that begin with their first quad: it can be taken back whole."""
-    contains = store.contains_named_graph
-    new = [
-        graph for graph in graphs_of(delta.inserted) if isinstance(graph, NamedNode) and not contains(graph)
+    """Return the delta with the list of graphs that its inserted quads create, so that it can be undone completely."""
+    has_graph = store.contains_named_graph
+    new_graphs = [
+        graph for graph in graphs_of(delta.inserted) if isinstance(graph, NamedNode) and not has_graph(graph)
     ]
-    return replace(delta, implied=frozenset(new)) if new else delta
+    return replace(delta, implied=frozenset(new_graphs)) if new_graphs else delta
 
 
 def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
-    """Make `store` be what it is after `delta`; a reader sees all of it or nothing.
+    """Apply a delta to a store in one transaction, so that concurrent readers see all of the delta or none of it.
 
     Raises:
-        StoreError: Oxigraph failed; nothing has changed.
+        StoreError: Oxigraph failed. Nothing has changed.
     """
     try:
         if delta.deleted or delta.created or delta.dropped:
-            _write_mixed(store, delta)
+            _write_as_sparql_update(store, delta)
         elif delta.inserted:
-            store.extend(quad for quad in delta.inserted)  # between a generator's items, other threads go on
+            store.extend(
+                quad for quad in delta.inserted
+            )  # a generator lets other threads run between its items
     except (OSError, RuntimeError, SyntaxError, ValueError) as error:
         raise StoreError(f"the store could not be written: {error!s:.300}") from error
 
 
 def write_alone(store: pyoxigraph.Store, delta: QuadDelta) -> None:
-    """The same where nobody reads the store meanwhile: it needs no text, and no memory for one large transaction.
+    """Apply a delta to a store that has no concurrent readers. This avoids SPARQL text and one large transaction.
 
     Raises:
-        StoreError: Oxigraph failed; nothing has changed.
+        StoreError: Oxigraph failed. Nothing has changed.
     """
-    if delta.created or delta.dropped or (delta.emptied and len(delta.deleted) > _FEW):
+    if delta.created or delta.dropped or (delta.emptied and len(delta.deleted) > _MAX_QUADS_CLEARED_SINGLY):
         write_delta(store, delta)
         return
     try:
         for quad in delta.deleted:
             store.remove(quad)
-        if len(delta.inserted) > _PART:
-            rest = iter(delta.inserted)
-            while some := list(islice(rest, _PART)):
-                store.extend(some)
+        if len(delta.inserted) > _INSERT_BATCH_QUADS:
+            remaining = iter(delta.inserted)
+            while batch := list(islice(remaining, _INSERT_BATCH_QUADS)):
+                store.extend(batch)
         elif delta.inserted:
             store.extend(delta.inserted)
     except (OSError, RuntimeError, ValueError, MemoryError) as error:
@@ -81,41 +84,43 @@ def write_alone(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         raise StoreError(f"the store could not be written: {error!s:.300}") from error
 
 
-def _write_mixed(store: pyoxigraph.Store, delta: QuadDelta) -> None:
+def _write_as_sparql_update(store: pyoxigraph.Store, delta: QuadDelta) -> None:
     if len(delta.deleted) == 1 and not (delta.inserted or delta.created or delta.dropped):
         (quad,) = delta.deleted
         store.remove(quad)
         return
-    emptied = [
+    clear_operations = [
         "CLEAR DEFAULT" if isinstance(graph, DefaultGraph) else f"CLEAR SILENT GRAPH {graph}"
         for graph in delta.emptied
     ]
-    rest = delta
-    if emptied:
+    remaining = delta
+    if clear_operations:
         deleted = frozenset([quad for quad in delta.deleted if quad.graph_name not in delta.emptied])
-        rest = replace(delta, deleted=deleted)
-    graphs = [f"DROP SILENT GRAPH {graph}" for graph in delta.dropped]
-    graphs += [f"CREATE SILENT GRAPH {graph}" for graph in delta.created]
-    quads, functions = _operations(rest)
+        remaining = replace(delta, deleted=deleted)
+    graph_operations = [f"DROP SILENT GRAPH {graph}" for graph in delta.dropped]
+    graph_operations += [f"CREATE SILENT GRAPH {graph}" for graph in delta.created]
+    quad_operations, functions = _build_quad_operations(remaining)
     try:
-        store.update(" ; ".join(emptied + graphs + quads), custom_functions=functions)
-    except SyntaxError:  # an IRI that only a lenient reader let in: no text may name it
-        quads, functions = _by_rows(list(delta.deleted), list(delta.inserted))
-        store.update(" ; ".join(graphs + quads), custom_functions=functions)
+        store.update(
+            " ; ".join(clear_operations + graph_operations + quad_operations), custom_functions=functions
+        )
+    except SyntaxError:  # a lenient parser admitted an IRI that SPARQL text can't express
+        quad_operations, functions = _build_operations_with_rows(list(delta.deleted), list(delta.inserted))
+        store.update(" ; ".join(graph_operations + quad_operations), custom_functions=functions)
 
 
-def _operations(delta: QuadDelta) -> tuple[list[str], Functions]:
-    deleted, inserted = _data(delta.deleted), _data(delta.inserted)
+def _build_quad_operations(delta: QuadDelta) -> tuple[list[str], CustomFunctions]:
+    deleted, inserted = _serialize_quads(delta.deleted), _serialize_quads(delta.inserted)
     operations: list[str] = []
-    functions: Functions = {}
-    # Literals and IRIs may have these characters too; then the long way is taken for nothing.
+    functions: CustomFunctions = {}
+    # Literals and IRIs may contain these characters too. The slower check is then unnecessary, but harmless.
     if "_:" in deleted or "_:" in inserted or "<<(" in deleted or "<<(" in inserted:
-        odd_deleted = [quad for quad in delta.deleted if not _is_plain(quad)]
-        odd_inserted = [quad for quad in delta.inserted if not _is_plain(quad)]
-        deleted = _data(quad for quad in delta.deleted if _is_plain(quad))
-        inserted = _data(quad for quad in delta.inserted if _is_plain(quad))
-        if odd_deleted or odd_inserted:
-            operations, functions = _by_variables(odd_deleted, odd_inserted)
+        special_deleted = [quad for quad in delta.deleted if not _is_expressible_in_sparql(quad)]
+        special_inserted = [quad for quad in delta.inserted if not _is_expressible_in_sparql(quad)]
+        deleted = _serialize_quads(quad for quad in delta.deleted if _is_expressible_in_sparql(quad))
+        inserted = _serialize_quads(quad for quad in delta.inserted if _is_expressible_in_sparql(quad))
+        if special_deleted or special_inserted:
+            operations, functions = _build_operation_with_variables(special_deleted, special_inserted)
     if deleted:
         operations.append(f"DELETE DATA {{ {deleted} }}")
     if inserted:
@@ -123,8 +128,8 @@ def _operations(delta: QuadDelta) -> tuple[list[str], Functions]:
     return operations, functions
 
 
-def _is_plain(quad: Quad) -> bool:
-    """Whether SPARQL can name all of it."""
+def _is_expressible_in_sparql(quad: Quad) -> bool:
+    """Return whether a quad has neither blank nodes nor triple terms, so that SPARQL text can name it."""
     return (
         isinstance(quad.subject, NamedNode)
         and isinstance(quad.object, NamedNode | Literal)
@@ -132,16 +137,20 @@ def _is_plain(quad: Quad) -> bool:
     )
 
 
-def _data(quads: Iterable[Quad]) -> str:
-    return " ".join([_pattern(str(quad.triple), quad.graph_name, str(quad.graph_name)) for quad in quads])
+def _serialize_quads(quads: Iterable[Quad]) -> str:
+    return " ".join(
+        [_format_quad_pattern(str(quad.triple), quad.graph_name, str(quad.graph_name)) for quad in quads]
+    )
 
 
-def _pattern(triple: str, graph: object, name: str) -> str:
-    return f"{triple} ." if isinstance(graph, DefaultGraph) else f"GRAPH {name} {{ {triple} }}"
+def _format_quad_pattern(triple: str, graph: object, graph_text: str) -> str:
+    return f"{triple} ." if isinstance(graph, DefaultGraph) else f"GRAPH {graph_text} {{ {triple} }}"
 
 
-def _by_variables(deleted: Sequence[Quad], inserted: Sequence[Quad]) -> tuple[list[str], Functions]:
-    """One operation: constants as they are, and a variable for each term that needs one; by rows where those are many."""
+def _build_operation_with_variables(
+    deleted: Sequence[Quad], inserted: Sequence[Quad]
+) -> tuple[list[str], CustomFunctions]:
+    """Build one operation with a variable for each term that text can't name. With many such terms, use a row per quad."""
     terms = list(
         dict.fromkeys(
             term
@@ -151,50 +160,56 @@ def _by_variables(deleted: Sequence[Quad], inserted: Sequence[Quad]) -> tuple[li
         )
     )
     if len(terms) > _VARIABLES:
-        return _by_rows(deleted, inserted)
+        return _build_operations_with_rows(deleted, inserted)
     variables: dict[object, str] = {term: f"?t{number}" for number, term in enumerate(terms)}
 
-    def name(term: object) -> str:
+    def format_term(term: object) -> str:
         return variables.get(term) or str(term)
 
-    def template(quads: Iterable[Quad]) -> str:
+    def format_template(quads: Iterable[Quad]) -> str:
         return " ".join(
-            _pattern(
-                f"{name(quad.subject)} {quad.predicate} {name(quad.object)}",
+            _format_quad_pattern(
+                f"{format_term(quad.subject)} {quad.predicate} {format_term(quad.object)}",
                 quad.graph_name,
-                name(quad.graph_name),
+                format_term(quad.graph_name),
             )
             for quad in quads
         )
 
-    bound = " ".join(f"BIND({_TERM}({number}) AS ?t{number})" for number in range(len(terms)))
-    operation = f"DELETE {{ {template(deleted)} }} INSERT {{ {template(inserted)} }} WHERE {{ {bound} }}"
-    return [operation], {_TERM: lambda number: terms[int(number.value)]}
+    bind_clauses = " ".join(f"BIND({_TERM_FUNCTION}({number}) AS ?t{number})" for number in range(len(terms)))
+    operation = f"DELETE {{ {format_template(deleted)} }} INSERT {{ {format_template(inserted)} }} WHERE {{ {bind_clauses} }}"
+    return [operation], {_TERM_FUNCTION: lambda number: terms[int(number.value)]}
 
 
-def _by_rows(deleted: Sequence[Quad], inserted: Sequence[Quad]) -> tuple[list[str], Functions]:
-    """An operation each for deleted and inserted, default and named graphs: a row for each quad."""
+def _build_operations_with_rows(
+    deleted: Sequence[Quad], inserted: Sequence[Quad]
+) -> tuple[list[str], CustomFunctions]:
+    """Build operations that fetch each quad from Python by its index, one operation per verb and kind of graph."""
     quads: list[Quad] = []
     operations: list[str] = []
-    for verb, all_of_them in (("DELETE", deleted), ("INSERT", inserted)):
-        for in_default in (True, False):
-            rows = [quad for quad in all_of_them if isinstance(quad.graph_name, DefaultGraph) is in_default]
+    for verb, changed_quads in (("DELETE", deleted), ("INSERT", inserted)):
+        for in_default_graph in (True, False):
+            rows = [
+                quad
+                for quad in changed_quads
+                if isinstance(quad.graph_name, DefaultGraph) is in_default_graph
+            ]
             if rows:
                 numbers = " ".join(map(str, range(len(quads), len(quads) + len(rows))))
-                operations.append(_rows(verb, numbers, in_default=in_default))
+                operations.append(_format_rows_operation(verb, numbers, in_default=in_default_graph))
                 quads += rows
 
-    def part(position: str) -> Callable[..., Any]:
+    def make_term_getter(position: str) -> Callable[..., Any]:
         return lambda number: getattr(quads[int(number.value)], position)
 
-    functions = zip(_FUNCTIONS, _POSITIONS, strict=True)
-    return operations, {function: part(position) for function, position in functions}
+    functions = zip(_POSITION_FUNCTIONS, _QUAD_POSITIONS, strict=True)
+    return operations, {function: make_term_getter(position) for function, position in functions}
 
 
-def _rows(verb: str, numbers: str, *, in_default: bool) -> str:
+def _format_rows_operation(verb: str, numbers: str, *, in_default: bool) -> str:
     names = ("?s", "?p", "?o") if in_default else ("?s", "?p", "?o", "?g")
-    bound = " ".join(
-        f"BIND({function}(?i) AS {name})" for function, name in zip(_FUNCTIONS, names, strict=False)
+    bind_clauses = " ".join(
+        f"BIND({function}(?i) AS {name})" for function, name in zip(_POSITION_FUNCTIONS, names, strict=False)
     )
     template = "?s ?p ?o" if in_default else "GRAPH ?g { ?s ?p ?o }"
-    return f"{verb} {{ {template} }} WHERE {{ VALUES ?i {{ {numbers} }} {bound} }}"
+    return f"{verb} {{ {template} }} WHERE {{ VALUES ?i {{ {numbers} }} {bind_clauses} }}"

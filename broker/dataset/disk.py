@@ -1,9 +1,10 @@
-"""The files of the disk engine: opened, brought up to where the journal is, and how far they surely are (`store.json`).
+"""The files of an on-disk store, and the position file `store.json`, which says which records they certainly have.
 
-Oxigraph's files are behind the journal by what was not flushed, never by a part of a change.  Records say exactly what
-came and went, so replaying some that are there already does no harm.  One thing does: a machine that loses power may
-lose the end of the journal and keep what the store had of it.  So the position also says which boot of the machine it
-is of, and whether the process ended well.
+The store's files lag behind the journal by the deltas that were not flushed, but never hold a part of a
+delta. Records list exactly the quads that were added and removed, so replaying a record twice does no harm.
+
+After a power loss, however, the store may have deltas that the journal has lost. To detect that, the position
+file also records the machine's boot ID and whether the broker shut down cleanly.
 """
 
 from __future__ import annotations
@@ -23,14 +24,14 @@ from triplewire.broker.runtime.files import write_atomically
 from .delta_writer import write_delta
 
 _NAME = "store.json"
-_BOOT = Path("/proc/sys/kernel/random/boot_id")
+_BOOT_ID_PATH = Path("/proc/sys/kernel/random/boot_id")
 
 
 def open_store(path: Path) -> pyoxigraph.Store:
-    """The store in a folder, which is made where there is none.
+    """Open the on-disk store at `path`, and create it if it does not exist.
 
     Raises:
-        StoreError: it can't be opened.
+        StoreError: The store can't be opened.
     """
     try:
         path.mkdir(parents=True, exist_ok=True)
@@ -40,18 +41,18 @@ def open_store(path: Path) -> pyoxigraph.Store:
 
 
 def check_room(path: Path) -> None:
-    """Whether there is room for opening it: RocksDB writes its logs once more then.
+    """Check that the disk has space to open the store, because RocksDB rewrites its logs on opening.
 
     Raises:
-        StoreError: there is none.
+        StoreError: The disk is too full.
     """
-    needed = sum(log.stat().st_size for log in path.glob("*.log"))
-    if shutil.disk_usage(path).free < needed:
-        raise StoreError(f"No space left on device: opening the store in {path} takes {needed} bytes")
+    needed_bytes = sum(log.stat().st_size for log in path.glob("*.log"))
+    if shutil.disk_usage(path).free < needed_bytes:
+        raise StoreError(f"No space left on device: opening the store in {path} takes {needed_bytes} bytes")
 
 
 def open_for_reading(path: Path) -> pyoxigraph.Store | None:
-    """The same as it lies there, which takes no room; None where it can't be read."""
+    """Open the store read-only, which needs no disk space. Return None if it can't be read."""
     try:
         return pyoxigraph.Store.read_only(str(path))
     except OSError:
@@ -59,23 +60,23 @@ def open_for_reading(path: Path) -> pyoxigraph.Store | None:
 
 
 def catch_up(store: pyoxigraph.Store, records: Iterable[Record]) -> None:
-    """Carry out these records, some of which it may have already: what is there meanwhile may be an old state.
+    """Apply journal records, some of which the store may already have. Midway, the store may show an outdated state.
 
     Raises:
-        StoreError: it can't be written.
+        StoreError: The store can't be written.
     """
     for record in records:
         write_delta(store, record.delta())
 
 
-def failure(what: str, error: OSError) -> StoreError:
-    """What failed, and RocksDB's words for it in one short line."""
-    return StoreError(f"{what}: {' '.join(str(error).split())[:300]}")
+def failure(summary: str, error: OSError) -> StoreError:
+    """Build a `StoreError` from a summary and RocksDB's message, shortened to one line."""
+    return StoreError(f"{summary}: {' '.join(str(error).split())[:300]}")
 
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """The store holds every record up to `sequence`."""
+    """The content of `store.json`: the store has every record up to `sequence`. The field names are the file's keys."""
 
     sequence: int
     boot: str
@@ -83,20 +84,20 @@ class Position:
 
     @property
     def is_trusted(self) -> bool:
-        """Whether the store can't hold anything that the journal has lost."""
+        """Whether the store certainly has no delta that the journal has lost."""
         return self.ended_well or (self.boot != "" and self.boot == this_boot())
 
 
 def this_boot() -> str:
-    """A name for the time since the machine started; empty where it can't be known."""
+    """Return the ID of the machine's current boot, or an empty string if the system has none."""
     try:
-        return _BOOT.read_text(encoding="ascii").strip()
+        return _BOOT_ID_PATH.read_text(encoding="ascii").strip()
     except OSError:
         return ""
 
 
 def read_position(directory: Path) -> Position | None:
-    """What was written last, None where nothing was, or nothing that can be read."""
+    """Read the position file. Return None if it is missing or unreadable."""
     try:
         return Position(**json.loads((directory / _NAME).read_bytes()))
     except (OSError, ValueError, TypeError):
@@ -104,15 +105,15 @@ def read_position(directory: Path) -> Position | None:
 
 
 def write_position(directory: Path, sequence: int, *, ended_well: bool = False) -> None:
-    """Say how far the store is; whole or not there, and safe from a loss of power on return.
+    """Write the position file atomically and durably.
 
     Raises:
-        OSError: it can't be written.
+        OSError: The file can't be written.
     """
     position = Position(sequence, this_boot(), ended_well)
     write_atomically(directory / _NAME, json.dumps(asdict(position)).encode())
 
 
 def remove_position(directory: Path) -> None:
-    """Nothing is known of the store."""
+    """Delete the position file, so that the next start does not trust the store's files."""
     (directory / _NAME).unlink(missing_ok=True)

@@ -1,8 +1,9 @@
-"""Who may be trusted to know which records: `DIR/epochs.json`.
+"""The file `epochs.json`, which shows whether a follower's records are still part of this journal.
 
-A follower has records up to some number.  The journal it follows may have lost its end meanwhile, to a loss of power
-or a repair, and given the same numbers to other changes.  So each opening of a journal is an epoch with a name that
-nobody else has, and the journal knows how far each earlier epoch's records are still its own.
+A follower has the records up to some sequence number. Its leader may since have lost the end of its journal,
+through a power loss or a repair, and reused those numbers for other deltas. So each opening of a journal
+starts an epoch with a random ID, and the journal remembers up to which record each earlier epoch is still
+valid.
 """
 
 from __future__ import annotations
@@ -13,44 +14,46 @@ from pathlib import Path
 
 from triplewire.broker.runtime.files import write_atomically
 
-_NAME = "epochs.json"
-_MOST = 1000
+_EPOCHS_FILE = "epochs.json"
+_MAX_EPOCHS = 1000
 
 
 class Epochs:
-    """The epochs of one journal, oldest first: name, and the last record that was there when it began."""
+    """The epochs of one journal, oldest first. Each entry has an ID and the journal's last record when the epoch started."""
 
     def __init__(self, entries: list[tuple[str, int]]) -> None:
         assert entries
         self._entries = entries
 
     @classmethod
-    def begin(cls, directory: Path, last: int) -> Epochs:
-        """A new epoch of the journal that has come to record `last`; safe on disk on return.
+    def begin(cls, directory: Path, last_sequence: int) -> Epochs:
+        """Start a new epoch after record `last_sequence`, and store it durably.
 
         Raises:
-            OSError: it can't be written.
+            OSError: The file can't be written.
         """
-        entries = [*_read(directory / _NAME), (secrets.token_hex(8), last)][-_MOST:]
-        write_atomically(directory / _NAME, json.dumps(entries).encode())
+        entries = [*_read_epochs(directory / _EPOCHS_FILE), (secrets.token_hex(8), last_sequence)][
+            -_MAX_EPOCHS:
+        ]
+        write_atomically(directory / _EPOCHS_FILE, json.dumps(entries).encode())
         return cls(entries)
 
     @property
     def current(self) -> str:
-        """The name of the present one."""
+        """The ID of the current epoch."""
         return self._entries[-1][0]
 
     def holds(self, epoch: str, sequence: int) -> bool:
-        """Whether what somebody knows as record `sequence` of `epoch`, and all before it, is this journal's own."""
-        names = [name for name, _ in self._entries]
-        if epoch not in names:
+        """Return whether this journal still has record `sequence` of `epoch`, and all records before it."""
+        epoch_ids = [name for name, _ in self._entries]
+        if epoch not in epoch_ids:
             return False
-        later = self._entries[names.index(epoch) + 1 :]
-        return all(sequence <= last for _, last in later)
+        later_epochs = self._entries[epoch_ids.index(epoch) + 1 :]
+        return all(sequence <= last_sequence for _, last_sequence in later_epochs)
 
 
-def _read(path: Path) -> list[tuple[str, int]]:
+def _read_epochs(path: Path) -> list[tuple[str, int]]:
     try:
         return [(str(name), int(last)) for name, last in json.loads(path.read_bytes())]
     except (OSError, ValueError, TypeError):
-        return []  # nobody is trusted then: followers begin with a snapshot
+        return []  # no earlier epoch is known, so followers start again from a snapshot

@@ -1,8 +1,8 @@
-"""Loading files into the directory of a broker that is not running.
+"""Loading files into the data directory of a broker that is not running.
 
-Into an empty dataset a file goes at the speed of Oxigraph's bulk loader, and one snapshot is made of it in the end.
-Otherwise it goes into a store of its own first, and what is new of it is then written as changes like any other, so
-that the journal tells the whole history.  A file that can't be read leaves nothing behind, either way.
+An empty dataset is filled by Oxigraph's bulk loader, and one snapshot is written at the end. For any other
+dataset, a file is first loaded into a staging store. Its new quads are then written as ordinary deltas, so
+that the journal has the complete history. Either way, a file that can't be parsed leaves nothing behind.
 """
 
 from __future__ import annotations
@@ -22,64 +22,64 @@ from triplewire.broker.model import QuadDelta
 
 from .opening import open_dataset
 
-CLIENT = "load"
-_AT_ONCE = 10_000
+JOURNAL_ORIGIN = "load"
+_QUADS_PER_RECORD = 10_000
 
 
 class OfflineLoad:
-    """Holds the directory while files are loaded; a context manager."""
+    """A context manager that locks a data directory and loads RDF files into it."""
 
     def __init__(self, directory: Path, engine: str | None = None) -> None:
-        """Opens the directory; without `engine`, with the one whose files are there, or the one in memory.
+        """Open the directory. By default, use the disk engine if its files exist, and the memory engine otherwise.
 
         Raises:
-            StoreError: a broker has it, or its files can't be read or written.
-            JournalDamaged: what is kept can't be trusted.
+            StoreError: A broker is using the directory, or its files can't be read or written.
+            JournalDamaged: The stored data can't be trusted.
         """
         self._directory = directory
         engine = engine or ("disk" if (directory / "store").is_dir() else "memory")
         self._dataset = open_dataset(StoreConfig(data=str(directory), engine=engine), JournalConfig())
         assert self._dataset.kept is not None
         journal = self._dataset.kept.journal
-        # A snapshot is enough of a history for a dataset that has none.
-        self._is_first = journal.last_sequence == 0 and not self._dataset.churn.live
-        self._loaded = False
+        # A dataset without a history needs no records, only a snapshot.
+        self._is_initial_load = journal.last_sequence == 0 and not self._dataset.churn.live
+        self._needs_snapshot = False
 
     def load(self, source: IO[bytes], format_: RdfFormat, base_iri: str, graph: str | None) -> None:
-        """Load one file; triples that are in no graph go into `graph`.
+        """Load one RDF file. Triples without a graph go into `graph`, or into the default graph if that is None.
 
         Raises:
-            SyntaxError: it can't be read; nothing of it is there.
-            StoreError, OSError: it can't be written.
+            SyntaxError: The file can't be parsed. None of it was loaded.
+            StoreError, OSError: The data can't be written.
         """
         to_graph = NamedNode(graph) if graph is not None else None
-        if self._is_first:
+        if self._is_initial_load:
             self._dataset.store.bulk_load(
                 source, format_, base_iri=base_iri, to_graph=to_graph, lenient=False
             )
-            self._loaded = True
+            self._needs_snapshot = True
             return
-        with self._staging() as staging:
+        with self._open_staging_store() as staging:
             staging.bulk_load(source, format_, base_iri=base_iri, to_graph=to_graph, lenient=False)
             self._write(staging)
 
     def _write(self, staging: pyoxigraph.Store) -> None:
         store = self._dataset.store
         quads = staging.quads_for_pattern(None, None, None)
-        while chunk := list(islice(quads, _AT_ONCE)):
-            new = frozenset(quad for quad in chunk if quad not in store)
-            if new:
-                self._dataset.write(QuadDelta(new, frozenset()), CLIENT)
+        while chunk := list(islice(quads, _QUADS_PER_RECORD)):
+            new_quads = frozenset(quad for quad in chunk if quad not in store)
+            if new_quads:
+                self._dataset.write(QuadDelta(new_quads, frozenset()), JOURNAL_ORIGIN)
         graphs = frozenset(
             graph
             for graph in staging.named_graphs()
             if not isinstance(graph, BlankNode) and not store.contains_named_graph(graph)
         )
         if graphs:
-            self._dataset.write(QuadDelta(frozenset(), frozenset(), graphs), CLIENT)
+            self._dataset.write(QuadDelta(frozenset(), frozenset(), graphs), JOURNAL_ORIGIN)
 
     @contextmanager
-    def _staging(self) -> Iterator[pyoxigraph.Store]:
+    def _open_staging_store(self) -> Iterator[pyoxigraph.Store]:
         if not self._dataset.is_disk:
             yield pyoxigraph.Store()
             return
@@ -95,7 +95,7 @@ class OfflineLoad:
 
     def __exit__(self, *_: object) -> None:
         try:
-            if self._loaded:
+            if self._needs_snapshot:
                 self._dataset.snapshot()
         finally:
             self._dataset.close()

@@ -1,11 +1,13 @@
-"""Changes that are made here, on their way into a journal that several brokers share.
+"""The queue of this broker's writes on their way into a journal that several brokers share.
 
-Who may write is decided there, and can end at any moment.  Then what the journal did not take is taken back here::
+The shared journal decides which broker is the writer, and may revoke that role at any time. The former writer
+must then undo the writes that the journal did not commit::
 
-    closed --open--> open --lose--> lost --settle--> closed
+    CLOSED --start_writing--> OPEN --lose_writer_role--> LOST --finish_rollback--> CLOSED
 
-Only while it is open are updates carried out here.  They are answered when `sync` returns: the journal has them then.
-From `lose` until `settle`, `sync` raises: so nobody is told that all went well whose change is taken back.
+Updates are applied only in the state OPEN. Their responses wait for `sync`, which returns once the journal
+has committed them. In the state LOST, `sync` raises, so no client is told of a success whose delta is then
+undone.
 """
 
 from __future__ import annotations
@@ -20,11 +22,11 @@ from triplewire.broker.errors import NotTheWriter, OutcomeUnknown, RequestTooLar
 from triplewire.broker.journal.record import Record, encode
 from triplewire.broker.model import QuadDelta
 
-MOST_BYTES = 64 * 1024 * 1024  # of one record
+MOST_BYTES = 64 * 1024 * 1024
 
 
 class Change(NamedTuple):
-    """One that the journal may not have yet; `data` is its record."""
+    """A delta that this broker has applied, and that the shared journal may not have committed yet."""
 
     sequence: int
     delta: QuadDelta
@@ -32,102 +34,107 @@ class Change(NamedTuple):
     data: bytes
 
 
-class _State(Enum):
+class _WriterState(Enum):
     CLOSED = 0
     OPEN = 1
     LOST = 2
 
 
 class Outgoing:
-    """The core thread makes and adds changes, the event loop takes them; `send` returns when the journal has all."""
+    """A queue of uncommitted writes. The core thread adds to it, and the event loop sends its content to the journal.
+
+    The replication code sets `wait_for_commit` to a function that blocks until the journal has every queued write.
+    """
 
     def __init__(self) -> None:
         self.send: Callable[[], None] = lambda: None
-        self._state = _State.CLOSED
-        self._added: deque[Change] = deque()
+        self._state = _WriterState.CLOSED
+        self._queued_writes: deque[Change] = deque()
         self._taken: list[Change] = []
-        self._time_ms = 0
+        self._last_record_time_ms = 0
 
     @property
     def is_open(self) -> bool:
-        """Whether updates are carried out here."""
-        return self._state is _State.OPEN
+        """Whether this broker is the writer, and so applies updates."""
+        return self._state is _WriterState.OPEN
 
     @property
     def is_lost(self) -> bool:
-        """Whether there may be something to take back."""
-        return self._state is _State.LOST
+        """Whether this broker has lost the writer role, and may have writes to undo."""
+        return self._state is _WriterState.LOST
 
     def check(self) -> None:
-        """Raises NotTheWriter where updates are not carried out here."""
-        if self._state is not _State.OPEN:
-            raise NotTheWriter("another broker writes, or none does at this moment; nothing has changed")
+        """Raise `NotTheWriter` unless this broker is the writer."""
+        if self._state is not _WriterState.OPEN:
+            raise NotTheWriter("this broker is not the writer at the moment; nothing has changed")
 
     def change(self, delta: QuadDelta, sequence: int, client: str) -> Change:
-        """The change that is about to be written.
+        """Encode the journal record of a delta that is about to be applied.
 
         Raises:
-            NotTheWriter: not here.
-            MalformedRequest: a term can't be written as N-Quads.
-            RequestTooLarge: no message can have so many bytes.
+            NotTheWriter: This broker is not the writer.
+            MalformedRequest: A term can't be written as N-Quads.
+            RequestTooLarge: The record is too large for the shared journal.
         """
         self.check()
-        time_ms = max(int(time.time() * 1000), self._time_ms)
+        time_ms = max(int(time.time() * 1000), self._last_record_time_ms)
         data = encode(Record.of(delta, sequence, time_ms, client))
         if len(data) > MOST_BYTES:
             raise RequestTooLarge(
-                f"the change has {len(data)} bytes, and {MOST_BYTES} can be shared: make it in parts"
+                f"the change has {len(data)} bytes, but the shared journal's limit is {MOST_BYTES}: send it in parts"
             )
-        self._time_ms = time_ms
+        self._last_record_time_ms = time_ms
         return Change(sequence, delta, client, data)
 
-    def add(self, change: Change) -> None:
-        """It is written here."""
-        self._added.append(change)
+    def add(self, write: Change) -> None:
+        """Queue a write that has been applied to the local store."""
+        self._queued_writes.append(write)
 
     def sync(self) -> None:
-        """Wait until the journal has all that was added.
+        """Wait until the shared journal has committed all queued writes.
 
         Raises:
-            OutcomeUnknown: it may not get there any more.
+            OutcomeUnknown: This broker lost the writer role, so the writes may never be committed.
         """
-        if self._state is _State.OPEN and (self._added or self._taken):
+        if self._state is _WriterState.OPEN and (self._queued_writes or self._taken):
             self.send()
-        if self._state is _State.LOST:
+        if self._state is _WriterState.LOST:
             raise OutcomeUnknown(
-                "another broker writes now, and whether it has this update is not known here"
+                "the writer changed before the commit; this update may or may not have been applied"
             )
 
-    def open(self, time_ms: int) -> None:
-        """Carry out updates here; the last record bears this time."""
-        assert self._state is _State.CLOSED
-        assert not self._added
-        self._time_ms = time_ms
-        self._state = _State.OPEN
+    def open(self, last_record_time_ms: int) -> None:
+        """Accept updates from now on. New records get a timestamp no earlier than that of the journal's last record."""
+        assert self._state is _WriterState.CLOSED
+        assert not self._queued_writes
+        self._last_record_time_ms = last_record_time_ms
+        self._state = _WriterState.OPEN
 
     def take(self) -> list[Change]:
-        """All that the journal has not confirmed, in order."""
-        while self._added:
-            self._taken.append(self._added[0])  # first: `sync` must find each of them somewhere
-            self._added.popleft()
+        """Mark the queued writes as in flight, and return all uncommitted writes, oldest first."""
+        while self._queued_writes:
+            self._taken.append(
+                self._queued_writes[0]
+            )  # append first, so that `sync` always finds the write in one of the two
+            self._queued_writes.popleft()
         return self._taken
 
     def confirm(self) -> None:
-        """The journal has what was taken."""
+        """Forget the writes in flight, because the journal has committed them."""
         self._taken = []
 
     def lose(self) -> None:
-        """Carry out no more updates here."""
-        if self._state is _State.OPEN:
-            self._state = _State.LOST
+        """Stop accepting updates, because another broker may be the writer now."""
+        if self._state is _WriterState.OPEN:
+            self._state = _WriterState.LOST
 
     def undone(self) -> None:
-        """The last of what was taken is taken back."""
+        """Forget the newest write in flight, because it has been undone in the store."""
         self._taken.pop()
 
     def settle(self) -> None:
-        """All is taken back, and everybody who waited was told."""
-        assert self._state is _State.LOST
-        assert not self._added
+        """Return to the closed state, after all writes were undone and all waiting clients got their error."""
+        assert self._state is _WriterState.LOST
+        assert not self._queued_writes
         assert not self._taken
-        self._state = _State.CLOSED
+        self._state = _WriterState.CLOSED

@@ -1,15 +1,17 @@
-"""Queries in processes of their own, which can be ended.
+"""Reader processes, which evaluate queries outside the broker's process so that they can be killed.
 
-Nothing can stop a query that runs inside Oxigraph on a thread: it keeps its processor and its memory, and where it fails
-badly it takes the broker with it.  A process can be killed, whatever it does.
+A query that runs inside Oxigraph on a thread can't be stopped. It keeps its processor and its memory, and if
+it crashes, the broker crashes too.
 
-- `ReaderProcesses` keeps a few of them and asks them questions (pool.py); `Question` is what they are asked.
-- `ForkedStore` makes them as copies of this process, which have the store in memory as it was (forking.py);
-  `OpenedStore` starts new ones, which open the files of the disk engine (opened.py).
-- Both answer in the same way (child.py), and are spoken to in frames over a socket (wire.py, process.py).
-- What is written after a copy was made is kept for it (backlog.py), and sent before its next question.
-- `run_forked` does any other work on a copy (forking.py).
+- `ReaderPool` (pool.py) manages a few processes, and gives each query (`ValidatedQuery`, query.py) to one of them.
+- For an in-memory store, `ForkLauncher` forks the broker, so the process inherits the store (launchers.py,
+  forking.py). For an on-disk store, `DiskLauncher` starts a new interpreter that opens the store's files
+  (disk_reader.py).
+- Both kinds run the same loop (child.py), and exchange frames with the broker over a socket (wire.py, process.py).
+- Deltas that are written after a process started wait in its backlog, and are sent before its next query
+  (backlog.py).
+- `run_forked` runs any other job on a fork of the store (forking.py).
 
-A copy is made while nobody is inside the store: a lock that another thread held would stay locked in the copy for ever.
-So all use of the store in this process happens under one lock, `quiet`.
+A lock that another thread holds during a fork stays locked in the child forever. So the broker uses the store
+only while it holds one lock, `store_lock`, and it forks only with that lock.
 """

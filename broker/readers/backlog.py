@@ -1,7 +1,8 @@
-"""What was written since a reader process last saw the store, and how it is told.
+"""The deltas that a reader process has not seen yet, and their transfer to that process.
 
-Many changes come to one: of each quad and graph only what it is in the end counts.  Nobody looks at the copy meanwhile,
-so it needs no transaction: each quad is written by itself, which is much faster than an update that is all or nothing.
+The deltas are merged into one, because only the final state of each quad and graph matters. The process
+evaluates no query meanwhile, so it needs no transaction. It writes the quads one by one, which is much faster
+than an atomic update.
 """
 
 from __future__ import annotations
@@ -17,38 +18,38 @@ from triplewire.broker.model import QuadDelta
 
 
 class Backlog:
-    """The changes that one process has not been told; not thread-safe, its owner has a lock."""
+    """The deltas that one reader process has not received. It is not thread-safe; the pool's lock guards it."""
 
-    def __init__(self, quads: int | None) -> None:
-        """At most so many quads are kept; None keeps no more than that there was a change."""
-        self._limit = quads
-        self._quads = 0
+    def __init__(self, max_quads: int | None) -> None:
+        """Create a backlog for up to `max_quads` quads. With None, it records only that the store has changed."""
+        self._max_quads = max_quads
+        self._quad_count = 0
         self._deltas: list[QuadDelta] = []
 
     def add(self, delta: QuadDelta) -> bool:
-        """Take note of a change; False where that is too much, and all is forgotten."""
-        if self._limit is None:
+        """Append a delta. If that exceeds the limit, discard the whole backlog and return False."""
+        if self._max_quads is None:
             self._deltas = [delta]
             return True
-        self._quads += len(delta.inserted) + len(delta.deleted)
+        self._quad_count += len(delta.inserted) + len(delta.deleted)
         self._deltas.append(delta)
-        # Each delta counts too: those without quads must not be without bound.
-        if self._quads + len(self._deltas) <= self._limit:
+        # Each delta counts too, so that deltas without quads can't pile up without bound.
+        if self._quad_count + len(self._deltas) <= self._max_quads:
             return True
         self.take()
         return False
 
     def take(self) -> list[QuadDelta]:
-        """All there is, in order; then there is nothing."""
-        deltas, self._deltas, self._quads = self._deltas, [], 0
+        """Remove and return all deltas, oldest first."""
+        deltas, self._deltas, self._quad_count = self._deltas, [], 0
         return deltas
 
 
 def encode_change(deltas: Sequence[QuadDelta]) -> bytes:
-    """Changes in their order as one; blank nodes keep their labels.
+    """Merge consecutive deltas into one and serialize it, preserving the labels of blank nodes.
 
     Raises:
-        MalformedRequest: a term can't be written: an IRI has a character that it must not.
+        MalformedRequest: A term can't be serialized, because an IRI contains an illegal character.
     """
     quads: dict[Quad, bool] = {}
     graphs: dict[NamedNode | BlankNode, bool] = {}
@@ -58,21 +59,21 @@ def encode_change(deltas: Sequence[QuadDelta]) -> bytes:
         quads.update(dict.fromkeys(delta.deleted, False))
         quads.update(dict.fromkeys(delta.inserted, True))
         if len(deltas) > 1:
-            # A graph comes with its first quad, and stays when another change takes the quad away.
+            # A graph is created by its first quad, and remains if a later delta deletes that quad.
             graphs.update(dict.fromkeys(graphs_of(delta.inserted), True))
     return pickle.dumps(
         (
-            [graph_text(graph) for graph, is_there in graphs.items() if not is_there],
-            [graph_text(graph) for graph, is_there in graphs.items() if is_there],
-            lines([quad for quad, is_there in quads.items() if not is_there]),
-            lines([quad for quad, is_there in quads.items() if is_there]),
+            [graph_text(graph) for graph, exists in graphs.items() if not exists],
+            [graph_text(graph) for graph, exists in graphs.items() if exists],
+            lines([quad for quad, exists in quads.items() if not exists]),
+            lines([quad for quad, exists in quads.items() if exists]),
         )
     )
 
 
-def write_change(store: pyoxigraph.Store, change: bytes) -> None:
-    """Make `store` be what it is after it; nobody else may use the store."""
-    dropped, created, deleted, inserted = pickle.loads(change)  # noqa: S301 - the broker's own
+def write_change(store: pyoxigraph.Store, encoded: bytes) -> None:
+    """Apply the output of `encode_deltas` to a store that no other thread uses."""
+    dropped, created, deleted, inserted = pickle.loads(encoded)  # noqa: S301 - sent by the broker itself
     for quad in read_lines(deleted):
         store.remove(quad)
     for graph in dropped:

@@ -1,7 +1,7 @@
-"""A reader process as it runs: it waits for a question, answers it, and waits for the next one.
+"""The main loop of a reader process, which receives a query, sends its results, and waits for the next query.
 
-In a copy of the broker this code runs beside locks that other threads held when the copy was made, and that nobody will
-ever open.  So it logs nothing, imports nothing, starts no thread, and ends without cleaning up.
+In a fork of the broker, locks that other threads held at the time of the fork stay locked forever. So this
+code does not log, import or start threads, and it exits without cleaning up.
 """
 
 from __future__ import annotations
@@ -25,91 +25,100 @@ from .memory import MemoryLimit
 from .rehearsal import rehearsed
 from .wire import Channel, Frame
 
-_Result: TypeAlias = QuerySolutions | QueryBoolean | QueryTriples
+_QueryResult: TypeAlias = QuerySolutions | QueryBoolean | QueryTriples
 
-# What the broker knows how to tell; a subclass goes by the name of its base.
+# The exceptions that the broker raises again. A subclass is sent under the name of its base class.
 FAILURES: tuple[type[Exception], ...] = (SyntaxError, ValueError, RuntimeError, OSError)
-# As the chunks that answers are sent on in (broker/engine/answer.py): a small answer is one frame.
+# The size of the chunks in which the engine forwards results, so that small results are one frame.
 _FRAME_BYTES = 64 * 1024
-# RocksDB's words where its writer has taken a file away, or is about to write one.
-_SIGNS = ("No such file", "Corruption")
-# What asks Oxigraph for chance; its generator takes a new seed when it has given so many bytes.
-_CHANCE = re.compile("UUID|BNODE|RAND|CONSTRUCT", re.IGNORECASE)
-_SEEDED_BYTES, _NODE_BYTES = 64 * 1024, 16
+# RocksDB reports these when the broker's process has deleted a file, or is still writing one.
+_STALE_FILE_MESSAGES = ("No such file", "Corruption")
+# Queries that use Oxigraph's random generator, which reseeds itself after `_RANDOM_BYTES_PER_SEED` bytes.
+_USES_RANDOMNESS = re.compile("UUID|BNODE|RAND|CONSTRUCT", re.IGNORECASE)
+_RANDOM_BYTES_PER_SEED, _RANDOM_BYTES_PER_BLANK_NODE = 64 * 1024, 16
 _PAUSE_S = 0.02
 
 
 class Child:
-    """Answers questions over a channel until that is closed."""
+    """The loop in a reader process that evaluates the queries from a channel until the channel closes.
+
+    `max_attempts` limits how often a query is tried if the broker has meanwhile deleted files of the on-disk store.
+    """
 
     def __init__(
         self,
         channel: Channel,
         open_store: Callable[[], pyoxigraph.Store],
-        limit: MemoryLimit,
-        attempts: int = 1,
+        memory_limit: MemoryLimit,
+        max_attempts: int = 1,
     ) -> None:
-        """`attempts` is how often files are opened anew that the writer has taken away meanwhile."""
         self._channel = channel
-        self._attempts = attempts
+        self._max_attempts = max_attempts
         self._open = open_store
-        self._limit = limit
+        self._memory_limit = memory_limit
         self._store: pyoxigraph.Store | None = None
-        self._has_own_chance = False
+        self._is_reseeded = False
 
     def serve(self) -> NoReturn:
-        """Answer until the broker is gone; then the process ends."""
+        """Handle frames until the broker disconnects, and then exit the process."""
         try:
             while True:
                 self._take(*self._channel.receive())
         except wire.ChannelClosed:
             os._exit(0)
-        # The iterators of the answer die here, on the thread that made them, if at all.
+        # If the result iterators are freed at all, it is here, on the thread that created them.
         except MemoryError:
             self._last((wire.MEMORY, b""))
-        except BaseException as error:  # noqa: BLE001 - a panic of Oxigraph is one; it is told
-            told = f"{type(error).__name__}: {error!s:.300}"
-            self._last((wire.PANIC, told.encode(errors="backslashreplace")))
+        except BaseException as error:  # noqa: BLE001 - includes Oxigraph's panics, which are reported to the broker
+            description = f"{type(error).__name__}: {error!s:.300}"
+            self._last((wire.PANIC, description.encode(errors="backslashreplace")))
 
     def _take(self, kind: int, payload: bytes) -> None:
         if kind == wire.QUESTION:
-            self._answer(*pickle.loads(payload))  # noqa: S301 - the broker's own
+            self._answer(*pickle.loads(payload))  # noqa: S301 - sent by the broker itself
         elif kind == wire.REHEARSAL:
-            self._rehearse(*pickle.loads(payload)[:4])  # noqa: S301 - the broker's own
+            self._run_dry_run(*pickle.loads(payload)[:4])  # noqa: S301 - sent by the broker itself
         elif kind == wire.CHANGES:
             try:
                 store = self._opened()
-                with self._limit.lifted():
+                with self._memory_limit.lifted():
                     write_change(store, payload)
-            except (OSError, RuntimeError):  # also where its own files could be opened for reading only
+            except (OSError, RuntimeError):  # also if its private files could only be opened read-only
                 self._last((wire.FULL, b""))
         elif kind == wire.REOPEN:
             self._store = None
         else:
-            assert kind == wire.FORGET, f"a frame of kind {kind} came instead of a question"
+            assert kind == wire.FORGET, f"a frame of kind {kind} came instead of a query"
 
     def _opened(self) -> pyoxigraph.Store:
         if self._store is None:
-            with self._limit.lifted():
+            with self._memory_limit.lifted():
                 self._store = self._open()
         return self._store
 
     def _answer(
-        self, text: str, options: dict[str, Any], likely: str, name: bytes, cpu_s: float = 0.0
+        self,
+        text: str,
+        options: dict[str, Any],
+        expected_form: str,
+        expected_format: bytes,
+        max_cpu_s: float = 0.0,
     ) -> None:
-        if cpu_s:
-            signal.setitimer(signal.ITIMER_PROF, cpu_s)  # the signal that comes then ends the process
+        if max_cpu_s:
+            signal.setitimer(signal.ITIMER_PROF, max_cpu_s)  # the timer's signal kills the process
         try:
-            self._write_answer(text, options, likely, name)
+            self._run_query(text, options, expected_form, expected_format)
         finally:
-            if cpu_s:
+            if max_cpu_s:
                 signal.setitimer(signal.ITIMER_PROF, 0)
 
-    def _write_answer(self, text: str, options: dict[str, Any], likely: str, name: bytes) -> None:
-        if not self._has_own_chance and _CHANCE.search(text) is not None:
-            self._take_own_chance()
-        writer = _Writer(self._channel, likely, name)
-        for left in reversed(range(self._attempts)):
+    def _run_query(
+        self, text: str, options: dict[str, Any], expected_form: str, expected_format: bytes
+    ) -> None:
+        if not self._is_reseeded and _USES_RANDOMNESS.search(text) is not None:
+            self._reseed_random_generator()
+        writer = _ResultWriter(self._channel, expected_form, expected_format)
+        for attempts_left in reversed(range(self._max_attempts)):
             try:
                 result = self._opened().query(text, **options)
                 format_ = writer.format_for(form_of_result(result))
@@ -118,32 +127,34 @@ class Child:
                     writer.send((wire.END, b""))
                 return
             except MemoryError:
-                raise  # it is no question's failure alone: this process may have lost more than the answer
+                raise  # this process may have lost more than this query's results, so it must exit
             except FAILURES as error:
-                if not (left and _are_gone(error) and writer.starts_anew()):
-                    writer.send(_error(error))
+                if not (attempts_left and _is_stale_file_error(error) and writer.starts_anew()):
+                    writer.send(_encode_error(error))
                     return
             self._store = None
             time.sleep(_PAUSE_S)
 
-    def _rehearse(self, text: str, options: dict[str, Any], likely: str, name: bytes) -> None:
-        if not self._has_own_chance:
-            self._take_own_chance()
-        writer = _Writer(self._channel, likely, name)
+    def _run_dry_run(
+        self, text: str, options: dict[str, Any], expected_form: str, expected_format: bytes
+    ) -> None:
+        if not self._is_reseeded:
+            self._reseed_random_generator()
+        writer = _ResultWriter(self._channel, expected_form, expected_format)
         try:
-            noted = rehearsed(self._opened(), text, options)
+            solutions = rehearsed(self._opened(), text, options)
         except FAILURES as error:
-            writer.send(_error(error))
+            writer.send(_encode_error(error))
             return
         if writer.format_for(QueryForm.SELECT) is not None:
-            pickle.dump(noted, writer)
+            pickle.dump(solutions, writer)
             writer.send((wire.END, b""))
 
-    def _take_own_chance(self) -> None:
-        """Have blank nodes, UUID() and RAND() be others than in the broker and its other copies."""
-        for _ in range(_SEEDED_BYTES // _NODE_BYTES + 1):
+    def _reseed_random_generator(self) -> None:
+        """Make blank nodes, UUID() and RAND() differ from those in the broker and its other forks, by using up the seed."""
+        for _ in range(_RANDOM_BYTES_PER_SEED // _RANDOM_BYTES_PER_BLANK_NODE + 1):
             BlankNode()
-        self._has_own_chance = True
+        self._is_reseeded = True
 
     def _last(self, frame: Frame) -> NoReturn:
         try:
@@ -152,85 +163,87 @@ class Child:
             os._exit(1)
 
 
-def _error(error: Exception) -> Frame:
-    failure = next(known.__name__ for known in FAILURES if isinstance(error, known))
-    return wire.ERROR, f"{failure}\n{error}".encode(errors="backslashreplace")
+def _encode_error(error: Exception) -> Frame:
+    class_name = next(error_class.__name__ for error_class in FAILURES if isinstance(error, error_class))
+    return wire.ERROR, f"{class_name}\n{error}".encode(errors="backslashreplace")
 
 
-class _Writer:
-    """A binary file to Oxigraph, which gives 8 KiB at a time; large frames to the broker."""
+class _ResultWriter:
+    """A writable binary file that collects Oxigraph's 8 KiB writes into large frames for the broker."""
 
-    def __init__(self, channel: Channel, likely: str, name: bytes) -> None:
+    def __init__(self, channel: Channel, expected_form: str, format_id: bytes) -> None:
         self._channel = channel
-        self._likely = likely
-        self._name = name
-        self._told = ""
+        self._expected_form = expected_form
+        self._format_id = format_id
+        self._negotiated_form = ""
         self._first: list[Frame] = []
         self._parts: list[bytes] = []
-        self._size = 0
+        self._buffered_bytes = 0
         self._has_sent = False
 
     def format_for(self, form: QueryForm) -> QueryResultsFormat | RdfFormat | None:
-        """How to write an answer of this form; the broker is asked where it has not said; None where it wants none."""
-        if form.value == self._told:
-            return _format(self._name)
-        if form.value == self._likely:
+        """Return the format for results of this form, and ask the broker if necessary. Return None if the broker cancels."""
+        if form.value == self._negotiated_form:
+            return _decode_format(self._format_id)
+        if form.value == self._expected_form:
             self._first = [(wire.LIKELY, b"")]
-            return _format(self._name)
+            return _decode_format(self._format_id)
         self._channel.send((wire.FORM, form.value.encode()))
-        kind, self._name = self._channel.receive()
+        kind, self._format_id = self._channel.receive()
         if kind == wire.FORGET:
             return None
         assert kind == wire.FORMAT, f"a frame of kind {kind} came instead of a format"
-        self._told = form.value
-        return _format(self._name)
+        self._negotiated_form = form.value
+        return _decode_format(self._format_id)
 
     def starts_anew(self) -> bool:
-        """Forget what was written, if nothing of it has been sent; whether that is so."""
-        self._first, self._parts, self._size = [], [], 0
+        """Discard the buffered output, and return whether the query can be retried because nothing was sent yet."""
+        self._first, self._parts, self._buffered_bytes = [], [], 0
         return not self._has_sent
 
     def write(self, data: bytes) -> int:
         self._parts.append(data)
-        self._size += len(data)
-        if self._size >= _FRAME_BYTES:
+        self._buffered_bytes += len(data)
+        if self._buffered_bytes >= _FRAME_BYTES:
             self.send()
         return len(data)
 
     def flush(self) -> None:
-        """Nothing: frames are sent when they are full."""
+        """Do nothing, because frames are sent when they are full."""
 
-    def send(self, *last: Frame) -> None:
-        """Send what was written, and the answer's last frame if it has come to that, in one go."""
-        data: list[Frame] = [(wire.DATA, b"".join(self._parts))] if self._parts else []
-        frames = (*self._first, *data, *last)
-        self._first, self._parts, self._size, self._has_sent = [], [], 0, True
+    def send(self, *final_frames: Frame) -> None:
+        """Send the buffered output and the given final frames in one write."""
+        data_frames: list[Frame] = [(wire.DATA, b"".join(self._parts))] if self._parts else []
+        frames = (*self._first, *data_frames, *final_frames)
+        self._first, self._parts, self._buffered_bytes, self._has_sent = [], [], 0, True
         try:
             self._channel.send(*frames)
         except wire.ChannelClosed:
-            os._exit(0)  # Oxigraph would make an error of its own of it
+            os._exit(0)  # Oxigraph would turn an exception into an error of its own
 
 
-def _are_gone(error: Exception) -> bool:
-    """Whether the files that are open are not those that are there; RocksDB opens some of them late."""
-    return isinstance(error, OSError | RuntimeError) and any(sign in str(error) for sign in _SIGNS)
+def _is_stale_file_error(error: Exception) -> bool:
+    """Return whether an error means that the store's files have changed since opening. RocksDB opens some files lazily."""
+    return isinstance(error, OSError | RuntimeError) and any(
+        message in str(error) for message in _STALE_FILE_MESSAGES
+    )
 
 
-def form_of_result(result: _Result) -> QueryForm:
-    """That of the query which Oxigraph answered so."""
+def form_of_result(result: _QueryResult) -> QueryForm:
+    """Return the form of the query that produced an Oxigraph result."""
     if isinstance(result, QuerySolutions):
         return QueryForm.SELECT
     return QueryForm.ASK if isinstance(result, QueryBoolean) else QueryForm.CONSTRUCT
 
 
 def format_name(writer: QueryResultsFormat | RdfFormat) -> bytes:
-    """A writer's name for a FORMAT frame; Oxigraph's objects can't be pickled."""
+    """Encode a result format for a frame, because Oxigraph's format objects can't be pickled."""
     kind = "results" if isinstance(writer, QueryResultsFormat) else "graph"
     return f"{kind} {writer.media_type}".encode()
 
 
-def _format(name: bytes) -> QueryResultsFormat | RdfFormat:
-    kind, _, media_type = name.decode().partition(" ")
-    found = (QueryResultsFormat if kind == "results" else RdfFormat).from_media_type(media_type)
-    assert found is not None, f"{media_type} is not a format of Oxigraph's"
-    return found
+def _decode_format(format_id: bytes) -> QueryResultsFormat | RdfFormat:
+    kind, _, media_type = format_id.decode().partition(" ")
+    format_ = (QueryResultsFormat if kind == "results" else RdfFormat).from_media_type(media_type)
+    assert format_ is not None, f"{media_type} is not a format of Oxigraph's"
+    return format_

@@ -11,7 +11,7 @@ from triplewire.broker.sparql.validation import explain_refusal
 
 from .question import Question
 
-_MESSAGE_CHARS = 300
+_MAX_MESSAGE_CHARS = 300
 
 
 @contextmanager
@@ -34,18 +34,23 @@ def engine_errors(
             raise
         raise TermTooLong from error
     except (RuntimeError, OSError, ValueError) as error:
-        what = "update" if update else "query"
-        # Evaluation refuses what the text asks for (an unknown function, a graph that exists already). I/O is our fault.
+        request_kind = "update" if update else "query"
+        # An I/O error is the broker's fault. Any other error is the request's, such as an unknown function or a
+        # graph that already exists.
         if isinstance(error, OSError):
-            raise StoreError(f"the {what} failed in the store: {_clip(str(error))}") from error
-        raise RequestError(f"the {what} failed: {_clip(str(error))}", code=f"{what}_failed") from error
+            raise StoreError(
+                f"the {request_kind} failed in the store: {_shorten_message(str(error))}"
+            ) from error
+        raise RequestError(
+            f"the {request_kind} failed: {_shorten_message(str(error))}", code=f"{request_kind}_failed"
+        ) from error
 
 
-def engine_errors_of(question: Question) -> AbstractContextManager[None]:
+def engine_errors_of(query: Question) -> AbstractContextManager[None]:
     """Translate what Oxigraph raises while it evaluates a query."""
-    return engine_errors(question.source or question.text, question.base_iri, question.prefixes)
+    return engine_errors(query.source or query.text, query.base_iri, query.prefixes)
 
 
-def _clip(text: str) -> str:
+def _shorten_message(text: str) -> str:
     text = " ".join(text.split())
-    return text if len(text) <= _MESSAGE_CHARS else f"{text[:_MESSAGE_CHARS]}..."
+    return text if len(text) <= _MAX_MESSAGE_CHARS else f"{text[:_MAX_MESSAGE_CHARS]}..."

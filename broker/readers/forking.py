@@ -1,7 +1,7 @@
-"""Copies of this process: made while nobody is inside the store, alone with one socket, ended with their maker.
+"""Forking the broker safely: with the store lock held, with only a socket inherited, and bound to the parent's lifetime.
 
-A copy has one thread, the one that made it.  What other threads held stays as it was: so its code takes no lock that they
-could have held, and leaves by `os._exit`.
+A fork has only the thread that created it. Locks that other threads held stay locked, so the child's code
+takes no lock that they could have held, and it exits with `os._exit`.
 """
 
 from __future__ import annotations
@@ -29,194 +29,203 @@ from .question import Check
 from .wire import END, ERROR, POLL_S, Channel, ChannelClosed
 
 _PR_SET_PDEATHSIG = 1
-_IGNORED = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-_SIGNALS = tuple(signal.valid_signals())
-_NICE = 10  # updates and notifications come before queries
-_NULL = "/dev/null"
+_IGNORED_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+_ALL_SIGNALS = tuple(signal.valid_signals())
+_CHILD_NICENESS = 10  # updates and notifications come before queries
+_NULL_DEVICE = "/dev/null"
 FILE = 4
-# Looked up here: after a fork it is too late for a lock of the loader's.
+# Resolved at import, because after a fork the dynamic loader's lock may be held forever.
 _prctl = getattr(ctypes.CDLL(None), "prctl", None)
-_FORKING = threading.Lock()
+_FORK_LOCK = threading.Lock()
 _KILL_WAIT_S = 1.0
-# How a process ended is known a moment after its socket closed; on a busy machine its low priority makes that a long one.
-_STATUS_WAIT_S = 10.0
+# The exit status is available shortly after the socket closes. On a busy machine, the child's low priority makes
+# that long.
+_EXIT_STATUS_WAIT_S = 10.0
 
 
 class Process(Protocol):
-    """A child of this process; `subprocess.Popen` is one."""
+    """A child process, such as a `subprocess.Popen` or a `ForkedProcess`."""
 
     pid: int
 
     def poll(self) -> int | None:
-        """How it ended, a signal as a negative number; None where it still runs."""
+        """Return the exit status, which is negative for a signal, or None if the process is still running."""
 
     def kill(self) -> None:
-        """End it; nothing where it has ended."""
+        """Kill the process, unless it has exited."""
 
 
 class Copy:
-    """A copy of this process."""
+    """A handle of a child process that `os.fork` created."""
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
-        self._status: int | None = None
-        # Nobody may reap it, and its number become another process's, while somebody else is about to kill it.
+        self._exit_status: int | None = None
+        # Keeps one thread from reaping the process, which frees its ID for reuse, while another is about to kill
+        # it.
         self._lock = threading.Lock()
 
     def poll(self) -> int | None:
-        """See `Process`."""
+        """Return the exit status, which is negative for a signal, or None if the process is still running."""
         with self._lock:
-            return self._poll()
+            return self._poll_unlocked()
 
     def kill(self) -> None:
-        """See `Process`."""
+        """Kill the process with SIGKILL, unless it has exited."""
         with self._lock:
-            if self._poll() is None:
+            if self._poll_unlocked() is None:
                 os.kill(self.pid, signal.SIGKILL)
 
-    def _poll(self) -> int | None:
-        if self._status is None:
+    def _poll_unlocked(self) -> int | None:
+        if self._exit_status is None:
             try:
                 pid, status = os.waitpid(self.pid, os.WNOHANG)
-            except ChildProcessError:  # somebody else has reaped it
-                self._status = 0
+            except ChildProcessError:  # other code has reaped it
+                self._exit_status = 0
             else:
                 if pid:
-                    self._status = os.waitstatus_to_exitcode(status)
-        return self._status
+                    self._exit_status = os.waitstatus_to_exitcode(status)
+        return self._exit_status
 
 
-def ended(process: Process, wait_s: float = _STATUS_WAIT_S) -> int | None:
-    """How a process ended that is about to; None where it takes longer than `wait_s`, as with much memory it can."""
-    until = time.monotonic() + wait_s
+def ended(process: Process, timeout_s: float = _EXIT_STATUS_WAIT_S) -> int | None:
+    """Wait for a dying process and return its exit status, or None on timeout. Freeing much memory can take long."""
+    deadline = time.monotonic() + timeout_s
     backoff = Backoff(0.0002, 0.01, jitter=False)
-    while (status := process.poll()) is None and time.monotonic() < until:
+    while (status := process.poll()) is None and time.monotonic() < deadline:
         time.sleep(backoff.next_s())
     return status
 
 
 @contextlib.contextmanager
-def held(lock: FairLock, check: Check) -> Iterator[None]:
-    """With the lock; `check` is called while it is waited for, and may raise."""
+def held(lock: FairLock, check_canceled: Check) -> Iterator[None]:
+    """Hold a lock for the block. While waiting for the lock, call `check_canceled`, which raises to give up."""
     while not lock.acquire(timeout=POLL_S):
-        check()
+        check_canceled()
     try:
         yield
     finally:
         lock.release()
 
 
-def fork(run: Callable[[Channel], object], file: int | None = None) -> tuple[Copy, socket.socket]:
-    """A copy of this process that does `run` and ends, and the socket to it; the caller holds `quiet`.
+def fork(child_main: Callable[[Channel], object], file_fd: int | None = None) -> tuple[Copy, socket.socket]:
+    """Fork a child that runs `child_main` and exits. Return the child and a socket to it. The caller holds the store lock.
 
-    The thread that calls must live as long as the copy: when it ends, the system ends the copy.  Of this process's open
-    files it has `file` alone, as FILE.
+    The calling thread must outlive the child, because the kernel kills the child when that thread ends. Of
+    the parent's open files, the child keeps only `file_fd`, as `INHERITED_FILE_FD`.
 
     Raises:
-        StoreError: the system has no room for one.
+        StoreError: The system lacks the resources for another process.
     """
-    parent = os.getpid()
+    parent_pid = os.getpid()
     try:
-        ours, its = socket.socketpair()
+        parent_socket, child_socket = socket.socketpair()
     except OSError as error:
         raise StoreError(f"no process can be made: {error.strerror}") from error
     try:
-        pid = _fork()
+        pid = _fork_without_gc()
     except OSError as error:
-        ours.close()
-        its.close()
+        parent_socket.close()
+        child_socket.close()
         raise StoreError(f"no process can be made: {error.strerror}") from error
     if pid == 0:
-        _be_child(parent, ours.detach(), its.detach(), run, file)
-    its.close()
-    return Copy(pid), ours
+        _run_child(parent_pid, parent_socket.detach(), child_socket.detach(), child_main, file_fd)
+    child_socket.close()
+    return Copy(pid), parent_socket
 
 
-def _fork() -> int:
-    """The copy never collects garbage, not even while Python's own hooks run in it.
+def _fork_without_gc() -> int:
+    """Fork with the garbage collector disabled in the child, even while Python's own fork hooks run.
 
-    What is garbage of the parent's must not be finalized there: a store on disk would wait for its threads for ever.
+    The child must not finalize the parent's garbage: an on-disk store would wait forever for its threads.
     """
-    with _FORKING, warnings.catch_warnings():
-        # The warning that a copy of many threads may wait for a lock for ever: see above why not this one.
+    with _FORK_LOCK, warnings.catch_warnings():
+        # Python warns that forking a multithreaded process can deadlock. The module's docstring explains why this
+        # is safe.
         warnings.simplefilter("ignore", DeprecationWarning)
-        collects, parent = gc.isenabled(), os.getpid()
+        was_gc_enabled, parent_pid = gc.isenabled(), os.getpid()
         gc.disable()
         try:
             return os.fork()
         finally:
-            if collects and os.getpid() == parent:
+            if was_gc_enabled and os.getpid() == parent_pid:
                 gc.enable()
 
 
-def _be_child(
-    parent: int, ours: int, its: int, run: Callable[[Channel], object], file: int | None
+def _run_child(
+    parent_pid: int,
+    parent_fd: int,
+    child_fd: int,
+    child_main: Callable[[Channel], object],
+    file_fd: int | None,
 ) -> NoReturn:
-    """Never returns: whatever stands below on the stack is the parent's."""
+    """Run `child_main` in the child and exit. This never returns, because the callers on the stack belong to the parent."""
     try:
-        os.close(ours)
-        run(Channel(alone(its, parent, file)))
-    except BaseException:  # noqa: BLE001, S110 - nobody is left to tell
+        os.close(parent_fd)
+        child_main(Channel(alone(child_fd, parent_pid, file_fd)))
+    except BaseException:  # noqa: BLE001, S110 - the child has no way left to report an error
         pass
     finally:
         os._exit(1)
 
 
-def alone(fd: int, parent: int, file: int | None = None) -> socket.socket:
-    """In the child: nothing of the parent's but the socket, which is given back, and `file`, which becomes FILE.
+def alone(socket_fd: int, parent_pid: int, file_fd: int | None = None) -> socket.socket:
+    """Detach a child from the parent's files and signals, and return its socket. `file_fd` becomes `INHERITED_FILE_FD`.
 
-    What the terminal or a service manager tells the whole group of processes is for the parent: it ends its children
-    in its own time, by the socket or by SIGKILL.
+    The child ignores the signals that a terminal or service manager sends to the whole process group. The
+    parent stops its children when it is ready, by closing the socket or with SIGKILL.
     """
-    die_with(parent)
+    bind_lifetime_to_parent(parent_pid)
     faulthandler.disable()
-    for number in _SIGNALS:
-        if callable(signal.getsignal(number)):
-            signal.signal(number, signal.SIG_DFL)
-    for number in _IGNORED:
-        signal.signal(number, signal.SIG_IGN)
+    for signal_number in _ALL_SIGNALS:
+        if callable(signal.getsignal(signal_number)):
+            signal.signal(signal_number, signal.SIG_DFL)
+    for signal_number in _IGNORED_SIGNALS:
+        signal.signal(signal_number, signal.SIG_IGN)
     signal.pthread_sigmask(signal.SIG_SETMASK, [])
-    if file is not None:
-        # Out of the way first: either may be where the other is to be
-        fd, file = (fcntl.fcntl(each, fcntl.F_DUPFD, FILE + 1) for each in (fd, file))
-        os.dup2(file, FILE, inheritable=False)
-    end = os.dup2(fd, 3, inheritable=False) if fd != 3 else fd
-    # Oxigraph writes to stderr when it panics; nobody reads what a query does.
-    null = os.open(_NULL, os.O_RDWR)
-    for standard in range(3):
-        os.dup2(null, standard)
-    os.closerange(4 if file is None else FILE + 1, _most_fds())
-    _leave_no_core()
-    _go_first()
-    return socket.socket(fileno=end)
+    if file_fd is not None:
+        # Move both descriptors out of the way first, because each may have the number that the other is to get.
+        socket_fd, file_fd = (
+            fcntl.fcntl(descriptor, fcntl.F_DUPFD, FILE + 1) for descriptor in (socket_fd, file_fd)
+        )
+        os.dup2(file_fd, FILE, inheritable=False)
+    new_socket_fd = os.dup2(socket_fd, 3, inheritable=False) if socket_fd != 3 else socket_fd
+    # Oxigraph writes to stderr when it panics. The broker's output must not get that.
+    null_fd = os.open(_NULL_DEVICE, os.O_RDWR)
+    for standard_fd in range(3):
+        os.dup2(null_fd, standard_fd)
+    os.closerange(4 if file_fd is None else FILE + 1, _get_max_descriptor())
+    _disable_core_dumps()
+    _volunteer_for_oom_kill()
+    return socket.socket(fileno=new_socket_fd)
 
 
-def die_with(parent: int) -> None:
-    """Let the broker itself go first where processors are few, and end with the thread that made this process.
+def bind_lifetime_to_parent(parent_pid: int) -> None:
+    """Lower this process's priority, and have the kernel kill it when the thread that forked it ends, if the system can.
 
-    Where the system can do that; at once where the thread has ended already.
+    Exit immediately if the parent has already ended.
     """
-    os.nice(_NICE)
+    os.nice(_CHILD_NICENESS)
     if _prctl is not None:
         _prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
-    if os.getppid() != parent:
+    if os.getppid() != parent_pid:
         os._exit(0)
 
 
-def _most_fds() -> int:
+def _get_max_descriptor() -> int:
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     return 1 << 30 if hard == resource.RLIM_INFINITY else hard
 
 
-def _leave_no_core() -> None:
-    """A copy of the whole store on disk helps nobody; a limit of 1 is what pipes to a collector respect too."""
+def _disable_core_dumps() -> None:
+    """Disable core dumps, which would contain the whole store. A limit of 1 also stops dumps that are piped to a collector."""
     _, hard = resource.getrlimit(resource.RLIMIT_CORE)
     limit = 1 if hard == resource.RLIM_INFINITY else min(1, hard)
     resource.setrlimit(resource.RLIMIT_CORE, (limit, limit))
 
 
-def _go_first() -> None:
-    """Where memory runs out, the system is to end this process and not the broker."""
+def _volunteer_for_oom_kill() -> None:
+    """Ask the kernel to kill this process instead of the broker when memory runs out."""
     with contextlib.suppress(OSError):
         fd = os.open("/proc/self/oom_score_adj", os.O_WRONLY | os.O_CLOEXEC)
         try:
@@ -225,29 +234,31 @@ def _go_first() -> None:
             os.close(fd)
 
 
-def run_forked(quiet: FairLock, job: Callable[[], bytes], check: Check, file: int | None = None) -> bytes:
-    """Do `job` in a copy of this process, made while nobody is inside the store; what it returns.
+def run_forked(
+    store_lock: FairLock, job: Callable[[], bytes], check_canceled: Check, file_fd: int | None = None
+) -> bytes:
+    """Run `job` in a fork that is made with the store lock held, and return the job's result.
 
-    The calling thread waits, and holds nothing that others need.  `job` must heed what child.py says of copies; it has
-    the open `file` as FILE.
+    The calling thread waits without holding a lock. `job` must follow the rules in child.py. It can use the
+    open file `file_fd` as `INHERITED_FILE_FD`.
 
     Raises:
-        StoreError: the copy could not be made, `job` raised (its message), or the copy died.
+        StoreError: The fork failed or died, or `job` raised an exception, whose message this error carries.
     """
 
-    def run(channel: Channel) -> None:
+    def child_main(channel: Channel) -> None:
         try:
             frame = (END, job())
-        except BaseException as error:  # noqa: BLE001 - told to the parent, whatever it is
+        except BaseException as error:  # noqa: BLE001 - every exception is reported to the parent
             frame = (ERROR, f"{type(error).__name__}: {error}".encode(errors="backslashreplace"))
         channel.send(frame)
 
-    with held(quiet, check):
-        process, end = fork(run, file)
-    end.settimeout(POLL_S)
-    channel = Channel(end)
+    with held(store_lock, check_canceled):
+        process, parent_socket = fork(child_main, file_fd)
+    parent_socket.settimeout(POLL_S)
+    channel = Channel(parent_socket)
     try:
-        kind, payload = channel.receive(check)
+        kind, payload = channel.receive(check_canceled)
     except ChannelClosed:
         raise StoreError(f"a process for work on the store died ({how(ended(process))})") from None
     finally:
@@ -260,7 +271,7 @@ def run_forked(quiet: FairLock, job: Callable[[], bytes], check: Check, file: in
 
 
 def how(status: int | None) -> str:
-    """How a process ended, in words."""
+    """Describe a process's exit status for an error message."""
     if status is None:
         return "it does not end"
     if status >= 0:

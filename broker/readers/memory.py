@@ -1,8 +1,9 @@
-"""How much memory queries may use: a limit on each reader process's address space, and a watch on what all really use.
+"""Memory limits for queries: a cap on each reader process's address space, and a monitor of what all of them really use.
 
-A process shares the broker's memory until it writes to it, and Oxigraph writes to whatever it walks over, as it counts
-references there: a query that reads the whole dataset copies most of it.  A limit on the address space can't see that.  One
-query may do so at any time, as it could not be answered otherwise; several, while there is room for them.
+A forked process shares the broker's memory until it writes to it. Oxigraph updates reference counts in
+everything that it reads, so a query over the whole dataset copies most of it, which a cap on the address
+space can't detect. One query may always do that, because it could not be evaluated otherwise. Several queries
+may do it only while their total fits.
 """
 
 from __future__ import annotations
@@ -21,109 +22,113 @@ from .question import Check
 
 _PAGE_BYTES = resource.getpagesize()
 _FIRST_S, _AGAIN_S = 0.1, 0.1
-# Looking takes time where there is much memory: it is to cost a twentieth.
-_REST = 20
+# Measuring a large process is slow, so the next check waits this many times as long as the last one took.
+_CHECK_COOLDOWN_FACTOR = 20
 
 
 class MemoryLimit:
-    """Lets this process grow by `allowed` bytes over what it needs for its store; 0 is no limit.
+    """A limit that lets this process grow by `allowed_bytes` beyond what its store needs. 0 means no limit.
 
-    What the store itself needs is not the query's: it may grow while the limit is `lifted`.
+    The store's own memory does not count against a query, so the store grows only while the limit is suspended.
     """
 
-    def __init__(self, allowed: int) -> None:
-        self._allowed = allowed
-        self._base = 0
-        self._statm = -1
+    def __init__(self, allowed_bytes: int) -> None:
+        self._allowed = allowed_bytes
+        self._store_bytes = 0
+        self._statm_fd = -1
 
     @contextlib.contextmanager
     def lifted(self) -> Iterator[None]:
-        """Without a limit for the time being; what comes by then is not the query's."""
+        """Suspend the limit for the block, and do not count the memory that the block allocates."""
         if not self._allowed:
             yield
             return
         _, hard = resource.getrlimit(resource.RLIMIT_AS)
         resource.setrlimit(resource.RLIMIT_AS, (hard, hard))
-        before = self._address_space() if self._base else 0
+        size_before = self._measure_address_space() if self._store_bytes else 0
         try:
             yield
         finally:
-            now = self._address_space()
-            self._base += now - before
-            # Where the system does not tell, there is no limit rather than one that nothing fits in.
-            if now:
-                wanted = max(now, self._base + self._allowed)
-                soft = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
+            size_after = self._measure_address_space()
+            self._store_bytes += size_after - size_before
+            # If the system does not report the size, set no limit instead of one that is too small for anything.
+            if size_after:
+                limit_bytes = max(size_after, self._store_bytes + self._allowed)
+                soft = limit_bytes if hard == resource.RLIM_INFINITY else min(limit_bytes, hard)
                 resource.setrlimit(resource.RLIMIT_AS, (soft, hard))
 
-    def _address_space(self) -> int:
+    def _measure_address_space(self) -> int:
         try:
-            if self._statm < 0:
-                self._statm = os.open("/proc/self/statm", os.O_RDONLY | os.O_CLOEXEC)
-            return int(os.pread(self._statm, 64, 0).split()[0]) * _PAGE_BYTES
+            if self._statm_fd < 0:
+                self._statm_fd = os.open("/proc/self/statm", os.O_RDONLY | os.O_CLOEXEC)
+            return int(os.pread(self._statm_fd, 64, 0).split()[0]) * _PAGE_BYTES
         except OSError:
             return 0
 
 
 class Usage:
-    """What each process uses, as of the last look; thread-safe."""
+    """A thread-safe record of the memory that each reader process used at its last measurement."""
 
-    def __init__(self, each: int, count: int) -> None:
-        """`count` processes may use `each` so many bytes, or some more and others less; 0: any."""
-        self._each = each
-        self._together = each * count
-        self._used: dict[int, int] = {}
+    def __init__(self, bytes_per_process: int, process_count: int) -> None:
+        """Allow an average of `bytes_per_process` for `process_count` processes. 0 means no limit."""
+        self._each = bytes_per_process
+        self._max_total_bytes = bytes_per_process * process_count
+        self._bytes_by_pid: dict[int, int] = {}
         self._lock = threading.Lock()
 
-    def watched(self, pid: int, check: Check) -> Check:
-        """`check`, which from now on raises Overloaded where this process should make room for others."""
+    def watched(self, pid: int, check_canceled: Check) -> Check:
+        """Wrap a cancellation check so that it also raises `Overloaded` if the process must free memory for others."""
         if not self._each:
-            return check
-        due = time.monotonic() + _FIRST_S
+            return check_canceled
+        next_check_at = time.monotonic() + _FIRST_S
 
-        def both() -> None:
-            nonlocal due
-            check()
-            began = time.monotonic()
-            if began >= due:
-                self._look(pid)
+        def check_canceled_and_memory() -> None:
+            nonlocal next_check_at
+            check_canceled()
+            started_at = time.monotonic()
+            if started_at >= next_check_at:
+                self._check_process(pid)
                 now = time.monotonic()
-                due = now + max(_AGAIN_S, _REST * (now - began))
+                next_check_at = now + max(_AGAIN_S, _CHECK_COOLDOWN_FACTOR * (now - started_at))
 
-        return both
+        return check_canceled_and_memory
 
-    def _look(self, pid: int) -> None:
-        used = private_bytes(pid)
+    def _check_process(self, pid: int) -> None:
+        used_bytes = private_bytes(pid)
         with self._lock:
-            self._used[pid] = used
-            together = sum(self._used.values())
-            if used > self._each and together > self._together and len(self._used) > 1:
+            self._bytes_by_pid[pid] = used_bytes
+            total_bytes = sum(self._bytes_by_pid.values())
+            if (
+                used_bytes > self._each
+                and total_bytes > self._max_total_bytes
+                and len(self._bytes_by_pid) > 1
+            ):
                 raise Overloaded(
-                    f"the queries of this moment use {together} bytes of memory, and this one {used}"
+                    f"the running queries use {total_bytes} bytes of memory, of which this query uses {used_bytes}"
                     " (limits.query_bytes): try it again later"
                 )
 
     def is_large(self, pid: int) -> bool:
-        """Whether the process holds more than a query may, and should not be kept for the next one."""
-        return bool(self._each) and touched_bytes(pid) > self._each
+        """Return whether a process holds more memory than one query may use, and so should not be reused."""
+        return bool(self._each) and estimate_private_bytes(pid) > self._each
 
     def forget(self, pid: int) -> None:
-        """The process is gone."""
+        """Stop counting the memory of a process that has ended."""
         with self._lock:
-            self._used.pop(pid, None)
+            self._bytes_by_pid.pop(pid, None)
 
 
-def touched_bytes(pid: int) -> int:
-    """About its `private_bytes`, and at once: all that a process ever wrote to for the first time."""
+def estimate_private_bytes(pid: int) -> int:
+    """Estimate the private memory of a process cheaply, from the number of pages that it has ever touched."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text("ascii").rpartition(")")[2].split()
     except OSError:
         return 0
-    return int(fields[7]) * _PAGE_BYTES  # its minor faults
+    return int(fields[7]) * _PAGE_BYTES  # the number of minor page faults
 
 
 def private_bytes(pid: int) -> int:
-    """What a process has for itself alone; 0 where the system does not tell."""
+    """Return the memory that a process shares with no other process, or 0 if the system does not report it."""
     try:
         lines = [line.split() for line in Path(f"/proc/{pid}/smaps_rollup").read_text("ascii").splitlines()]
     except OSError:

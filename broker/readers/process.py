@@ -1,4 +1,4 @@
-"""One reader process, as the broker sees it: a question goes in, bytes come out, and it can be ended at any time."""
+"""The broker's side of one reader process: sending a query, receiving its results, and killing the process."""
 
 from __future__ import annotations
 
@@ -24,215 +24,231 @@ from .forking import Process, ended, how
 from .question import Boolean, Check, Choose, Question, Sink
 from .wire import Frame
 
-_FAILURES = {failure.__name__: failure for failure in FAILURES}
-# Forms of texts whose sorting has ended a process.  For all pools: a subscription sorts as the same query does.
-_MIXED: deque[str] = deque(maxlen=256)
+_ERROR_CLASS_BY_NAME = {failure.__name__: failure for failure in FAILURES}
+# Shapes of queries whose ORDER BY has crashed a process. All pools share this, because a subscription sorts like
+# the same query.
+_SHAPES_NEEDING_SAFE_SORT: deque[str] = deque(maxlen=256)
 
 
 class Unsorted(RequestError):
-    """The process ended while it sorted, and the next one will not (`sparql.sorting`); nothing of an answer has come."""
+    """Raised if a process crashed while sorting, before any results. A retry sorts safely (`sparql.sorting`)."""
 
 
 class NoRoom(StoreError):
-    """The process could not take in what was written since; nothing of an answer has come."""
+    """Raised if a process could not write its backlog to its files, before any results."""
 
 
-def _chosen(choose: Choose, form: QueryForm) -> AnswerFormat | None:
-    """The format of an answer that will likely be of this form; what is wrong is told when the form is known."""
+def _try_choose_format(choose_format: Choose, form: QueryForm) -> AnswerFormat | None:
+    """Return the format for the expected query form, or None on any error, which recurs once the real form is known."""
     try:
-        return choose(form)
-    except Exception:  # noqa: BLE001 - it will be asked again
+        return choose_format(form)
+    except Exception:  # noqa: BLE001 - the function is called again with the real form
         return None
 
 
 class ReaderProcess:
-    """Used by one thread at a time; `kill` may be called by any."""
+    """The broker's handle of one reader process. One thread at a time uses it, but any thread may call `kill`.
+
+    `private_folder` holds the process's own links to the store's files, and is deleted when the process is reaped.
+    """
 
     def __init__(
         self,
         process: Process,
-        end: socket.socket,
+        connection: socket.socket,
         backlog: Backlog,
         memory_bytes: int,
-        folder: Path | None = None,
+        private_folder: Path | None = None,
     ) -> None:
-        """`folder` has files for it alone, which go with it."""
-        end.settimeout(wire.POLL_S)
-        self._channel = wire.Channel(end)
+        connection.settimeout(wire.POLL_S)
+        self._channel = wire.Channel(connection)
         self._process = process
         self._memory_bytes = memory_bytes
         self.backlog = backlog
-        self.folder = folder
+        self.folder = private_folder
         self.began = time.monotonic()
-        # Whether it surely waits for a question; then it can be kept, whatever was raised.
+        # Whether the process is certainly waiting for a query. It can then be reused, even after an exception.
         self.is_idle = True
-        self.has_died = self._has_begun = False
-        # To be let go of when it has answered.
+        self.has_died = self._has_responded = False
+        # A stale process is stopped after its current query.
         self.is_stale = False
         self.idle_since = 0.0
 
     @property
     def pid(self) -> int:
-        """Its number."""
+        """The process ID."""
         return self._process.pid
 
     @property
     def is_alive(self) -> bool:
-        """Whether it still runs; where not, it has been reaped."""
+        """Whether the process is still running. Checking this reaps a process that has exited."""
         return self._process.poll() is None
 
     def answer(
-        self, question: Question, before: tuple[Frame, ...], choose: Choose, sink: Sink, check: Check
+        self,
+        query: Question,
+        catch_up_frames: tuple[Frame, ...],
+        choose_format: Choose,
+        sink: Sink,
+        check: Check,
     ) -> None:
-        """Send the frames `before` and ask; the answer's bytes go into the sink.
+        """Send the catch-up frames and a query, and write the results into `sink`. Exceptions of the callbacks propagate.
 
         Raises:
-            SyntaxError, ValueError, RuntimeError, OSError: as Oxigraph raised it.
-            RequestError: the query made the process fail.
-            OverBudget: it took more processor time than the question allows.
+            SyntaxError, ValueError, RuntimeError, OSError: Oxigraph raised the exception.
+            RequestError: The query crashed the process.
+            OverBudget: The query exceeded its limit on processor time.
             EngineError: Oxigraph panicked.
-            Exception: what `choose`, `sink` or `check` raise.
         """
-        self.is_idle = self._has_begun = False
-        is_mixed = bool(_MIXED) and form_of(question.text) in _MIXED
-        if is_mixed:
-            question = question.reworded(by_kind_first(question.text))
+        self.is_idle = self._has_responded = False
+        needs_safe_sort = bool(_SHAPES_NEEDING_SAFE_SORT) and form_of(query.text) in _SHAPES_NEEDING_SAFE_SORT
+        if needs_safe_sort:
+            query = query.reworded(by_kind_first(query.text))
         try:
-            self._ask(question, before, choose, sink, check)
+            self._exchange_frames(query, catch_up_frames, choose_format, sink, check)
         except wire.ChannelClosed:
             status = ended(self._process)
             if status == -signal.SIGPROF:
-                raise OverBudget(f"the answer takes more than {question.cpu_s:g} s") from None
+                raise OverBudget(f"the query takes more than {query.cpu_s:g} s") from None
             self.has_died = True
-            if status == -signal.SIGABRT and not is_mixed and sorts(question.text):
-                _MIXED.append(form_of(question.text))
-                if not self._has_begun:
+            if status == -signal.SIGABRT and not needs_safe_sort and sorts(query.text):
+                _SHAPES_NEEDING_SAFE_SORT.append(form_of(query.text))
+                if not self._has_responded:
                     raise Unsorted(
                         "ORDER BY met values that can't be compared: ask again", code="query_failed"
                     ) from None
-            raise self._died(how(status)) from None
+            raise self._make_crash_error(how(status)) from None
 
-    def _ask(
-        self, question: Question, before: tuple[Frame, ...], choose: Choose, sink: Sink, check: Check
+    def _exchange_frames(
+        self,
+        query: Question,
+        catch_up_frames: tuple[Frame, ...],
+        choose_format: Choose,
+        sink: Sink,
+        check_canceled: Check,
     ) -> None:
         channel = self._channel
-        form = question.likely_form()
-        likely = _chosen(choose, form)
-        name = format_name(likely.writer) if likely else b""
-        asked = pickle.dumps(
-            (question.text, question.options(), form.value if likely else "", name, question.cpu_s)
+        form = query.likely_form()
+        expected_format = _try_choose_format(choose_format, form)
+        format_id = format_name(expected_format.writer) if expected_format else b""
+        request = pickle.dumps(
+            (query.text, query.options(), form.value if expected_format else "", format_id, query.cpu_s)
         )
         channel.send(
-            *before, (wire.REHEARSAL if question.is_rehearsal else wire.QUESTION, asked), check=check
+            *catch_up_frames,
+            (wire.REHEARSAL if query.is_rehearsal else wire.QUESTION, request),
+            check=check_canceled,
         )
-        kind, payload = channel.receive(check)
-        self._has_begun = True
+        kind, payload = channel.receive(check_canceled)
+        self._has_responded = True
         if kind == wire.FORM:
-            self._choose(QueryForm(payload.decode()), choose, sink, check)
+            self._send_format(QueryForm(payload.decode()), choose_format, sink, check_canceled)
         elif kind == wire.LIKELY:
-            assert likely is not None
-            sink.start(form, likely)
+            assert expected_format is not None
+            sink.start(form, expected_format)
         else:
             raise self._failure(kind, payload)
         while True:
-            kind, payload = channel.receive(check)
+            kind, payload = channel.receive(check_canceled)
             if kind != wire.DATA:
                 break
-            check()
+            check_canceled()
             sink.write(payload)
         if kind != wire.END:
             raise self._failure(kind, payload)
         self.is_idle = True
 
-    def _choose(self, form: QueryForm, choose: Choose, sink: Sink, check: Check) -> None:
-        """The process waits for the format: it can be told to forget the answer, and is idle again."""
+    def _send_format(self, form: QueryForm, choose_format: Choose, sink: Sink, check_canceled: Check) -> None:
+        """Send the format that the process is waiting for. If choosing it fails, cancel the query, so the process is idle."""
         try:
-            format_ = choose(form)
+            format_ = choose_format(form)
             sink.start(form, format_)
-            name = format_name(format_.writer)
+            format_id = format_name(format_.writer)
         except BaseException:
-            self._channel.send((wire.FORGET, b""), check=check)
+            self._channel.send((wire.FORGET, b""), check=check_canceled)
             self.is_idle = True
             raise
-        self._channel.send((wire.FORMAT, name), check=check)
+        self._channel.send((wire.FORMAT, format_id), check=check_canceled)
 
     def _failure(self, kind: int, payload: bytes) -> Exception:
         if kind == wire.ERROR:
             self.is_idle = True
-            name, _, message = payload.decode().partition("\n")
-            return _FAILURES[name](message)
+            class_name, _, message = payload.decode().partition("\n")
+            return _ERROR_CLASS_BY_NAME[class_name](message)
         self.has_died = True
         if kind == wire.FULL:
-            return NoRoom("a process for queries has no room for what was written")
+            return NoRoom("a reader process has no disk space for the latest updates")
         if kind == wire.MEMORY:
-            return self._died("MemoryError")
+            return self._make_crash_error("MemoryError")
         return EngineError(f"internal error: a query failed in the engine ({payload.decode()})")
 
-    def _died(self, reason: str) -> RequestError:
-        used = (
+    def _make_crash_error(self, reason: str) -> RequestError:
+        memory_hint = (
             f"used more than {self._memory_bytes} bytes of memory (limits.query_bytes) or "
             if self._memory_bytes
             else ""
         )
         return RequestError(
-            f"the query {used}made the engine fail: its process ended ({reason})", code="query_failed"
+            f"the query {memory_hint}made the engine fail: its process ended ({reason})", code="query_failed"
         )
 
     def kill(self) -> None:
-        """End it; a thread that waits for its answer is told."""
+        """Kill the process. A thread that is waiting for its results gets an error."""
         self._process.kill()
 
-    def reaped(self, wait_s: float) -> bool:
-        """Whether nothing is left of it after it was killed; waits no longer than this."""
-        if ended(self._process, wait_s) is None:
+    def reaped(self, timeout_s: float) -> bool:
+        """Wait for the killed process to exit and delete its files. Return False on timeout."""
+        if ended(self._process, timeout_s) is None:
             return False
         if self.folder is not None:
             shutil.rmtree(self.folder, ignore_errors=True)
         return True
 
     def close(self) -> None:
-        """Close the socket to it; the thread that uses it does that, or nobody does."""
+        """Close the socket to the process. Only the thread that uses the process may do so, or any thread if it is idle."""
         self._channel.close()
 
 
 class StoreCopy:
-    """A reader process that keeps to one moment's dataset; it answers whichever thread uses it, until that closes it."""
+    """A reserved reader process that keeps seeing the dataset of one point in time, until it is closed."""
 
     def __init__(
-        self, process: ReaderProcess, before: tuple[Frame, ...], give_back: Callable[[ReaderProcess], None]
+        self,
+        process: ReaderProcess,
+        catch_up_frames: tuple[Frame, ...],
+        release: Callable[[ReaderProcess], None],
     ) -> None:
-        """`before` is what the process must be sent first."""
         self._process = process
-        self._before = before
-        self._give_back = give_back
+        self._before = catch_up_frames
+        self._release = release
 
     def freeze(self, undo: QuadDelta | None, *, has_own_store: bool) -> None:
-        """Have it see this moment, or that before the change `undo`; `quiet` is held.
+        """Fix the process's view to the current dataset, or to that before the delta `undo`. The store lock is held.
 
-        Without a store of its own it reads the broker's files, which it opens at its first question: that is asked now.
+        A process without its own store opens the broker's files at its first query, so a trivial query is sent now.
 
         Raises:
-            StoreError: it can't.
+            StoreError: The process can't undo the delta.
         """
         if not has_own_store:
             if undo is not None:
-                raise StoreError("a store on disk can't look back")
+                raise StoreError("a reader of the on-disk store can't undo an update")
             sink = Boolean()
             self.answer(Question("ASK {}"), sink.choose, sink, lambda: None)
         elif undo is not None:
             try:
                 self._before += ((wire.CHANGES, encode_change([undo.undone()])),)
             except MalformedRequest as error:
-                raise StoreError(f"a copy can't look back: {error.description}") from error
-            self._process.is_stale = True  # it is of no use to others
+                raise StoreError(f"a reader process can't undo the update: {error.description}") from error
+            self._process.is_stale = True  # its outdated store is useless for other queries
 
-    def answer(self, question: Question, choose: Choose, sink: Sink, check: Check) -> None:
-        """See `ReaderProcesses.answer`; where it raises, there may be no more answers."""
-        before, self._before = self._before, ()
-        self._process.answer(question, before, choose, sink, check)
+    def answer(self, query: Question, choose_format: Choose, sink: Sink, check: Check) -> None:
+        """Evaluate a query on the frozen dataset, and write its results into `sink`. After an exception, do not reuse this."""
+        catch_up_frames, self._before = self._before, ()
+        self._process.answer(query, catch_up_frames, choose_format, sink, check)
 
     def close(self) -> None:
-        """Let others have the process."""
-        if self._before:  # it has never been asked, and does not know what it missed
+        """Return the process to the pool."""
+        if self._before:  # it was never used, so it has not received its backlog
             self._process.is_stale = True
-        self._give_back(self._process)
+        self._release(self._process)

@@ -1,4 +1,4 @@
-"""What a reader process is asked, and who hears the answer."""
+"""A query as it is sent to a reader process, and the sinks that receive its results."""
 
 from __future__ import annotations
 
@@ -14,25 +14,25 @@ from triplewire.broker.sparql.translation import TranslatedQuery
 from triplewire.broker.wire.media import CSV, AnswerFormat
 
 Choose: TypeAlias = Callable[[QueryForm], AnswerFormat]
-# Raises where the answer is not wanted any more, or takes too long.
+# Raises an exception if the query was canceled, or has passed its deadline.
 Check: TypeAlias = Callable[[], None]
 
 
 class Sink(Protocol):
-    """Where the bytes of an answer go; may block where they are taken slowly, and raise where nobody wants them."""
+    """A destination for serialized query results. It may block if the client is slow, and raise if the client is gone."""
 
     def start(self, form: QueryForm, format_: AnswerFormat) -> None:
-        """The answer's form is known and its format chosen; bytes follow."""
+        """Receive the query's form and the chosen format, before the first bytes."""
 
     def write(self, data: bytes) -> int:
-        """Take some bytes."""
+        """Receive a chunk of the serialized results, and return its length."""
 
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """A query as Oxigraph takes it: `text` has been measured and made ready.
+    """A query that has passed the guard and has been translated for Oxigraph, with its evaluation options.
 
-    The graphs are None where the dataset is the store's own.
+    `default_graphs` and `named_graphs` are None if the query sees the store's own dataset.
     """
 
     text: str
@@ -41,31 +41,31 @@ class Question:
     default_graphs: tuple[NamedNode | DefaultGraph, ...] | None = None
     named_graphs: tuple[NamedNode, ...] | None = None
     union_default_graph: bool = False
-    form: str = ""  # what it has in common with those that differ in constants
-    cpu_s: float = 0.0  # processor time that the answer may take; 0 for any
-    given: Given | None = None  # terms that variables are to have
-    dataset: Mapping[str, Any] | None = None  # in Oxigraph's own words, instead of the graphs above
-    is_rehearsal: bool = False  # the text is an update, for `rehearsal.rehearsed`
+    form: str = ""  # equal for queries that differ only in their constants
+    cpu_s: float = 0.0  # 0 means no limit
+    given: Given | None = None  # terms that replace variables
+    dataset: Mapping[str, Any] | None = None  # arguments for Oxigraph that override the graphs above
+    is_rehearsal: bool = False  # whether `text` is an update for `execute_dry_run`
     translated: TranslatedQuery | None = None  # what `text` was built from
-    source: str = ""  # the client's own text, in which errors are located
-    now: int = 0  # what NOW() is, in ns since 1970; 0: what the clock says
+    source: str = ""  # the original text, in which errors are located
+    now: int = 0  # the value of NOW(), in nanoseconds since 1970; 0 means the system clock
 
     def restricted(self, given: Given) -> Question:
-        """The same with these terms."""
+        """Return a copy of the query in which the given terms replace their variables."""
         return replace(self, given=given)
 
-    def as_of_now(self, values: str = "") -> Question:
-        """Put `now` in the place of NOW(), and a VALUES block at the start of the WHERE clause."""
-        if self.translated is None or not (self.now or values):
+    def as_of_now(self, values_clause: str = "") -> Question:
+        """Return the query with `now_ns` in place of NOW(), and with a VALUES block at the start of its WHERE clause."""
+        if self.translated is None or not (self.now or values_clause):
             return self
-        return self.reworded(self.translated.text(self.now, values))
+        return self.reworded(self.translated.text(self.now, values_clause))
 
     def reworded(self, text: str) -> Question:
-        """The same in other words."""
+        """Return a copy of the query with another text."""
         return replace(self, text=text)
 
     def options(self) -> dict[str, Any]:
-        """The arguments of Oxigraph's `Store.query` beside the text."""
+        """Return the keyword arguments for Oxigraph's `Store.query`."""
         options: dict[str, Any] = {"base_iri": self.base_iri, "prefixes": self.prefixes}
         if self.default_graphs is not None or self.named_graphs is not None:
             options["default_graph"] = list(self.default_graphs or ())
@@ -85,21 +85,21 @@ class Question:
 
 
 class Boolean:
-    """A sink for the answer to an ASK."""
+    """A sink that collects the result of an ASK query as CSV."""
 
     def __init__(self) -> None:
         self.data = b""
 
     def choose(self, form: QueryForm) -> AnswerFormat:
-        """Raises ValueError where the query is no ASK."""
+        """Return the CSV format. Raise `ValueError` if the query is not an ASK."""
         if form is not QueryForm.ASK:
             raise ValueError(f"the query is not an ASK but a {form.value}")
         return CSV
 
     def start(self, form: QueryForm, format_: AnswerFormat) -> None:
-        """See `Sink`."""
+        """Do nothing, because the format is always CSV."""
 
     def write(self, data: bytes) -> int:
-        """See `Sink`."""
+        """Append a chunk of the result."""
         self.data += data
         return len(data)

@@ -1,6 +1,7 @@
-"""An update that Oxigraph carries out and takes back, to learn the solutions of its patterns (`broker/update/plan.py`).
+"""The dry run of an update: Oxigraph executes it and rolls it back, which reveals the solutions of its WHERE clauses.
 
-Its text calls `NOTE` with each solution, and `BLANK` for a new blank node.
+The update's text (see `broker/update/plan.py`) calls `RECORD_FUNCTION` with each solution, and
+`BLANK_NODE_FUNCTION` for each new blank node.
 """
 
 from __future__ import annotations
@@ -15,31 +16,33 @@ from triplewire.broker.model import Row, Term
 
 NOTE = NamedNode("urn:x-triplewire:note")
 BLANK = NamedNode("urn:x-triplewire:blank")
-_END = "urn:x-triplewire:end-of-rehearsal"
+_ROLLBACK_GRAPH = "urn:x-triplewire:end-of-rehearsal"
 _TRUE = Literal(True)
 
 
 def rehearsed(store: pyoxigraph.Store, sparql: str, options: Mapping[str, Any]) -> list[Row]:
-    """The arguments of each call of `NOTE`; the store stays as it is.
+    """Execute an update and roll it back. Return the arguments of each call of `RECORD_FUNCTION`.
 
     Raises:
-        SyntaxError, RuntimeError: the update is none, or fails.
-        OSError: the store failed, or was opened for reading only.
+        SyntaxError, RuntimeError: The update is invalid, or fails.
+        OSError: The store failed, or is read-only.
     """
-    noted: list[Row] = []
+    recorded_rows: list[Row] = []
 
-    def note(*terms: Term) -> Literal:
-        noted.append(terms)
+    def record(*terms: Term) -> Literal:
+        recorded_rows.append(terms)
         return _TRUE
 
-    functions: dict[NamedNode, Callable[..., Any]] = {NOTE: note, BLANK: lambda *_: BlankNode()}
+    functions: dict[NamedNode, Callable[..., Any]] = {NOTE: record, BLANK: lambda *_: BlankNode()}
     try:
         store.update(
-            f"{sparql} ; CREATE GRAPH <{_END}> ; CREATE GRAPH <{_END}>", custom_functions=functions, **options
+            f"{sparql} ; CREATE GRAPH <{_ROLLBACK_GRAPH}> ; CREATE GRAPH <{_ROLLBACK_GRAPH}>",
+            custom_functions=functions,
+            **options,
         )
     except RuntimeError as error:
         if "read-write instances" in str(error):
-            raise OSError("there is no room on the disk to work out the update") from error
-        if _END not in str(error):
+            raise OSError("there is no room on the disk to compute the update") from error
+        if _ROLLBACK_GRAPH not in str(error):
             raise
-    return noted
+    return recorded_rows

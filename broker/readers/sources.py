@@ -1,4 +1,4 @@
-"""Where reader processes come from: copies of this process, or new ones that open the files."""
+"""The two ways to start a reader process: forking the broker, or starting an interpreter that opens the store's files."""
 
 from __future__ import annotations
 
@@ -30,145 +30,171 @@ from .process import ReaderProcess
 from .question import Check
 from .wire import CHANGES, REOPEN, Channel, Frame
 
-# Measured: what a change and a quad of it cost, on both sides together.
-_DELTA_S = 3e-6
-_QUAD_S = 2e-6
-_CHARACTER_S = 40e-9  # of a literal; Python's lock is held for most of it
-# A fork costs more than its own time: the broker then copies each page that it writes to.
-_FORK_FACTOR = 2
-_FORK_LEAST_S = 0.003
-# The same on disk, where a new process takes this long.
-_DISK_QUAD_S, _OPEN_S = 30e-6, 0.4
-# Beside the store's own: each process has a folder there.
-FOLDER = "readers"
+# The measured cost of sending a delta, and each of its quads, to a process, for both processes together.
+_CATCH_UP_DELTA_S = 3e-6
+_CATCH_UP_QUAD_S = 2e-6
+_CATCH_UP_CHARACTER_S = 40e-9  # per character of a literal, mostly with the GIL held
+# A fork costs more than its own duration, because the broker then copies each page that it writes to.
+_FORK_COST_FACTOR = 2
+_MIN_FORK_S = 0.003
+# The corresponding costs for an on-disk store: sending a quad, and starting a new process.
+_DISK_CATCH_UP_QUAD_S, _DISK_READER_START_S = 30e-6, 0.4
+# A sibling of the store's folder, in which each process has a subfolder.
+READERS_FOLDER = "readers"
 
 
 class Source(Protocol):
-    """Makes reader processes; those that share the broker's memory copy what they look at."""
+    """A strategy for starting reader processes and keeping them up to date.
+
+    If `shares_memory` is true, the processes share the broker's memory, and copy the pages that they use.
+    """
 
     shares_memory: bool
 
     def start(
-        self, memory_bytes: int, pending: int, join: Callable[[ReaderProcess], None], check: Check | None
+        self,
+        memory_bytes: int,
+        max_backlog_quads: int,
+        register: Callable[[ReaderProcess], None],
+        check_canceled: Check | None,
     ) -> None:
-        """Make a process and hand it to `join` before anything is written that it does not see.
+        """Start a process, and pass it to `register` before any write that it does not see.
 
-        Without `check` the caller holds `quiet`.
+        If `check_canceled` is None, the caller already holds the store lock.
 
         Raises:
-            StoreError: none can be made.
+            StoreError: No process can be started.
         """
 
     def catch_up(self, process: ReaderProcess, deltas: list[QuadDelta]) -> tuple[Frame, ...] | None:
-        """What a process must be sent that has not seen these changes; None where a new one is the better way."""
+        """Return the frames that bring a process up to date, or None if starting a new process is cheaper."""
 
 
 class ForkedStore:
-    """A store in memory; each process is a copy of this one."""
+    """The launcher for an in-memory store, which forks the broker so that each process inherits the store."""
 
     shares_memory = True
 
-    def __init__(self, quiet: FairLock, store: Callable[[], pyoxigraph.Store]) -> None:
-        """`quiet` is held by whoever uses the store in this process."""
-        self._quiet = quiet
-        self._store = store
-        self._fork_s = _FORK_LEAST_S
+    def __init__(self, store_lock: FairLock, get_store: Callable[[], pyoxigraph.Store]) -> None:
+        self._store_lock = store_lock
+        self._store = get_store
+        self._fork_s = _MIN_FORK_S
 
     def start(
-        self, memory_bytes: int, pending: int, join: Callable[[ReaderProcess], None], check: Check | None
+        self,
+        memory_bytes: int,
+        max_backlog_quads: int,
+        register: Callable[[ReaderProcess], None],
+        check_canceled: Check | None,
     ) -> None:
-        """See `Source`."""
+        """Fork a reader process, and register it while the store lock is held."""
         limit = MemoryLimit(memory_bytes)
 
-        def run(channel: Channel) -> None:
+        def child_main(channel: Channel) -> None:
             Child(channel, lambda: store, limit).serve()
 
-        with contextlib.nullcontext() if check is None else held(self._quiet, check):
+        with contextlib.nullcontext() if check_canceled is None else held(self._store_lock, check_canceled):
             store = self._store()
-            began = time.perf_counter()
-            process, end = fork(run)
-            self._fork_s = max(_FORK_LEAST_S, time.perf_counter() - began)
-            join(ReaderProcess(process, end, Backlog(pending), memory_bytes))
+            started_at = time.perf_counter()
+            process, connection = fork(child_main)
+            self._fork_s = max(_MIN_FORK_S, time.perf_counter() - started_at)
+            register(ReaderProcess(process, connection, Backlog(max_backlog_quads), memory_bytes))
 
     def catch_up(self, process: ReaderProcess, deltas: list[QuadDelta]) -> tuple[Frame, ...] | None:
-        """See `Source`."""
+        """Return a frame with the deltas, or None if a new fork is cheaper."""
         del process
-        return _changes(deltas, _QUAD_S, _FORK_FACTOR * self._fork_s)
+        return _encode_if_cheap(deltas, _CATCH_UP_QUAD_S, _FORK_COST_FACTOR * self._fork_s)
 
 
-def _changes(deltas: list[QuadDelta], quad_s: float, within_s: float) -> tuple[Frame, ...] | None:
-    """What tells a process of them; None where that would take longer."""
+def _encode_if_cheap(deltas: list[QuadDelta], quad_s: float, budget_s: float) -> tuple[Frame, ...] | None:
+    """Encode deltas as frames, or return None if sending them would take longer than `budget_s`."""
     changed = [quads for delta in deltas for quads in (delta.inserted, delta.deleted)]
-    within_s -= len(deltas) * _DELTA_S + sum(map(len, changed)) * quad_s
+    budget_s -= len(deltas) * _CATCH_UP_DELTA_S + sum(map(len, changed)) * quad_s
     for quad in chain.from_iterable(changed):
-        if within_s < 0:
+        if budget_s < 0:
             break
         if isinstance(term := quad.object, Literal):
-            within_s -= len(term.value) * _CHARACTER_S
-    if within_s < 0:
+            budget_s -= len(term.value) * _CATCH_UP_CHARACTER_S
+    if budget_s < 0:
         return None
     try:
         return ((CHANGES, encode_change(deltas)),) if deltas else ()
-    except MalformedRequest:  # a lenient reader let in what no text can name
+    except MalformedRequest:  # a lenient parser admitted a term that can't be serialized
         return None
 
 
 class OpenedStore:
-    """A store on disk; each process is a new one that opens files, as a copy can't have RocksDB's threads.
+    """The launcher for an on-disk store, which starts a new interpreter, because a fork would lack RocksDB's threads.
 
-    It has files of its own: Oxigraph's backup, which are links and take 10 ms.  So it can be told of changes, where it
-    would take 50 ms to open the broker's files after each of them.  These are read where there is no room.
+    Each process gets private files: a backup made of hard links, which takes 10 ms. It can then apply deltas
+    itself, instead of spending 50 ms on reopening the broker's files after each. It reads those files only if
+    there is no space for a backup.
     """
 
     shares_memory = False
 
-    def __init__(self, path: Path, quiet: FairLock, store: Callable[[], pyoxigraph.Store]) -> None:
-        """`store` is in the files at `path`; `quiet` is held by whoever writes into it."""
+    def __init__(self, path: Path, store_lock: FairLock, get_store: Callable[[], pyoxigraph.Store]) -> None:
         self._path = path
-        self._quiet = quiet
-        self._store = store
+        self._store_lock = store_lock
+        self._store = get_store
 
     def start(
-        self, memory_bytes: int, pending: int, join: Callable[[ReaderProcess], None], check: Check | None
+        self,
+        memory_bytes: int,
+        max_backlog_quads: int,
+        register: Callable[[ReaderProcess], None],
+        check_canceled: Check | None,
     ) -> None:
-        """See `Source`.  The process opens the files at its first question, which comes after `join`."""
-        folder = self._path.with_name(FOLDER) / secrets.token_hex(8)
+        """Start a reader process and register it. The process opens the files later, at its first query."""
+        folder = self._path.with_name(READERS_FOLDER) / secrets.token_hex(8)
         try:
-            ours, its = socket.socketpair()
+            parent_socket, child_socket = socket.socketpair()
         except OSError as error:
             raise StoreError(f"no process can be made: {error.strerror}") from error
-        arguments = [str(its.fileno()), str(os.getpid()), str(memory_bytes), str(folder), str(self._path)]
+        arguments = [
+            str(child_socket.fileno()),
+            str(os.getpid()),
+            str(memory_bytes),
+            str(folder),
+            str(self._path),
+        ]
         try:
-            process = subprocess.Popen(  # noqa: S603 - this interpreter and a module of ours
-                [sys.executable, "-P", "-m", "triplewire.broker.readers.opened", *arguments],
-                pass_fds=(its.fileno(),),
+            process = subprocess.Popen(  # noqa: S603 - runs this interpreter with one of our modules
+                [sys.executable, "-P", "-m", "triplewire.broker.readers.disk_reader", *arguments],
+                pass_fds=(child_socket.fileno(),),
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
             )
         except OSError as error:
-            ours.close()
+            parent_socket.close()
             raise StoreError(f"no process can be made: {error.strerror}") from error
         finally:
-            its.close()
-        with contextlib.nullcontext() if check is None else held(self._quiet, check):
-            has_own = self._back_up(folder)
-            backlog = Backlog(pending if has_own else None)
-            join(ReaderProcess(process, ours, backlog, memory_bytes, folder if has_own else None))
+            child_socket.close()
+        with contextlib.nullcontext() if check_canceled is None else held(self._store_lock, check_canceled):
+            has_private_files = self._back_up(folder)
+            backlog = Backlog(max_backlog_quads if has_private_files else None)
+            register(
+                ReaderProcess(
+                    process, parent_socket, backlog, memory_bytes, folder if has_private_files else None
+                )
+            )
 
     def _back_up(self, folder: Path) -> bool:
-        """Whether there are files for one process alone now."""
-        store = self._store()  # where there is none, the files can't be believed either
+        """Back the store up into `folder` for one process, and return whether that succeeded."""
+        store = (
+            self._store()
+        )  # raises if the store has failed, because its files can't be trusted then either
         try:
             folder.parent.mkdir(exist_ok=True)
             store.backup(str(folder))
-        except OSError:  # no room, or no descriptor
+        except OSError:  # out of disk space or file descriptors
             shutil.rmtree(folder, ignore_errors=True)
             return False
         return True
 
     def catch_up(self, process: ReaderProcess, deltas: list[QuadDelta]) -> tuple[Frame, ...] | None:
-        """See `Source`."""
+        """Return a frame with the deltas, or a request to reopen the shared files. Return None if a new process is cheaper."""
         if process.folder is None:
             return ((REOPEN, b""),) if deltas else ()
-        return _changes(deltas, _DISK_QUAD_S, _OPEN_S)
+        return _encode_if_cheap(deltas, _DISK_CATCH_UP_QUAD_S, _DISK_READER_START_S)

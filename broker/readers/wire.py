@@ -1,25 +1,27 @@
-"""Frames between the broker and its reader processes, over a stream socket.
+"""The frames that the broker and a reader process exchange over a stream socket.
 
-::
+A frame is a kind (u8), a payload length (u32, little endian), and the payload.
 
-    kind u8  length u32  payload      little endian
+To the reader process::
 
-    to the child      QUESTION  pickled: the text, Oxigraph's options, the form that the answer likely has ("" for none)
-                                the format to write it in then, and
-                                the processor time that it may take (0: any)
-                      REHEARSAL the same of an update; the answer is what it noted, pickled (rehearsal.py)
-                      FORMAT    after FORM: the format to write the answer in, its kind and media type
-                      FORGET    after FORM: the answer is not wanted
-                      CHANGES   what was written to the store since (backlog.py)
-                      REOPEN    something was written: open the files anew
-    to the broker     FORM      the query is good, and of this form, not the likely one; FORMAT or FORGET is waited for
-                      LIKELY    the query is good, and of the likely form
-                      DATA      bytes of the answer
-                      END       the answer is whole
-                      ERROR     the query failed: the class of the exception and its message, a line each
-                      MEMORY    the query failed for want of memory; the child ends
-                      FULL      the changes could not be written into its own files; the child ends
-                      PANIC     something failed that must not; the child ends
+    QUERY            Pickled: the text, Oxigraph's options, the expected query form ("" for none),
+                     the format for that form, and the limit on processor time (0 for none).
+    DRY_RUN          Like QUERY, for an update. The results are its pickled solutions (dry_run.py).
+    FORMAT           Reply to UNEXPECTED_FORM: the kind and media type of the result format.
+    CANCEL           Reply to UNEXPECTED_FORM: the results are not wanted.
+    DELTAS           The writes that the process has not seen (backlog.py).
+    REOPEN           The store's files have changed, and must be reopened.
+
+To the broker::
+
+    EXPECTED_FORM    The query is valid, and has the expected form.
+    UNEXPECTED_FORM  The query is valid, and has this other form. The process waits for a reply.
+    DATA             A chunk of the results.
+    END              The results are complete.
+    ERROR            The query failed: the exception's class on one line, then its message.
+    OUT_OF_MEMORY    The query ran out of memory. The process exits.
+    DISK_FULL        The deltas could not be written to the private files. The process exits.
+    PANIC            An unexpected error occurred. The process exits.
 """
 
 from __future__ import annotations
@@ -35,74 +37,74 @@ Frame: TypeAlias = tuple[int, bytes]
 QUESTION, FORMAT, FORGET, CHANGES, REOPEN, REHEARSAL = range(1, 7)
 FORM, LIKELY, DATA, END, ERROR, MEMORY, PANIC, FULL = range(11, 19)
 
-# How often whoever waits looks whether it still should.
+# How often a waiting thread checks whether its query was canceled.
 POLL_S = 0.05
-_HEADER = struct.Struct("<BI")
+_FRAME_HEADER = struct.Struct("<BI")
 _RECEIVE_BYTES = 256 * 1024
 
 
 class ChannelClosed(Exception):
-    """The process at the other end is gone."""
+    """Raised when the process at the other end of a channel has closed it or exited."""
 
 
 class Channel:
-    """One end of the socket; one thread at a time uses it."""
+    """One end of a socket that carries frames. One thread at a time may use it."""
 
-    def __init__(self, end: socket.socket) -> None:
-        self._end = end
-        self._received = bytearray()
+    def __init__(self, connection: socket.socket) -> None:
+        self._end = connection
+        self._receive_buffer = bytearray()
 
     def send(self, *frames: Frame, check: Check | None = None) -> None:
-        """Send frames in one go; where the socket has a time-out, `check` is called at each.
+        """Send frames in one write. Call `check_canceled` whenever the socket times out.
 
         Raises:
-            ChannelClosed: nobody is there.
+            ChannelClosed: The other process is gone.
         """
         parts: list[bytes] = []
         for kind, payload in frames:
-            parts += (_HEADER.pack(kind, len(payload)), payload)
-        rest = memoryview(b"".join(parts))
-        while rest:
+            parts += (_FRAME_HEADER.pack(kind, len(payload)), payload)
+        unsent = memoryview(b"".join(parts))
+        while unsent:
             try:
-                rest = rest[self._end.send(rest) :]
+                unsent = unsent[self._end.send(unsent) :]
             except TimeoutError:
                 if check is not None:
                     check()
             except OSError as error:
                 raise ChannelClosed from error
 
-    def receive(self, check: Check | None = None) -> Frame:
-        """The next frame; where the socket has a time-out, `check` is called at each.
+    def receive(self, check_canceled: Check | None = None) -> Frame:
+        """Return the next frame. Call `check_canceled` whenever the socket times out.
 
         Raises:
-            ChannelClosed: nobody is there.
+            ChannelClosed: The other process is gone.
         """
-        received = self._received
-        size = _HEADER.size
-        while len(received) < size:
-            self._fill(check)
-        kind, length = _HEADER.unpack_from(received)
-        end = size + length
-        while len(received) < end:
-            self._fill(check)
-        with memoryview(received) as view:
-            payload = bytes(view[size:end])
-        del received[:end]
+        buffer = self._receive_buffer
+        header_size = _FRAME_HEADER.size
+        while len(buffer) < header_size:
+            self._fill_buffer(check_canceled)
+        kind, length = _FRAME_HEADER.unpack_from(buffer)
+        frame_end = header_size + length
+        while len(buffer) < frame_end:
+            self._fill_buffer(check_canceled)
+        with memoryview(buffer) as view:
+            payload = bytes(view[header_size:frame_end])
+        del buffer[:frame_end]
         return kind, payload
 
     def close(self) -> None:
         """Close the socket."""
         self._end.close()
 
-    def _fill(self, check: Check | None) -> None:
+    def _fill_buffer(self, check_canceled: Check | None) -> None:
         try:
             data = self._end.recv(_RECEIVE_BYTES)
         except TimeoutError:
-            if check is not None:
-                check()
+            if check_canceled is not None:
+                check_canceled()
             return
         except OSError as error:
             raise ChannelClosed from error
         if not data:
             raise ChannelClosed
-        self._received += data
+        self._receive_buffer += data

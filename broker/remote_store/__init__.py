@@ -1,7 +1,7 @@
-"""The dataset behind a remote SPARQL 1.1 endpoint, as SEPA has it: any store that speaks the protocol.
+"""A store behind a remote SPARQL 1.1 Protocol endpoint, as in SEPA.
 
-- `EndpointStore` is what the core sees of it (store.py).
-- `Connection` speaks to the endpoint, and knows which refusals mean "later" (connection.py).
-- Answers are read by what the endpoint says that they are, and refused where they are not whole (answers.py).
-- Who has time asks again until the endpoint can answer; the core does not wait for slow writes (patience.py).
+- `EndpointStore` (store.py) implements the `Store` interface.
+- `EndpointConnection` (connection.py) sends the HTTP requests, and recognizes temporary failures.
+- responses.py parses responses by their content type, and rejects truncated ones.
+- background.py retries queries until the endpoint is available, and keeps slow writes off the core thread.
 """

@@ -1,4 +1,4 @@
-"""An endpoint's answers, read by the type that it gives them, and only as a whole."""
+"""Parsing and forwarding an endpoint's query responses, by their content type. Truncated responses are errors."""
 
 from __future__ import annotations
 
@@ -17,63 +17,63 @@ from triplewire.broker.store.protocol import CheckedSink
 from triplewire.broker.wire.media import JSON, N_TRIPLES, RESULTS, XML, AnswerFormat, essence, rdf_format
 from triplewire.broker.wire.results import parse_results
 
-_CHUNK = 64 * 1024
-_EMPTY = pyoxigraph.Store()
+_CHUNK_BYTES = 64 * 1024
+_EMPTY_STORE = pyoxigraph.Store()
 _TRUE = Literal(True)
-# The last column of a Virtuoso's ASK, which is a SELECT there: one row, or none.
-_VIRTUOSO_ASK = "__ASK_RETVAL"
-_END_BYTES = 200
-_ENDS = {JSON: b"}", XML: b">"}
-_FUSEKI_CANCELLED = b"Incomplete results"
+# Virtuoso answers an ASK like a SELECT with this column, and with one row or none.
+_VIRTUOSO_ASK_COLUMN = "__ASK_RETVAL"
+_TAIL_BYTES = 200
+_LAST_BYTE_BY_FORMAT = {JSON: b"}", XML: b">"}
+_FUSEKI_TRUNCATION_MARKER = b"Incomplete results"
 
 
 def accepted(form: QueryForm, format_: AnswerFormat | None = None) -> str:
-    """The Accept header: what is wanted, and what loses nothing."""
-    safe = N_TRIPLES if form.is_graph else JSON
+    """Build an Accept header that prefers the client's format, and falls back to a lossless one."""
+    lossless = N_TRIPLES if form.is_graph else JSON
     if format_ is None or form is QueryForm.ASK:
-        return safe.media_type
-    return f"{format_.media_type}, {safe.media_type};q=0.5"
+        return lossless.media_type
+    return f"{format_.media_type}, {lossless.media_type};q=0.5"
 
 
 def read(
-    response: httpx.Response, form: QueryForm, limits: LimitsConfig, within_s: float | None = None
+    response: httpx.Response, form: QueryForm, limits: LimitsConfig, timeout_s: float | None = None
 ) -> Bindings:
-    """The rows of an answer, which is closed then.
+    """Parse a response into rows, and close the response.
 
     Raises:
-        EndpointAway: it takes longer, or breaks off.
-        EndpointError: it can't be read.
-        RequestTooLarge: it has more than limits.subscription_bytes, or limits.answer_rows.
+        EndpointUnavailable: The response times out or breaks off.
+        EndpointError: The response can't be parsed.
+        RequestTooLarge: The response exceeds `limits.subscription_bytes` or `limits.answer_rows`.
     """
-    content = _content(response, limits.subscription_bytes, within_s)
-    kind = response.headers.get("content-type")
+    content = _read_body(response, limits.subscription_bytes, timeout_s)
+    content_type = response.headers.get("content-type")
     try:
         if form.is_graph:
-            triples = pyoxigraph.parse(content, format=_graph_format(kind))
+            triples = pyoxigraph.parse(content, format=_detect_graph_format(content_type))
             rows = dict.fromkeys((triple.subject, triple.predicate, triple.object) for triple in triples)
             return Bindings(("subject", "predicate", "object"), tuple(rows))
-        if _is(kind, XML):
+        if _is(content_type, XML):
             result = pyoxigraph.parse_query_results(content, format=QueryResultsFormat.XML)
-            found = bindings(result, limits.answer_rows)
+            results = bindings(result, limits.answer_rows)
         else:
-            found = parse_results(content)
+            results = parse_results(content)
     except (SyntaxError, ProtocolError) as error:
-        raise _unreadable(error) from error
-    return _truth(found) if form is QueryForm.ASK else found
+        raise _make_parse_error(error) from error
+    return _normalize_ask_result(results) if form is QueryForm.ASK else results
 
 
-def _content(response: httpx.Response, most_bytes: int, within_s: float | None) -> bytes:
-    until = None if within_s is None else time.monotonic() + within_s
+def _read_body(response: httpx.Response, max_bytes: int, timeout_s: float | None) -> bytes:
+    deadline = None if timeout_s is None else time.monotonic() + timeout_s
     content = bytearray()
     try:
-        for chunk in response.iter_bytes(_CHUNK):
+        for chunk in response.iter_bytes(_CHUNK_BYTES):
             content += chunk
-            if len(content) > most_bytes:
+            if len(content) > max_bytes:
                 raise RequestTooLarge(
-                    f"the answer has more than {most_bytes} bytes (limits.subscription_bytes)"
+                    f"the answer has more than {max_bytes} bytes (limits.subscription_bytes)"
                 )
-            if until is not None and time.monotonic() > until:
-                raise EndpointAway("the SPARQL endpoint's answer takes long")
+            if deadline is not None and time.monotonic() > deadline:
+                raise EndpointAway("the SPARQL endpoint's response takes too long")
     except httpx.HTTPError as error:
         raise EndpointAway(f"the SPARQL endpoint's answer broke off: {error!r}") from error
     finally:
@@ -81,60 +81,60 @@ def _content(response: httpx.Response, most_bytes: int, within_s: float | None) 
     return bytes(content)
 
 
-def _truth(found: Bindings) -> Bindings:
-    if found.vars == (_VIRTUOSO_ASK,):
-        return Bindings(("boolean",), ((Literal(any(row[0] != Literal(0) for row in found.rows)),),))
-    return found
+def _normalize_ask_result(results: Bindings) -> Bindings:
+    if results.vars == (_VIRTUOSO_ASK_COLUMN,):
+        return Bindings(("boolean",), ((Literal(any(row[0] != Literal(0) for row in results.rows)),),))
+    return results
 
 
-def is_true(found: Bindings) -> bool:
-    """Whether the answer to an ASK is yes."""
-    return found.rows == ((_TRUE,),)
+def is_true(results: Bindings) -> bool:
+    """Return whether the result of an ASK query is true."""
+    return results.rows == ((_TRUE,),)
 
 
 def write(response: httpx.Response, form: QueryForm, format_: AnswerFormat, sink: CheckedSink) -> None:
-    """Pass an answer on: as it comes where it is in the format wanted.  The sink has been started.
+    """Stream a response into a started sink, and convert it if it is not in the requested format.
 
     Raises:
-        EndpointError: it breaks off, or can't be read.
-        BrokerError: what the sink raises.
+        EndpointError: The response breaks off, or can't be parsed.
+        BrokerError: The sink raised the exception.
     """
-    kind = response.headers.get("content-type")
-    source = _Source(response)
+    content_type = response.headers.get("content-type")
+    body = _ResponseStream(response)
     try:
-        if _is(kind, format_):
-            while data := source.read(_CHUNK):
+        if _is(content_type, format_):
+            while data := body.read(_CHUNK_BYTES):
                 sink.write(data)
         else:
-            _convert(source, kind, form, format_, sink)
+            _convert_format(body, content_type, form, format_, sink)
     except (httpx.HTTPError, SyntaxError, OSError, ValueError) as error:
-        if source.error is not None:
-            broke = source.error
-            raise EndpointError(f"the endpoint's answer broke off: {broke!r}") from broke
-        raise _unreadable(error) from error
-    if not source.is_whole(format_ if _is(kind, format_) else None):
+        if body.error is not None:
+            transport_error = body.error
+            raise EndpointError(f"the endpoint's answer broke off: {transport_error!r}") from transport_error
+        raise _make_parse_error(error) from error
+    if not body.is_whole(format_ if _is(content_type, format_) else None):
         raise EndpointError("the endpoint's answer broke off: it ends in the middle")
 
 
-def write_truth(found: Bindings, format_: AnswerFormat, sink: CheckedSink) -> None:
-    """The answer to an ASK."""
-    text = "ASK {}" if is_true(found) else "ASK { FILTER(false) }"
-    answer = _EMPTY.query(text)
-    assert isinstance(answer, QueryBoolean)
-    answer.serialize(sink, format_.writer)  # type: ignore[arg-type]  # the writer fits the form
+def write_truth(results: Bindings, format_: AnswerFormat, sink: CheckedSink) -> None:
+    """Serialize the result of an ASK query into `sink`."""
+    text = "ASK {}" if is_true(results) else "ASK { FILTER(false) }"
+    boolean = _EMPTY_STORE.query(text)
+    assert isinstance(boolean, QueryBoolean)
+    boolean.serialize(sink, format_.writer)  # type: ignore[arg-type]  # the serializer matches the query form
 
 
-class _Source:
-    """An answer as a file to read from, so that it is never in memory as a whole."""
+class _ResponseStream:
+    """A readable file over a response's body, so that the body is never in memory as a whole."""
 
     def __init__(self, response: httpx.Response) -> None:
-        self._chunks = response.iter_bytes(_CHUNK)
+        self._chunks = response.iter_bytes(_CHUNK_BYTES)
         self._rest = b""
         self._end = b""
         self.error: httpx.HTTPError | None = None
 
     def read(self, size: int = -1) -> bytes:
-        """Some bytes; none at the end."""
+        """Return up to `size` bytes, or no bytes at the end of the body."""
         try:
             while not self._rest or size < 0:
                 self._rest += next(self._chunks)
@@ -145,44 +145,44 @@ class _Source:
             raise
         size = len(self._rest) if size < 0 else size
         data, self._rest = self._rest[:size], self._rest[size:]
-        self._end = (self._end + data[-_END_BYTES:])[-_END_BYTES:]
+        self._end = (self._end + data[-_TAIL_BYTES:])[-_TAIL_BYTES:]
         return data
 
     def is_whole(self, format_: AnswerFormat | None) -> bool:
-        """Whether its end is one: Fuseki's status is 200 where it gives up in the middle."""
-        end = self._end.rstrip()
-        if end.endswith(b"##") and _FUSEKI_CANCELLED in end:
+        """Return whether the body has a proper ending. Fuseki sends status 200 even if it aborts the query midway."""
+        tail = self._end.rstrip()
+        if tail.endswith(b"##") and _FUSEKI_TRUNCATION_MARKER in tail:
             return False
-        return format_ not in _ENDS or end.endswith(_ENDS[format_])
+        return format_ not in _LAST_BYTE_BY_FORMAT or tail.endswith(_LAST_BYTE_BY_FORMAT[format_])
 
 
-def _convert(
-    source: _Source, kind: str | None, form: QueryForm, format_: AnswerFormat, sink: CheckedSink
+def _convert_format(
+    body: _ResponseStream, content_type: str | None, form: QueryForm, format_: AnswerFormat, sink: CheckedSink
 ) -> None:
-    file: Any = source
+    file: Any = body
     if form.is_graph:
-        triples = pyoxigraph.parse(file, format=_graph_format(kind))
-        pyoxigraph.serialize(triples, sink, format=format_.writer)  # type: ignore[arg-type]  # the writer fits the form
+        triples = pyoxigraph.parse(file, format=_detect_graph_format(content_type))
+        pyoxigraph.serialize(triples, sink, format=format_.writer)  # type: ignore[arg-type]  # the serializer matches the query form
         return
-    came = next((one for one in RESULTS if _is(kind, one)), JSON)
-    assert isinstance(came.writer, QueryResultsFormat)
-    found = pyoxigraph.parse_query_results(file, format=came.writer)
-    found.serialize(sink, format_.writer)  # type: ignore[arg-type]  # the same
+    received_format = next((candidate for candidate in RESULTS if _is(content_type, candidate)), JSON)
+    assert isinstance(received_format.writer, QueryResultsFormat)
+    results = pyoxigraph.parse_query_results(file, format=received_format.writer)
+    results.serialize(sink, format_.writer)  # type: ignore[arg-type]  # the serializer matches the query form
 
 
 def _is(content_type: str | None, format_: AnswerFormat) -> bool:
     return essence(content_type) in {format_.media_type, *format_.names}
 
 
-def _graph_format(content_type: str | None) -> RdfFormat:
-    """By its name; N-Triples, which was asked for, also where it has the name that it had once."""
+def _detect_graph_format(content_type: str | None) -> RdfFormat:
+    """Return the RDF format of a content type. This also accepts the old media type of N-Triples, which was requested."""
     if _is(content_type, N_TRIPLES):
         return RdfFormat.N_TRIPLES
     try:
         return rdf_format(content_type)
     except BrokerError as error:
-        raise _unreadable(error) from error
+        raise _make_parse_error(error) from error
 
 
-def _unreadable(error: Exception) -> EndpointError:
+def _make_parse_error(error: Exception) -> EndpointError:
     return EndpointError(f"the SPARQL endpoint's answer can't be read: {error}")

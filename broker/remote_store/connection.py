@@ -1,4 +1,4 @@
-"""The connection to an endpoint: it sends requests with the broker's credentials, and knows what refusals mean."""
+"""The HTTP connection to a remote endpoint, which authenticates the broker and classifies the endpoint's errors."""
 
 from __future__ import annotations
 
@@ -18,25 +18,25 @@ from triplewire.broker.errors import EndpointAway, EndpointError, MalformedReque
 
 log = logging.getLogger("triplewire.broker.endpoint")
 
-_LOOK_S = 1.0  # how often an endpoint that is away is looked for
-# Where an endpoint asks to come back, it is asked again within this time.
+_LOOK_S = 1.0  # between probes of an unavailable endpoint
+# If the endpoint asks for a retry, the request is retried within this time.
 _AGAIN_S = 5.0
 _SILENT_S = 5.0  # Virtuoso never answers a query that is posted as application/sparql-query
 _LATER = frozenset({429, 500, 502, 503, 504})
-# Amazon Neptune and Virtuoso: nothing was carried out, and the same can work at once.
-_CONFLICT = re.compile(r"ConcurrentModificationException|Virtuoso 40001")
-_MOST_ROWS = "x-sparql-maxrows"
-_BEARER = "bearer "
+# Errors of Amazon Neptune and Virtuoso after which nothing was applied, and an immediate retry can succeed.
+_TRANSACTION_CONFLICT = re.compile(r"ConcurrentModificationException|Virtuoso 40001")
+_MAX_ROWS_HEADER = "x-sparql-maxrows"
+_BEARER_PREFIX = "bearer "
 
 
 class Connection:
-    """Requests to the two URLs of an endpoint; for any thread."""
+    """A thread-safe HTTP client for the query and update URLs of one SPARQL endpoint."""
 
     def __init__(self, config: StoreConfig) -> None:
-        """Raises StoreError where an address is none, or the credentials can't be read."""
+        """Create the client. Raise `StoreError` if a URL is invalid, or the credentials can't be read."""
         self._config = config
         self._credentials = (
-            _Credentials(config.endpoint_credentials) if config.endpoint_credentials else httpx.Auth()
+            _FileCredentials(config.endpoint_credentials) if config.endpoint_credentials else httpx.Auth()
         )
         self._query_url, self._query_auth = self._place(config.query_endpoint)
         self._update_url, self._update_auth = self._place(config.update_endpoint)
@@ -44,32 +44,38 @@ class Connection:
             max_connections=config.endpoint_connections, max_keepalive_connections=config.endpoint_connections
         )
         self._http = httpx.Client(timeout=config.endpoint_timeout_s, limits=pool)
-        self.method = config.query_method  # of queries
-        self._is_tried = config.query_method != "POST"  # whether queries are known to be answered that way
-        self.trouble = ""  # why the last request got no answer
-        self.look_at = 0.0  # when somebody is to look whether it is there
-        self.program = ""  # what it says that it is
+        self.method = config.query_method
+        self._is_method_confirmed = config.query_method != "POST"  # whether that method is known to work
+        self.trouble = ""  # why the last request got no response
+        self.look_at = 0.0  # when to check whether the endpoint is available
+        self.program = ""  # from the Server header
 
     def query(
-        self, text: str, graphs: list[tuple[str, str]], accept: str, within_s: float | None = None
+        self,
+        text: str,
+        dataset_parameters: list[tuple[str, str]],
+        accept: str,
+        timeout_s: float | None = None,
     ) -> httpx.Response:
-        """The head of the answer to a query; who reads the rest closes it.
+        """Send a query, and return the response with its body unread. The caller must close the response.
 
-        With `within_s` it is asked only once, and each step takes no longer.
+        With `timeout_s`, the query is not retried, and each network step may take at most that long.
 
         Raises:
-            RequestError: the endpoint finds it malformed.
-            EndpointAway: there is no answer now.
-            EndpointError: it refuses otherwise, or has a part of the answer only.
+            RequestError: The endpoint rejects the query as malformed.
+            EndpointUnavailable: The endpoint can't respond at the moment.
+            EndpointError: The endpoint rejects the query for another reason, or returns only partial results.
         """
-        request = self._request(self._query_url, self.method, ("query", text), graphs, accept)
-        if within_s is not None:
-            request.extensions["timeout"] = httpx.Timeout(within_s).as_dict()
-        return self._send(request, self._query_auth, once=within_s is not None)
+        request = self._build_request(
+            self._query_url, self.method, ("query", text), dataset_parameters, accept
+        )
+        if timeout_s is not None:
+            request.extensions["timeout"] = httpx.Timeout(timeout_s).as_dict()
+        return self._send(request, self._query_auth, once=timeout_s is not None)
 
     def find_method(self, text: str, accept: str) -> None:
-        """Once it answers: ask by forms from now on where it keeps silent on a query that is posted as it is."""
-        if self._is_tried:
+        """Probe the endpoint, and switch to form-encoded queries if it responds to those but not to a direct POST."""
+        if self._is_method_confirmed:
             return
         try:
             self.query(text, [], accept, _SILENT_S).close()
@@ -81,37 +87,42 @@ class Connection:
                 self.method = "POST"
                 return
             log.warning(
-                "! the endpoint answers queries in forms only: set store.query_method to URL_ENCODED_POST"
+                "the endpoint answers only form-encoded queries: set store.query_method to URL_ENCODED_POST"
             )
-        self._is_tried = True
+        self._is_method_confirmed = True
 
-    def update(self, text: str, graphs: list[tuple[str, str]]) -> None:
-        """Carry out an update.  Raises as `query`."""
-        method, pair = self._config.update_method, ("update", text)
-        request = self._request(self._update_url, method, pair, graphs, "application/json, */*;q=0.5")
+    def update(self, text: str, dataset_parameters: list[tuple[str, str]]) -> None:
+        """Send an update and wait for its response. This raises the same exceptions as `send_query`."""
+        method, operation = self._config.update_method, ("update", text)
+        request = self._build_request(
+            self._update_url, method, operation, dataset_parameters, "application/json, */*;q=0.5"
+        )
         self._send(request, self._update_auth, once=False).close()
 
     def close(self) -> None:
-        """Let go of all connections."""
+        """Close all HTTP connections."""
         self._http.close()
 
     def _place(self, text: str) -> tuple[httpx.URL, httpx.Auth]:
-        """The URL without the name and the password in it, which would be in logs; read once, as that takes long."""
+        """Split an endpoint's URL into its authentication and a URL without credentials, which is safe to log.
+
+        Parsing a URL is slow, so it is done only once.
+        """
         try:
             url = httpx.URL(text)
         except (httpx.InvalidURL, TypeError) as error:
-            told = without_password(str(text))
-            raise StoreError(f"{told!r:.200} is no URL of an endpoint: {error}") from error
+            redacted = without_password(str(text))
+            raise StoreError(f"{redacted!r:.200} is not a valid endpoint URL: {error}") from error
         if not url.userinfo:
             return url, self._credentials
         return url.copy_with(userinfo=b""), httpx.BasicAuth(url.username, url.password)
 
-    def _request(
+    def _build_request(
         self,
         url: httpx.URL,
         method: str,
         operation: tuple[str, str],
-        graphs: list[tuple[str, str]],
+        dataset_parameters: list[tuple[str, str]],
         accept: str,
     ) -> httpx.Request:
         kind, text = operation
@@ -122,26 +133,28 @@ class Connection:
         headers = {"Accept": accept}
         if method == "POST":
             headers["Content-Type"] = f"application/sparql-{kind}; charset=utf-8"
-            return self._http.build_request("POST", _with(url, graphs), content=content, headers=headers)
-        pairs = [operation, *graphs]
+            return self._http.build_request(
+                "POST", _add_query_parameters(url, dataset_parameters), content=content, headers=headers
+            )
+        pairs = [operation, *dataset_parameters]
         if method == "GET":
-            return self._http.build_request("GET", _with(url, pairs), headers=headers)
+            return self._http.build_request("GET", _add_query_parameters(url, pairs), headers=headers)
         form: dict[str, Any] = {}
         for key, value in pairs:
             form.setdefault(key, []).append(value)
         return self._http.build_request("POST", url, data=form, headers=headers)
 
     def _send(self, request: httpx.Request, auth: httpx.Auth, *, once: bool) -> httpx.Response:
-        until = time.monotonic() + _AGAIN_S
+        deadline = time.monotonic() + _AGAIN_S
         while True:
             try:
-                return self._sent(request, auth, once=once)
+                return self._send_once(request, auth, once=once)
             except EndpointAway as error:
-                if once or error.retry_after_s is None or time.monotonic() + error.retry_after_s > until:
+                if once or error.retry_after_s is None or time.monotonic() + error.retry_after_s > deadline:
                     raise
                 time.sleep(error.retry_after_s)
 
-    def _sent(self, request: httpx.Request, auth: httpx.Auth, *, once: bool) -> httpx.Response:
+    def _send_once(self, request: httpx.Request, auth: httpx.Auth, *, once: bool) -> httpx.Response:
         try:
             response = self._http.send(request, auth=auth, stream=True)
             self.program = response.headers.get("server", self.program)
@@ -151,120 +164,129 @@ class Connection:
                 return _whole(response)
             body = response.read().decode("utf-8", "replace").strip()
         except httpx.HTTPError as error:
-            away = EndpointAway(f"the SPARQL endpoint can't be reached: {error!r}")
-            # Who has little time says nothing of the endpoint by that
-            raise away if once else self._away(away) from error
+            unreachable = EndpointAway(f"the SPARQL endpoint can't be reached: {error!r}")
+            # A request with a short timeout proves nothing about the endpoint's health.
+            raise unreachable if once else self._record_outage(unreachable) from error
         if response.status_code == httpx.codes.BAD_REQUEST:
             raise RequestError(f"Parsing failed: {body:.500}", code="parsing failed")
         failure = f"the SPARQL endpoint answered {response.status_code}: {body:.500}"
         if response.status_code not in _LATER:
             raise EndpointError(failure)
-        later = EndpointAway(failure, there=True, retry_after_s=_retry_after_s(response, body))
-        raise self._away(later) if response.is_server_error else later
+        temporary_error = EndpointAway(failure, there=True, retry_after_s=_retry_after_s(response, body))
+        raise self._record_outage(temporary_error) if response.is_server_error else temporary_error
 
-    def _away(self, error: EndpointAway) -> EndpointAway:
+    def _record_outage(self, error: EndpointAway) -> EndpointAway:
         self.trouble = error.description
         self.look_at = time.monotonic() + _LOOK_S
         return error
 
 
 def _whole(response: httpx.Response) -> httpx.Response:
-    """Virtuoso's limits leave rows out, and the answer looks like any other but for these signs."""
-    most = response.headers.get(_MOST_ROWS)
-    if most is None and response.status_code != httpx.codes.PARTIAL_CONTENT:
+    """Return the response, unless its status or a header shows that Virtuoso's limits have truncated the results."""
+    max_rows = response.headers.get(_MAX_ROWS_HEADER)
+    if max_rows is None and response.status_code != httpx.codes.PARTIAL_CONTENT:
         return response
     response.close()
-    why = "206, its time ran out" if most is None else f"it gives {most} rows at most: see ResultSetMaxRows"
-    raise EndpointError(f"the SPARQL endpoint answered with a part of the results only ({why})")
+    reason = (
+        "206, its time ran out"
+        if max_rows is None
+        else f"it gives {max_rows} rows at most: see ResultSetMaxRows"
+    )
+    raise EndpointError(f"the SPARQL endpoint answered with a part of the results only ({reason})")
 
 
 def _retry_after_s(response: httpx.Response, body: str) -> float | None:
-    """When it is to be asked again, where it says so; after a second where it does not say when."""
-    given = response.headers.get("retry-after")
-    if given is not None:
-        return float(given) if given.isdecimal() else 1.0
-    if _CONFLICT.search(body) is not None:
+    """Return the seconds to wait before a retry, or None if the endpoint does not ask for one. The default is one second."""
+    retry_after = response.headers.get("retry-after")
+    if retry_after is not None:
+        return float(retry_after) if retry_after.isdecimal() else 1.0
+    if _TRANSACTION_CONFLICT.search(body) is not None:
         return 0.1
     return 1.0 if response.status_code == httpx.codes.TOO_MANY_REQUESTS else None
 
 
-def _with(url: httpx.URL, pairs: list[tuple[str, str]]) -> httpx.URL:
-    """The endpoint's URL, whose own parameters stay."""
-    return url.copy_merge_params(tuple(pairs)) if pairs else url
+def _add_query_parameters(url: httpx.URL, parameters: list[tuple[str, str]]) -> httpx.URL:
+    """Return the URL with more query parameters, keeping those that it has."""
+    return url.copy_merge_params(tuple(parameters)) if parameters else url
 
 
-class _Credentials(httpx.Auth):
-    """Tells the endpoint who the broker is, from a file, in the way that the endpoint asks for.
+class _FileCredentials(httpx.Auth):
+    """An httpx authentication that reads the broker's credentials from a file, and uses the scheme that the endpoint asks for.
 
-    The file has `name:password`, for Basic or Digest (RFC 7617, 7616); or `Bearer` and a token (RFC 6750).
-    A password is sent only where the endpoint asks for one.  The file is read again when what it had is refused.
+    The file holds `name:password` for Basic or Digest (RFC 7617, RFC 7616), or `Bearer` and a token (RFC
+    6750). A password is sent only after the endpoint has asked for one. The file is read again whenever the
+    endpoint rejects the credentials.
     """
 
     def __init__(self, path: str) -> None:
-        """Raises StoreError where there is nothing in the file."""
+        """Read the credentials. Raise `StoreError` if the file is unreadable or malformed."""
         self._path = Path(path)
-        self._text = self._read()
-        self._way: httpx.Auth | None = None
+        self._credentials = self._read_credentials()
+        self._negotiated_auth: httpx.Auth | None = None
 
     def auth_flow(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response, None]:
-        """See `httpx.Auth`."""
-        way = self._way or _bearer(self._text)
-        response = yield from _answered(way, request)
+        """Send the request, and after status 401 retry it with the current credentials and the requested scheme."""
+        auth = self._negotiated_auth or _bearer(self._credentials)
+        response = yield from _answered(auth, request)
         if response.status_code != httpx.codes.UNAUTHORIZED:
             return
-        text = self._read()
-        if way is not None and text == self._text:
+        credentials = self._read_credentials()
+        if auth is not None and credentials == self._credentials:
             return
-        self._text = text
+        self._credentials = credentials
         challenges = response.headers.get("www-authenticate", "")
-        self._way = _bearer(text) or _password(text, challenges)
+        self._negotiated_auth = _bearer(credentials) or _make_password_auth(credentials, challenges)
         request.headers.pop("authorization", None)
-        yield from self._way.auth_flow(request)
+        yield from self._negotiated_auth.auth_flow(request)
 
-    def _read(self) -> str:
+    def _read_credentials(self) -> str:
         try:
-            text = self._path.read_text(encoding="utf-8").strip()
+            credentials = self._path.read_text(encoding="utf-8").strip()
         except (OSError, UnicodeDecodeError) as error:
             raise StoreError(f"store.endpoint_credentials can't be read: {error}") from error
-        if ":" not in text and _bearer(text) is None:
+        if ":" not in credentials and _bearer(credentials) is None:
             raise StoreError(f"{self._path} must have name:password, or Bearer and a token")
-        return text
+        return credentials
 
 
 def _answered(
-    way: httpx.Auth | None, request: httpx.Request
+    auth: httpx.Auth | None, request: httpx.Request
 ) -> Generator[httpx.Request, httpx.Response, httpx.Response]:
-    """The last response that comes of a request that is made in this way."""
-    if way is None:
+    """Run the flow of an authentication for a request, and return the final response."""
+    if auth is None:
         return (yield request)
-    flow = way.auth_flow(request)
-    asked = next(flow)
+    flow = auth.auth_flow(request)
+    next_request = next(flow)
     while True:
-        response = yield asked
+        response = yield next_request
         try:
-            asked = flow.send(response)
+            next_request = flow.send(response)
         except StopIteration:
             return response
 
 
-def _bearer(text: str) -> httpx.Auth | None:
-    return _Header(f"Bearer {text[len(_BEARER) :].strip()}") if text.lower().startswith(_BEARER) else None
+def _bearer(credentials: str) -> httpx.Auth | None:
+    return (
+        _StaticHeaderAuth(f"Bearer {credentials[len(_BEARER_PREFIX) :].strip()}")
+        if credentials.lower().startswith(_BEARER_PREFIX)
+        else None
+    )
 
 
-def _password(text: str, challenges: str) -> httpx.Auth:
-    name, _, password = text.partition(":")
+def _make_password_auth(credentials: str, challenges: str) -> httpx.Auth:
+    name, _, password = credentials.partition(":")
     if "digest" in challenges.lower():
         return httpx.DigestAuth(name, password)
     return httpx.BasicAuth(name, password)
 
 
-class _Header(httpx.Auth):
-    """The same header with every request."""
+class _StaticHeaderAuth(httpx.Auth):
+    """An httpx authentication that sends a fixed Authorization header."""
 
     def __init__(self, value: str) -> None:
         self._value = value
 
     def auth_flow(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response, None]:
-        """See `httpx.Auth`."""
+        """Add the Authorization header to the request."""
         request.headers["Authorization"] = self._value
         yield request

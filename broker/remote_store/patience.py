@@ -1,8 +1,8 @@
-"""Subscriptions and writes outlive an endpoint that is slow, or can't answer for a while.
+"""Background queries and writes, so that subscriptions and updates survive a slow or unavailable endpoint.
 
-The core waits for an answer or a write for a moment only, so that a slow endpoint holds up nobody.  A write goes on
-without it.  A query that takes longer, or fails in a way that can pass, is followed beside the core
-(`broker/engine/background.py`), where it is asked again.
+The core thread waits only briefly for the endpoint, so that other clients are not held up. A slow write
+continues on a worker thread. A query that is slow, or fails temporarily, moves to background evaluation
+(`broker/engine/background.py`) and is retried there.
 """
 
 from __future__ import annotations
@@ -28,16 +28,16 @@ from triplewire.broker.runtime.threads import Workers
 from triplewire.broker.store.protocol import Before
 from triplewire.spu.units.naive import NaiveSpu
 
-_FIRST_S, _MOST_S = 0.25, 30.0  # between two tries; twice as long each time
-_TRIES = 8  # of one that answers that it can't: that may be due to the query
-_STEP_S = 0.1
+_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S = 0.25, 30.0
+_MAX_ERROR_RESPONSES = 8  # an endpoint that keeps responding with errors may be failing on this very query
+_CANCEL_CHECK_INTERVAL_S = 0.1
 
 
 class PatientSpu(NaiveSpu):
-    """Where the endpoint can't answer after an update, the subscribers hear later what has changed."""
+    """An SPU that moves to background evaluation if the endpoint is unavailable, so that subscribers are notified later."""
 
     def after(self, delta: QuadDelta | None, dataset: Dataset) -> BindingsDelta:
-        """See `Spu`."""
+        """Evaluate the query after an update and return its delta. Raise `OverBudget` if the endpoint is unavailable."""
         try:
             return super().after(delta, dataset)
         except EndpointAway as error:
@@ -45,106 +45,119 @@ class PatientSpu(NaiveSpu):
 
 
 class PatientDataset:
-    """The endpoint for who has time."""
+    """A view of the endpoint for background evaluation, which retries queries until the endpoint is available.
 
-    def __init__(self, ask: Callable[[Query], Bindings], check: Callable[[], None]) -> None:
-        """`check` raises where nobody wants the answer any more, or it has taken too long."""
-        self._ask = ask
-        self._check = check
-        self.now = 0  # the endpoint has a clock of its own
+    `check_canceled` is called between attempts, and raises if the query was canceled or has passed its deadline.
+    """
+
+    def __init__(self, run_query: Callable[[Query], Bindings], check_canceled: Callable[[], None]) -> None:
+        self._run_query = run_query
+        self._check_canceled = check_canceled
+        self.now = 0  # the endpoint uses its own clock
 
     @property
     def match(self) -> Match:
-        """See `EndpointStore`."""
-        raise AssertionError("only units of a store that tells its changes look for quads")
+        """Unsupported attribute: an endpoint evaluates only queries, not quad patterns."""
+        raise AssertionError("an endpoint evaluates only queries")
 
     def evaluate(
         self,
         query: Query,
         given: Sequence[Given] | None = None,
-        as_values: bool = False,  # noqa: ARG002 - as the others
+        as_values: bool = False,  # noqa: ARG002 - required by the interface
     ) -> Bindings:
-        """See `Store`.  Raises RequestError, EndpointError, and what `check` raises."""
-        assert given is None, "nothing can be given to an endpoint"
-        backoff, refusals = Backoff(_FIRST_S, _MOST_S, jitter=False), 0
+        """Evaluate a query, retrying with exponential back-off, and return its rows.
+
+        Raises:
+            RequestError, EndpointError: The query failed for good.
+        """
+        assert given is None, "an endpoint does not support substitutions"
+        backoff, error_responses = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False), 0
         while True:
             try:
-                return self._ask(query)
+                return self._run_query(query)
             except EndpointAway as error:
-                refusals += error.there
-                if refusals == _TRIES:
+                error_responses += error.there
+                if error_responses == _MAX_ERROR_RESPONSES:
                     raise
                 try:
-                    self._wait(max(backoff.next_s(), error.retry_after_s or 0.0))
+                    self._sleep_cancelably(max(backoff.next_s(), error.retry_after_s or 0.0))
                 except DeadlineExceeded:
-                    raise error from None  # which says why it took so long
+                    raise error from None  # the endpoint's error explains the delay
 
     def close(self) -> None:
-        """There is nothing to let go of."""
+        """Do nothing, because the view holds no resources."""
 
-    def _wait(self, seconds: float) -> None:
-        until = time.monotonic() + seconds
-        while (left := until - time.monotonic()) > 0:
-            self._check()
-            time.sleep(min(left, _STEP_S))
-        self._check()
+    def _sleep_cancelably(self, seconds: float) -> None:
+        deadline = time.monotonic() + seconds
+        while (remaining_s := deadline - time.monotonic()) > 0:
+            self._check_canceled()
+            time.sleep(min(remaining_s, _CANCEL_CHECK_INTERVAL_S))
+        self._check_canceled()
 
 
 class Writes:
-    """Carries out writes on other threads; it lives on the core thread."""
+    """A runner of writes on worker threads, so that a slow endpoint does not block the core. Only the core thread uses it.
+
+    Args:
+        max_concurrent: The number of worker threads.
+        wait_s: How long the core waits for a write. With None, writes run on the core thread until they end.
+        on_failure: Called with the possible changes of a failed write, which may have been applied all the same.
+    """
 
     def __init__(
-        self, at_once: int, wait_s: float | None, failed: Callable[[Candidates | None], None]
+        self, max_concurrent: int, wait_s: float | None, on_failure: Callable[[Candidates | None], None]
     ) -> None:
-        """Without `wait_s` the core waits for the end.
-
-        What a write that `failed` may have changed all the same is told there.
-        """
         self._wait_s = wait_s
-        self._workers = None if wait_s is None else Workers(at_once, "endpoint")
-        self._failed = failed
-        self._slow = 0  # how many the core has let go
+        self._workers = None if wait_s is None else Workers(max_concurrent, "endpoint")
+        self._failed = on_failure
+        self._pending_count = 0  # writes that the core no longer waits for
 
-    def carry_out(self, work: Callable[[], bool], known: Candidates | None) -> bool:
-        """Do `work`, which changes at most what is `known`; what it returns.
+    def carry_out(self, write: Callable[[], bool], possible_changes: Candidates | None) -> bool:
+        """Run `write`, which changes at most `possible_changes`, and return its result.
 
         Raises:
-            BrokerError: it failed.
-            StillWriting: it takes longer, and goes on.
+            BrokerError: The write failed.
+            WritePending: The write is slow, and continues in the background.
         """
-        writing: Future[bool] = Future()
+        future: Future[bool] = Future()
         if self._workers is None or self._wait_s is None:
-            _run(work, writing)
-            return self._ended(writing, known)
-        self._workers.submit(partial(_run, work, writing))
+            _run(write, future)
+            return self._collect_result(future, possible_changes)
+        self._workers.submit(partial(_run, write, future))
         try:
-            # An endpoint that is slow for all, as one that writes one at a time, takes a second of the core together
-            writing.exception(self._wait_s / 2**self._slow)
+            # Halve the wait for each pending write. An endpoint that is slow for all writes, for example because it
+            # serializes them, then blocks the core for at most twice `wait_s` in total.
+            future.exception(self._wait_s / 2**self._pending_count)
         except TimeoutError:
-            self._slow += 1
-            raise StillWriting(writing, partial(self._end_late, writing, known)) from None
-        return self._ended(writing, known)
+            self._pending_count += 1
+            raise StillWriting(
+                future, partial(self._finish_pending_write, future, possible_changes)
+            ) from None
+        return self._collect_result(future, possible_changes)
 
     def close(self) -> None:
-        """Begin no more."""
+        """Stop the worker threads from starting further writes."""
         if self._workers is not None:
             self._workers.stop()
 
-    def _end_late(self, writing: Future[bool], known: Candidates | None, before: Before) -> bool:
-        """What follows the change was not worked out before it: units of an endpoint know what they have told."""
-        self._slow -= 1
-        result = self._ended(writing, known)
-        before(known)
+    def _finish_pending_write(
+        self, future: Future[bool], possible_changes: Candidates | None, before_write: Before
+    ) -> bool:
+        """Finish a slow write on the core thread. `before_write` may come late, because an endpoint's SPUs keep their results."""
+        self._pending_count -= 1
+        result = self._collect_result(future, possible_changes)
+        before_write(possible_changes)
         return result
 
-    def _ended(self, writing: Future[bool], known: Candidates | None) -> bool:
-        if writing.exception() is not None:
-            self._failed(known)
-        return writing.result()
+    def _collect_result(self, future: Future[bool], possible_changes: Candidates | None) -> bool:
+        if future.exception() is not None:
+            self._failed(possible_changes)
+        return future.result()
 
 
-def _run(work: Callable[[], bool], writing: Future[bool]) -> None:
+def _run(write: Callable[[], bool], future: Future[bool]) -> None:
     try:
-        writing.set_result(work())
-    except BaseException as error:  # noqa: BLE001 - whatever it is, the core raises it
-        writing.set_exception(error)
+        future.set_result(write())
+    except BaseException as error:  # noqa: BLE001 - the core thread raises it again
+        future.set_exception(error)

@@ -1,12 +1,13 @@
-"""The store that the core sees where the dataset is behind an endpoint.
+"""The `Store` implementation for a dataset behind a remote SPARQL endpoint.
 
-What Oxigraph does for the embedded store the endpoint does here, but the order of `SELECT *`.  Blank nodes are as
-stable as the endpoint keeps them: where it invents new labels for each answer, a subscription sees them change.
+The endpoint takes the place of Oxigraph, except that `SELECT *` keeps the endpoint's column order. Blank
+nodes are only as stable as the endpoint's labels: if it relabels them in each response, subscriptions see
+them change.
 
-The endpoint does not tell what an update changes.  What it can change at most is worked out from its text
-(`possible_changes`), and only the queries that this can touch are evaluated again.  Where those are many, the endpoint is asked
-for the solutions of the update's WHERE first.  An update that failed may have been carried out in part, or after its
-time: what it could change is looked at with the next one.
+The endpoint does not report what an update changed. An upper bound is derived from the update's text
+(`broker/update/possible_changes.py`), and only the subscriptions that it affects are evaluated again. If
+those are many, the endpoint is first queried for the solutions of the update's WHERE clause. A failed update
+may have been applied in part or late, so its possible changes are added to those of the next update.
 """
 
 from __future__ import annotations
@@ -66,110 +67,121 @@ from .patience import PatientDataset, Writes
 
 log = logging.getLogger("triplewire.broker.endpoint")
 
-# No endpoint has it: what says that it is there says so of each graph.
-_NO_GRAPH = "urn:x-triplewire:no-graph"
+# No endpoint has this graph. An endpoint that claims to have it claims that of every graph.
+_NONEXISTENT_GRAPH = "urn:x-triplewire:no-graph"
 
 
 class EndpointStore:
-    """A remote SPARQL 1.1 Protocol endpoint."""
+    """The `Store` that forwards queries and updates to a remote SPARQL 1.1 Protocol endpoint.
+
+    Args:
+        config: The endpoint's URLs, credentials and settings.
+        sparql: The default base IRI and prefixes, and the hosts that queries may contact.
+        limits: The limits on requests and results.
+        wait_s: How long the core thread waits for the endpoint before the work moves to the background. None
+            means forever.
+
+    Raises:
+        StoreError: A URL is invalid, or the credentials can't be read.
+    """
 
     def __init__(
         self, config: StoreConfig, sparql: SparqlConfig, limits: LimitsConfig, wait_s: float | None = None
     ) -> None:
-        """The core waits `wait_s` for an answer or a write, where anybody can wait for it instead.
-
-        Raises StoreError where an address is none, or the credentials can't be read.
-        """
         self._config = config
-        self._sparql = sparql
+        self._sparql_config = sparql
         self._limits = limits
-        self._wait_s = wait_s
+        self._core_wait_s = wait_s
         # One line, so that the line numbers in the endpoint's errors remain those of the sender's text.
         self._prologue = f"BASE <{sparql.base_iri}> {declarations(sparql.prefixes)} "
         self.quiet = FairLock()
         self.answers_when_synced = False
-        self.now = 0  # the endpoint has a clock of its own
+        self.now = 0  # the endpoint uses its own clock
         self._connection = Connection(config)
-        self._candidates = CandidateReader(
+        self._predictor = CandidateReader(
             sparql.prefixes, sparql.base_iri, graphs_apart=config.endpoint_graphs_apart
         )
-        half = max(1, config.endpoint_connections // 2)  # the others are for queries
-        self._writes = Writes(half, wait_s, self._failed)
-        # What failed updates may have changed all the same; None where that is not known.
-        self._unsettled: Candidates | None = NOTHING
-        self._touched: Callable[[Candidates], Sized] | None = None
+        max_writes = max(1, config.endpoint_connections // 2)  # the other connections are for queries
+        self._writer = Writes(max_writes, wait_s, self._failed)
+        # What failed updates may have changed all the same, or None if that is unknown.
+        self._changes_of_failed_writes: Candidates | None = NOTHING
+        self._find_affected_queries: Callable[[Candidates], Sized] | None = None
         self._keeps_blank_nodes: bool | None = None
 
     @property
     def trouble(self) -> str:
-        """Why the last request got no answer."""
+        """The reason why the last request got no response, or an empty string."""
         return self._connection.trouble
 
     def health(self) -> dict[str, Any]:
-        """What is known of the endpoint, for operators."""
-        asked = self._connection
-        known = {"program": asked.program, "query_method": asked.method}
-        return {"endpoint": {**known, "keeps_blank_nodes": self._keeps_blank_nodes}}
+        """Return the `endpoint` section of the health report."""
+        connection = self._connection
+        details = {"program": connection.program, "query_method": connection.method}
+        return {"endpoint": {**details, "keeps_blank_nodes": self._keeps_blank_nodes}}
 
-    def routed_by(self, touched: Callable[[Candidates], Sized]) -> None:
-        """Ask the endpoint for more where `touched` says that what is known leads to many queries; on the core thread."""
-        self._touched = touched
+    def routed_by(self, find_affected_queries: Callable[[Candidates], Sized]) -> None:
+        """Set the function that lists the queries that changes affect. If they are many, a prediction is narrowed by a query."""
+        self._find_affected_queries = find_affected_queries
 
     @property
     def match(self) -> Match:
-        """An endpoint is asked queries only."""
-        raise AssertionError("only units of a store that tells its changes look for quads")
+        """Unsupported attribute: an endpoint evaluates only queries, not quad patterns."""
+        raise AssertionError("an endpoint evaluates only queries")
 
-    def hurry(self, *, hurried: bool) -> bool:  # noqa: ARG002 - see `Store`
-        """See `Store`: each request goes over the network."""
+    def hurry(self, *, hurried: bool) -> bool:  # noqa: ARG002 - required by the interface
+        """Return False, because a request over the network can never run on the event loop."""
         return False
 
     def evaluate(
         self,
         query: Query,
         given: Sequence[Given] | None = None,
-        as_values: bool = False,  # noqa: ARG002 - as the others
+        as_values: bool = False,  # noqa: ARG002 - required by the interface
     ) -> Bindings:
-        """See `Store`; nothing can be `given`.
+        """Evaluate a query at the endpoint, and return its rows. Substitutions are not supported.
 
         Raises:
-            RequestError, EndpointError: there is no answer.
-            OverBudget: it takes longer than the core waits.
+            RequestError, EndpointError: The query failed.
+            OverBudget: The endpoint takes longer than the core thread waits.
         """
-        assert given is None, "SPARQL has no way to say it that holds for blank nodes, too"
-        began = time.monotonic()
+        assert given is None, "SPARQL can't express substitutions of blank nodes"
+        started_at = time.monotonic()
         try:
-            return self._ask(query, self._wait_s)
+            return self._fetch_bindings(query, self._core_wait_s)
         except EndpointAway as error:
-            if self._wait_s is None or time.monotonic() < began + self._wait_s:
+            if self._core_wait_s is None or time.monotonic() < started_at + self._core_wait_s:
                 raise
-            raise OverBudget("the SPARQL endpoint takes long") from error
+            raise OverBudget("the SPARQL endpoint takes too long") from error
 
-    def copy(self, check: Check, undo: QuadDelta | None = None) -> PatientDataset:
-        """The endpoint for another thread, which has time; `check` is called while it waits, and may raise.
+    def copy(self, check_canceled: Check, undo: QuadDelta | None = None) -> PatientDataset:
+        """Return a view of the endpoint for background evaluation. `check_canceled` raises to stop its retries.
 
-        What was there before a change can't be had: `undo` is for units that don't know what they have told.
+        An endpoint can't show an earlier state. Its SPUs keep their last results, so they never pass `undo`.
         """
-        assert undo is None, "the units of an endpoint know what they have told"
-        return PatientDataset(self._ask, check)
+        assert undo is None, "the SPUs of an endpoint keep their last results"
+        return PatientDataset(self._fetch_bindings, check_canceled)
 
-    def _ask(self, query: Query, within_s: float | None = None) -> Bindings:
+    def _fetch_bindings(self, query: Query, timeout_s: float | None = None) -> Bindings:
         form = self._form(query)
-        response = self._connection.query(*self._asked(query), accepted(form), within_s)
-        return read(response, form, self._limits, within_s)
+        response = self._connection.query(*self._asked(query), accepted(form), timeout_s)
+        return read(response, form, self._limits, timeout_s)
 
-    def look_up(self, query: Query) -> Bindings | None:  # noqa: ARG002 - nothing is near
-        """See `Store`."""
+    def look_up(self, query: Query) -> Bindings | None:  # noqa: ARG002 - required by the interface
+        """Return None, because a remote store has no local index to look quads up in."""
         return None
 
-    def answer(self, query: Query, choose: Choose, sink: CheckedSink) -> None:
-        """See `Store`.  Raises RequestError or EndpointError, or what the sink raises."""
+    def answer(self, query: Query, choose_format: Choose, sink: CheckedSink) -> None:
+        """Evaluate a query at the endpoint, and stream its results into `sink`. Exceptions of the sink propagate.
+
+        Raises:
+            RequestError, EndpointError: The query failed.
+        """
         form = self._form(query)
-        format_ = choose(form)
+        format_ = choose_format(form)
         if form is QueryForm.ASK:
-            found = self._ask(query)
+            ask_result = self._fetch_bindings(query)
             sink.start(form, format_)
-            write_truth(found, format_, sink)
+            write_truth(ask_result, format_, sink)
             return
         response = self._connection.query(*self._asked(query), accepted(form, format_))
         try:
@@ -178,133 +190,155 @@ class EndpointStore:
         finally:
             response.close()
 
-    def apply(self, update: Update, before: Before = ignore_change) -> None:
-        """See `Store`.  Raises RequestError or EndpointError; all or nothing as far as the endpoint is."""
-        _need_all(update.rights)
+    def apply(self, update: Update, before_write: Before = ignore_change) -> None:
+        """Send an update to the endpoint. The update is atomic only if the endpoint makes it so.
+
+        Raises:
+            RequestError, EndpointError: The update failed.
+        """
+        _require_all_rights(update.rights)
         check_update(update.sparql, self._limits)
-        graphs = [("using-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_graphs]
-        graphs += [
+        dataset_parameters = [
+            ("using-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_graphs
+        ]
+        dataset_parameters += [
             ("using-named-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_named_graphs
         ]
-        text = allow_remote(update.sparql, self._sparql)
+        text = allow_remote(update.sparql, self._sparql_config)
         if not is_update(text):
             raise MalformedRequest("an update is expected here", code="parsing failed")
-        graphs = graphs or self._default_dataset(text)
-        candidates = self._foreseen(text, update) if self._config.endpoint_routing else None
-        self._write(candidates, before, partial(self._update, text, graphs))
+        dataset_parameters = dataset_parameters or self._default_dataset_parameters(text)
+        possible_changes = self._predict_changes(text, update) if self._config.endpoint_routing else None
+        self._write(possible_changes, before_write, partial(self._send_update, text, dataset_parameters))
 
-    def write_graph(self, write: GraphWrite, before: Before = ignore_change) -> bool:
-        """See `Store`.  Raises GraphNotFound, RequestError or EndpointError."""
-        _need_all(write.rights)
+    def write_graph(self, write: GraphWrite, before_write: Before = ignore_change) -> bool:
+        """Send a Graph Store write to the endpoint as an update, and return whether it created its graph.
+
+        Raises:
+            GraphNotFound, RequestError, EndpointError: The write failed.
+        """
+        _require_all_rights(write.rights)
         if write.graph is not None:
-            parse_absolute_iri(write.graph)  # or it is refused
-        is_known = self._config.endpoint_routing and not write.whole
-        candidates = self._candidates.graph(write) if is_known else None
-        return self._write(candidates, before, partial(self._update_graph, write))
+            parse_absolute_iri(write.graph)  # raises if the name is invalid
+        is_predictable = self._config.endpoint_routing and not write.whole
+        possible_changes = self._predictor.graph(write) if is_predictable else None
+        return self._write(possible_changes, before_write, partial(self._send_graph_write, write))
 
-    def _update_graph(self, write: GraphWrite) -> bool:
-        there = write.whole or write.graph is None or self.has_graph(write.graph)
-        text = graph_update(write, there=there)
-        self._update(text, self._default_dataset(text))
-        return not there
+    def _send_graph_write(self, write: GraphWrite) -> bool:
+        graph_exists = write.whole or write.graph is None or self.has_graph(write.graph)
+        text = graph_update(write, there=graph_exists)
+        self._send_update(text, self._default_dataset_parameters(text))
+        return not graph_exists
 
-    def _update(self, text: str, graphs: list[tuple[str, str]]) -> bool:
-        """No graph is known to be new."""
-        self._connection.update(self._prologue + text, graphs)
+    def _send_update(self, text: str, dataset_parameters: list[tuple[str, str]]) -> bool:
+        """Send an update. Return False for "created a graph", which is unknown."""
+        self._connection.update(self._prologue + text, dataset_parameters)
         return False
 
-    def _foreseen(self, text: str, update: Update) -> Candidates | None:
-        foreseen = self._candidates.update(text)
-        if foreseen is None:
+    def _predict_changes(self, text: str, update: Update) -> Candidates | None:
+        prediction = self._predictor.update(text)
+        if prediction is None:
             return None
-        if foreseen.first is not None and self._are_many(foreseen.candidates):
-            return self._narrowed(foreseen, update)
-        return foreseen.candidates
+        if prediction.first is not None and self._affects_many_queries(prediction.candidates):
+            return self._narrow_prediction(prediction, update)
+        return prediction.candidates
 
-    def _are_many(self, candidates: Candidates) -> bool:
-        """Whether it is worth a question to find fewer."""
-        if self._touched is None or not self._config.endpoint_solutions:
+    def _affects_many_queries(self, possible_changes: Candidates) -> bool:
+        """Return whether changes affect so many subscriptions that a query to narrow them down is worthwhile."""
+        if self._find_affected_queries is None or not self._config.endpoint_solutions:
             return False
-        return len(self._touched(candidates)) > self._config.endpoint_evaluations
+        return len(self._find_affected_queries(possible_changes)) > self._config.endpoint_evaluations
 
-    def _narrowed(self, foreseen: Foreseen, update: Update) -> Candidates:
-        most = self._config.endpoint_solutions
-        question = self._candidates.question(foreseen, update, most + 1)
-        if question is None:
-            return foreseen.candidates
+    def _narrow_prediction(self, prediction: Foreseen, update: Update) -> Candidates:
+        max_solutions = self._config.endpoint_solutions
+        query = self._predictor.question(prediction, update, max_solutions + 1)
+        if query is None:
+            return prediction.candidates
         try:
-            answer = self.evaluate(question)
-        except BrokerError:  # the update itself will tell what is wrong
-            return foreseen.candidates
-        return foreseen.candidates if len(answer.rows) > most else self._candidates.narrowed(foreseen, answer)
+            results = self.evaluate(query)
+        except BrokerError:  # the update itself will report the error
+            return prediction.candidates
+        return (
+            prediction.candidates
+            if len(results.rows) > max_solutions
+            else self._predictor.narrowed(prediction, results)
+        )
 
-    def _write(self, candidates: Candidates | None, before: Before, work: Callable[[], bool]) -> bool:
-        known = _both(candidates, self._unsettled)
-        before(known)
-        self._unsettled = NOTHING
-        return self._writes.carry_out(work, known)
+    def _write(
+        self, possible_changes: Candidates | None, before_write: Before, send: Callable[[], bool]
+    ) -> bool:
+        all_changes = _merge_changes(possible_changes, self._changes_of_failed_writes)
+        before_write(all_changes)
+        self._changes_of_failed_writes = NOTHING
+        return self._writer.carry_out(send, all_changes)
 
-    def _failed(self, known: Candidates | None) -> None:
-        both = _both(known, self._unsettled)
-        few = both is not None and len(both.patterns) <= self._config.endpoint_unsettled
-        self._unsettled = both if few else None
+    def _failed(self, possible_changes: Candidates | None) -> None:
+        merged = _merge_changes(possible_changes, self._changes_of_failed_writes)
+        is_small = merged is not None and len(merged.patterns) <= self._config.endpoint_unsettled
+        self._changes_of_failed_writes = merged if is_small else None
 
-    def has_graph(self, graph: str, check: Check = no_deadline) -> bool:  # noqa: ARG002 - HTTP has a limit of its own
-        """See `Store`; an empty graph counts where the endpoint keeps empty graphs."""
+    def has_graph(self, graph: str, check_canceled: Check = no_deadline) -> bool:  # noqa: ARG002 - the HTTP client has its own timeout
+        """Return whether the endpoint has a named graph. An empty graph counts if the endpoint keeps empty graphs."""
         name = parse_absolute_iri(graph).value
-        kept = f"GRAPH <{name}> {{}} FILTER NOT EXISTS {{ GRAPH <{_NO_GRAPH}> {{}} }}"
-        filled = f"GRAPH <{name}> {{ ?s ?p ?o }}"
+        empty_graph_pattern = f"GRAPH <{name}> {{}} FILTER NOT EXISTS {{ GRAPH <{_NONEXISTENT_GRAPH}> {{}} }}"
+        nonempty_graph_pattern = f"GRAPH <{name}> {{ ?s ?p ?o }}"
         try:
-            return is_true(self._ask(Query(f"ASK {{ {{ {filled} }} UNION {{ {kept} }} }}")))
+            return is_true(
+                self._fetch_bindings(
+                    Query(f"ASK {{ {{ {nonempty_graph_pattern} }} UNION {{ {empty_graph_pattern} }} }}")
+                )
+            )
         except EndpointAway as error:
-            if "answered 500" not in error.description:  # as Blazegraph does to a GRAPH without patterns
+            if "answered 500" not in error.description:  # Blazegraph's response to a GRAPH without patterns
                 raise
-        return is_true(self._ask(Query(f"ASK {{ {filled} }}")))
+        return is_true(self._fetch_bindings(Query(f"ASK {{ {nonempty_graph_pattern} }}")))
 
     @property
     def sequence(self) -> int | None:
-        """The endpoint does not tell."""
+        """Always None, because an endpoint has no journal."""
         return None
 
-    def replay(self, change: Replay, before: Before = ignore_change) -> None:  # noqa: ARG002 - as the others
-        """Nothing follows into an endpoint."""
+    def replay(self, change: Replay, before_write: Before = ignore_change) -> None:  # noqa: ARG002 - required by the interface
+        """Raise `UnsupportedOperation`, because a broker with a remote store can't follow a journal."""
         raise UnsupportedOperation(f"record {change.sequence} can't be replayed into an endpoint")
 
     def sync(self) -> None:
-        """The endpoint keeps its own promises."""
+        """Do nothing, because the endpoint is responsible for its own durability."""
 
     def is_sync_due(self) -> bool:
-        """See `sync`."""
+        """Return False, because there is nothing to sync."""
         return False
 
     def keep(self) -> None:
-        """Nothing is kept here; but whether the endpoint answers is found out at the start, and while it does not."""
+        """Probe the endpoint, at the start and while it is unavailable, and detect its peculiarities."""
         with suppress(BrokerError):
             self._connection.find_method("ASK {}", accepted(QueryForm.ASK))
-            self._ask(Query("ASK {}"))
+            self._fetch_bindings(Query("ASK {}"))
             if self._keeps_blank_nodes is None:
-                self._look_at_blank_nodes()
+                self._detect_blank_node_stability()
 
-    def _look_at_blank_nodes(self) -> None:
-        """A node that is new each time has another label each time, unless labels are made anew for each answer."""
-        fresh = Query("SELECT ?node { BIND(BNODE() AS ?node) }")
+    def _detect_blank_node_stability(self) -> None:
+        """Find out whether the endpoint keeps blank node labels: if so, two new blank nodes get different labels."""
+        new_node_query = Query("SELECT ?node { BIND(BNODE() AS ?node) }")
         try:
-            self._keeps_blank_nodes = self._ask(fresh) != self._ask(fresh)
-        except RequestError:  # Virtuoso has no BNODE(), and keeps them
+            self._keeps_blank_nodes = self._fetch_bindings(new_node_query) != self._fetch_bindings(
+                new_node_query
+            )
+        except RequestError:  # Virtuoso lacks BNODE(), and keeps the labels
             self._keeps_blank_nodes = True
         if not self._keeps_blank_nodes:
             log.warning(
-                "! the endpoint labels blank nodes anew in each answer, so that subscriptions see them change at each "
+                "the endpoint relabels blank nodes in each response, so subscriptions see them change at each "
                 "update (Fuseki: set arq:outputGraphBNodeLabels to true)"
             )
 
     def is_keep_due(self) -> bool:
-        """See `keep`."""
+        """Return whether the endpoint is due for a probe."""
         return time.monotonic() >= self._connection.look_at
 
     def close(self) -> None:
-        """See `Store`."""
-        self._writes.close()
+        """Stop the write threads, and close the HTTP connections."""
+        self._writer.close()
         self._connection.close()
 
     def _form(self, query: Query) -> QueryForm:
@@ -316,46 +350,54 @@ class EndpointStore:
         return form
 
     def _asked(self, query: Query) -> tuple[str, list[tuple[str, str]]]:
-        """The text and the dataset, as the endpoint is told them."""
+        """Return the text and the dataset parameters to send to the endpoint for a query."""
         if query.readable is not None:
-            raise _unknown_dataset()
-        graphs = [("default-graph-uri", parse_absolute_iri(graph).value) for graph in query.default_graphs]
-        graphs += [("named-graph-uri", parse_absolute_iri(graph).value) for graph in query.named_graphs]
-        text = allow_remote(query.sparql, self._sparql)
-        return self._prologue + text, graphs or self._default_dataset(text)
+            raise _make_graph_rights_error()
+        dataset_parameters = [
+            ("default-graph-uri", parse_absolute_iri(graph).value) for graph in query.default_graphs
+        ]
+        dataset_parameters += [
+            ("named-graph-uri", parse_absolute_iri(graph).value) for graph in query.named_graphs
+        ]
+        text = allow_remote(query.sparql, self._sparql_config)
+        return self._prologue + text, dataset_parameters or self._default_dataset_parameters(text)
 
-    def _default_dataset(self, text: str) -> list[tuple[str, str]]:
+    def _default_dataset_parameters(self, text: str) -> list[tuple[str, str]]:
         graph = self._config.endpoint_default_graph
-        return default_dataset(self._prologue + text, graph) if graph else []
+        return build_default_dataset_parameters(self._prologue + text, graph) if graph else []
 
 
-def _both(one: Candidates | None, other: Candidates | None) -> Candidates | None:
-    return None if one is None or other is None else one | other
+def _merge_changes(first: Candidates | None, second: Candidates | None) -> Candidates | None:
+    return None if first is None or second is None else first | second
 
 
-def _need_all(rights: Rights) -> None:
+def _require_all_rights(rights: Rights) -> None:
     if rights != ALL:
-        raise _unknown_dataset()
+        raise _make_graph_rights_error()
 
 
-def _unknown_dataset() -> Forbidden:
-    return Forbidden("rights on single graphs can't be kept at a remote endpoint")
+def _make_graph_rights_error() -> Forbidden:
+    return Forbidden("rights on single graphs can't be enforced at a remote endpoint")
 
 
 def graph_update(write: GraphWrite, *, there: bool) -> str:
-    """The SPARQL 1.1 Update that is the same as a Graph Store operation (Graph Store Protocol, 5.3 to 5.5).
+    """Translate a Graph Store write into a SPARQL update (SPARQL 1.1 Graph Store HTTP Protocol, 5.3 to 5.5).
 
     Raises:
-        GraphNotFound: a graph that is not there is to be dropped.
+        GraphNotFound: The graph to delete does not exist.
     """
     if write.whole:
-        drop, create, data = "DROP SILENT ALL", "", f"INSERT DATA {{ {_in_graphs(write.triples)} }}"
+        drop, create, data = (
+            "DROP SILENT ALL",
+            "",
+            f"INSERT DATA {{ {_convert_nquads_to_data_block(write.triples)} }}",
+        )
     elif write.graph is None:
         drop, create, data = "DROP SILENT DEFAULT", "", f"INSERT DATA {{ {write.triples} }}"
     else:
-        name = f"GRAPH <{parse_absolute_iri(write.graph).value}>"
-        drop, create = f"DROP SILENT {name}", f"CREATE SILENT {name} ;"
-        data = f"INSERT DATA {{ {name} {{ {write.triples} }} }}"
+        graph_clause = f"GRAPH <{parse_absolute_iri(write.graph).value}>"
+        drop, create = f"DROP SILENT {graph_clause}", f"CREATE SILENT {graph_clause} ;"
+        data = f"INSERT DATA {{ {graph_clause} {{ {write.triples} }} }}"
     if write.edit is GraphEdit.DROP:
         if not there:
             raise GraphNotFound(f"there is no graph <{write.graph}>")
@@ -363,25 +405,26 @@ def graph_update(write: GraphWrite, *, there: bool) -> str:
     return f"{drop} ; {create} {data}" if write.edit is GraphEdit.REPLACE else f"{create} {data}"
 
 
-def _in_graphs(quads: str) -> str:
-    """N-Quads as SPARQL has them."""
-    found: dict[str, list[str]] = {}
-    for quad in pyoxigraph.parse(quads, format=RdfFormat.N_QUADS):
+def _convert_nquads_to_data_block(nquads: str) -> str:
+    """Convert N-Quads into the body of an INSERT DATA block."""
+    triples_by_graph: dict[str, list[str]] = {}
+    for quad in pyoxigraph.parse(nquads, format=RdfFormat.N_QUADS):
         graph = "" if isinstance(quad.graph_name, DefaultGraph) else f"GRAPH {quad.graph_name}"
-        found.setdefault(graph, []).append(f"{quad.triple} .")
+        triples_by_graph.setdefault(graph, []).append(f"{quad.triple} .")
     return " ".join(
-        f"{graph} {{ {' '.join(some)} }}" if graph else " ".join(some) for graph, some in found.items()
+        f"{graph} {{ {' '.join(triples)} }}" if graph else " ".join(triples)
+        for graph, triples in triples_by_graph.items()
     )
 
 
-def default_dataset(sparql: str, default_graph: str) -> list[tuple[str, str]]:
+def build_default_dataset_parameters(sparql: str, default_graph: str) -> list[tuple[str, str]]:
     """Build the protocol parameters that make `default_graph` the default graph of a query or an update.
 
     Once a dataset is given, Virtuoso finds no named graph outside it, so the graphs that the text names are listed too. There
     are no parameters if the text has its own dataset, or if it uses both `GRAPH <iri>` and `GRAPH ?variable`.
     """
     try:
-        has_dataset, names = _dataset_and_graphs(sparql)
+        has_dataset, names = _inspect_dataset_usage(sparql)
     except SparqlSyntaxError:  # perhaps the endpoint's own dialect
         has_dataset, names = any(token.is_word("FROM", "USING", "GRAPH") for token in tokens(sparql)), []
     graphs = iris_of(name for name in names if isinstance(name, Constant))
@@ -390,7 +433,8 @@ def default_dataset(sparql: str, default_graph: str) -> list[tuple[str, str]]:
     return [("default-graph-uri", default_graph), *(("named-graph-uri", graph) for graph in graphs)]
 
 
-def _dataset_and_graphs(sparql: str) -> tuple[bool, list[str | Constant]]:
+def _inspect_dataset_usage(sparql: str) -> tuple[bool, list[str | Constant]]:
+    """Return whether a request specifies its own dataset, and the names in its GRAPH clauses."""
     if is_update(sparql):
         update = parse_update(sparql)
         modifying = [operation for operation in update.root if isinstance(operation, ModifyUpdate)]

@@ -1,1 +1,1 @@
-"""The embedded store as the core sees it: updates with their exact changes, and queries within their limits."""
+"""The `Store` interface and its embedded implementation, which returns exact deltas and enforces query limits."""

@@ -1,12 +1,14 @@
-"""The dataset, embedded: Oxigraph in memory or on disk.
+"""The embedded store: Oxigraph in the broker's own process, in memory or on disk.
 
-Queries are checked here, and refused: each becomes a `Question` in `_checked_question` before Oxigraph sees it.  Only
-`look_up` goes past that, as it reads its few patterns itself.  The `Store` protocol is shared with the remote store
-(`broker/remote_store/store.py`).
+An update goes through the planners (`broker/update/planners.py`), which compute its delta, and the dataset
+then writes that delta. Only the core thread writes, because concurrent updates of an on-disk store lose data.
 
-A pyoxigraph iterator is bound to the thread that made it (another thread's touch aborts the process), so none leaves
-the function that made it: answers leave as `Bindings`, or as finished bytes written into a sink.  Queries may run on
-any thread, on a snapshot; writes come from the core thread only (concurrent updates on disk lose updates).
+A query is validated and translated in `_validate_query` before Oxigraph sees it. Only `answer_by_lookup`
+skips that step, because it evaluates its few patterns itself. Queries may run on any thread, and see a
+consistent snapshot.
+
+A pyoxigraph iterator aborts the process if another thread touches it. So no iterator leaves the function that
+created it: results leave as `Bindings`, or as serialized bytes that are written into a sink.
 """
 
 from __future__ import annotations
@@ -58,14 +60,25 @@ from .repeats import Repeats
 
 __all__ = ["Before", "EmbeddedStore", "Store"]
 
-_REMEMBERED_CHARS = 4096
-_MANY = 20_000  # quads: they take long to write
+_MAX_CACHED_QUERY_CHARS = 4096
+_LARGE_DELTA_QUADS = 20_000
 
 
 class EmbeddedStore:
-    """Oxigraph in this process."""
+    """The `Store` that runs Oxigraph in the broker's own process.
 
-    def __init__(  # noqa: PLR0913 - one for each section of the settings
+    Args:
+        dataset: The quads and their journal.
+        sparql: The default base IRI and prefixes, and the hosts that queries may contact.
+        limits: The limits on requests and results.
+        readers: The processes that evaluate clients' queries.
+        evaluators: The evaluator for subscriptions and for the WHERE clauses of updates.
+        idempotency: How many idempotency keys to remember, and for how long.
+
+    Without `readers` or `evaluators`, the calling thread evaluates those queries, and nothing can stop them.
+    """
+
+    def __init__(  # noqa: PLR0913 - one argument for each section of the settings
         self,
         dataset: Dataset,
         sparql: SparqlConfig,
@@ -75,29 +88,25 @@ class EmbeddedStore:
         *,
         idempotency: IdempotencyConfig | None = None,
     ) -> None:
-        """Queries are answered by `readers`, what subscriptions need by `evaluators`.
-
-        Without them by the thread that asks, where nothing can stop it.
-        """
         self.dataset = dataset
         self.readers = readers
         self.evaluators = evaluators
         self.now = 0
-        self._sparql = sparql
+        self._sparql_config = sparql
         self._limits = limits
-        self._defaults = Prologue.shared(sparql.base_iri, sparql.prefixes)
-        self._remembered = lru_cache(maxsize=1024)(self._checked_question)
-        self._queries = PreparedQueries(sparql)
+        self._default_prologue = Prologue.shared(sparql.base_iri, sparql.prefixes)
+        self._remembered = lru_cache(maxsize=1024)(self._validate_query)
+        self._prepared_queries = PreparedQueries(sparql)
         self.repeats = Repeats(dataset, idempotency or IdempotencyConfig())
         self._planners = build_planners(sparql, limits, evaluators)
 
     @property
     def quiet(self) -> FairLock:
-        """See `Store`."""
+        """The lock that the core thread holds while it handles a request."""
         return self.dataset.quiet
 
     def hurry(self, *, hurried: bool) -> bool:
-        """See `Store`.  What is kept may have to wait for the disk."""
+        """Turn inline mode on or off. Return False for a dataset with a journal, whose writes may wait for the disk."""
         if self.evaluators is None or self.dataset.kept is not None or self.dataset.outgoing is not None:
             return False
         self.evaluators.is_inline = hurried
@@ -106,70 +115,86 @@ class EmbeddedStore:
     def evaluate(
         self, query: Query, given: Sequence[Given] | None = None, as_values: bool = False
     ) -> Bindings:
-        """See `Store`; on the core thread.
+        """Evaluate a query on the core thread, and return its rows.
 
         Raises:
-            RequestError: the query can't be evaluated.
+            RequestError: The query can't be evaluated.
             StoreError: Oxigraph failed.
-            OverBudget: it takes longer than the core has time.
+            OverBudget: The query takes too long for the core thread.
         """
-        question = self._as_of(self.now, query)
+        validated = self._prepare_query_at_time(self.now, query)
         if self.evaluators is not None:
-            return self.evaluators.evaluate(question, given, as_values)
-        return evaluated(question, given, as_values, self._here)
+            return self.evaluators.evaluate(validated, given, as_values)
+        return evaluated(validated, given, as_values, self._here)
 
-    def _here(self, question: Question) -> Bindings:
-        with engine_errors_of(question):
-            result = self.dataset.store.query(question.text, **question.options())
+    def _here(self, validated: Question) -> Bindings:
+        with engine_errors_of(validated):
+            result = self.dataset.store.query(validated.text, **validated.options())
             return bindings(result, self._limits.answer_rows)
 
-    def copy(self, check: Check, undo: QuadDelta | None = None) -> CopiedDataset:
-        """The dataset as it is now, or was before the change `undo`, for another thread; on the core thread.
+    def copy(self, check_canceled: Check, undo: QuadDelta | None = None) -> CopiedDataset:
+        """Return a frozen view of the dataset for background evaluation. Call this on the core thread.
 
-        `check` is called while that waits for answers, and may raise.  Raises StoreError.
+        Args:
+            check_canceled: Called while the view waits for results. It raises to cancel the query.
+            undo: The latest delta, if the view is to show the dataset before that delta.
+
+        Raises:
+            StoreError: No reader process can be started.
         """
         assert self.evaluators is not None
-        copy = self.evaluators.pool.reserve(undo)
-        return CopiedDataset(partial(self._as_of, self.now), copy, self._limits, check, self.now)
+        frozen_reader = self.evaluators.pool.reserve(undo)
+        return CopiedDataset(
+            partial(self._prepare_query_at_time, self.now),
+            frozen_reader,
+            self._limits,
+            check_canceled,
+            self.now,
+        )
 
-    def _as_of(self, moment: int, query: Query) -> Question:
-        question = self._question(query)
-        reads_clock = question.translated is not None and question.translated.reads_clock
-        return replace(question, now=moment) if reads_clock else question
+    def _prepare_query_at_time(self, now_ns: int, query: Query) -> Question:
+        validated = self._prepare_query(query)
+        reads_clock = validated.translated is not None and validated.translated.reads_clock
+        return replace(validated, now=now_ns) if reads_clock else validated
 
     @property
     def match(self) -> Match:
-        """See `model.Dataset`."""
+        """A function that returns the quads that match a subject, predicate, object and graph."""
         return self.dataset.store.quads_for_pattern
 
-    def answer(self, query: Query, choose: Choose, sink: CheckedSink) -> None:
-        """See `Store`.  Raises RequestError or StoreError, or what the sink raises."""
-        question = self._question(query)
+    def answer(self, query: Query, choose_format: Choose, sink: CheckedSink) -> None:
+        """Evaluate a query, and write its serialized results into `sink`. Exceptions of the sink propagate.
+
+        Raises:
+            RequestError: The query is invalid, or exceeds a limit.
+            StoreError: Oxigraph failed.
+        """
+        validated = self._prepare_query(query)
         if self.readers is not None:
-            with engine_errors_of(question):
-                self.readers.answer(question, choose, sink, sink.check)
+            with engine_errors_of(validated):
+                self.readers.answer(validated, choose_format, sink, sink.check)
             return
-        with engine_errors_of(question):
-            result = self.dataset.store.query(question.text, **question.options())
+        with engine_errors_of(validated):
+            result = self.dataset.store.query(validated.text, **validated.options())
         form = form_of_result(result)
-        format_ = choose(form)
+        format_ = choose_format(form)
         sink.start(form, format_)
-        with engine_errors_of(question):
-            result.serialize(sink, format_.writer)  # type: ignore[arg-type]  # the writer fits the form
+        with engine_errors_of(validated):
+            result.serialize(sink, format_.writer)  # type: ignore[arg-type]  # the serializer matches the query form
 
     def look_up(self, query: Query) -> Bindings | None:
-        """See `Store`; for any thread."""
+        """Return the results of a prepared query, or None if it is not one or the store is busy. Any thread may call this."""
         if query.default_graphs or query.named_graphs or query.readable is not None or self.dataset.is_disk:
             return None
         if not self.quiet.acquire(timeout=0):
             return None
         try:
-            return self._queries.answer(query.sparql, self.dataset.store)
+            return self._prepared_queries.answer(query.sparql, self.dataset.store)
         finally:
             self.quiet.release()
 
-    def apply(self, update: Update, before: Before = ignore_change) -> QuadDelta:
-        """Apply an update and return its exact change.
+    def apply(self, update: Update, before_write: Before = ignore_change) -> QuadDelta:
+        """Apply an update and return its exact delta.
 
         Raises:
             RequestError, StoreError, AlreadyApplied: Nothing has changed.
@@ -178,7 +203,7 @@ class EmbeddedStore:
         if update.key:
             self.repeats.check(update)
         delta = self._plan_update(update)
-        self._write(delta, before, update)
+        self._write(delta, before_write, update)
         return delta
 
     def _plan_update(self, update: Update) -> QuadDelta:
@@ -189,7 +214,7 @@ class EmbeddedStore:
                 return delta
         raise AssertionError("the last planner handles every update")
 
-    def write_graph(self, write: GraphWrite, before: Before = ignore_change) -> bool:
+    def write_graph(self, write: GraphWrite, before_write: Before = ignore_change) -> bool:
         """Apply a Graph Store write and return whether it created its graph.
 
         Raises:
@@ -198,46 +223,51 @@ class EmbeddedStore:
         self.dataset.recover()
         if write.key:
             self.repeats.check(write)
-        # A client must not learn whether a graph exists that it may not read
-        is_new = (
+        # A client must not learn whether a graph exists that it may not read.
+        creates_graph = (
             not write.whole
             and write.graph is not None
             and write.rights.may_read(write.graph)
-            and not self._contains(write.graph)
+            and not self._contains_named_graph(write.graph)
         )
         pause = None if self.evaluators is None else self.evaluators.pause
-        delta = plan_graph_write(self.dataset.store, write, self._sparql.base_iri, pause)
-        self._write(delta, before, write, write.graph if is_new else None)
-        return is_new
+        delta = plan_graph_write(self.dataset.store, write, self._sparql_config.base_iri, pause)
+        self._write(delta, before_write, write, write.graph if creates_graph else None)
+        return creates_graph
 
-    def replay(self, change: Replay, before: Before = ignore_change) -> None:
-        """See `Store`.  Raises StoreError."""
-        # A record does not tell which graphs began with their first quad
+    def replay(self, change: Replay, before_write: Before = ignore_change) -> None:
+        """Apply a delta from another broker's journal. Raise `StoreError` if it is out of order or can't be written."""
+        # A record does not list the graphs that its first quads created.
         delta = with_implied(self.dataset.store, change.delta)
-        self._look(delta, before)
+        self._announce_write(delta, before_write)
         self.dataset.replay(delta, change.sequence, leap=change.leap)
         if change.client:
             self.repeats.replay(change)
 
     @property
     def sequence(self) -> int | None:
-        """See `Store`."""
+        """The sequence number of the journal's last record, or None if there is no journal."""
         dataset = self.dataset
         return None if dataset.kept is None and dataset.outgoing is None else dataset.sequence
 
-    def _look(self, delta: QuadDelta, before: Before) -> None:
+    def _announce_write(self, delta: QuadDelta, before_write: Before) -> None:
+        """Call `before_write`, and tell the evaluator whether the changed quads exist before and after the write."""
         if self.evaluators is None:
-            before(delta)
+            before_write(delta)
             return
         self.evaluators.finds = bool(delta.deleted)
-        before(delta)
+        before_write(delta)
         self.evaluators.finds = bool(delta.inserted)
 
     def _write(
-        self, delta: QuadDelta, before: Before, request: Update | GraphWrite, created_graph: str | None = None
+        self,
+        delta: QuadDelta,
+        before_write: Before,
+        request: Update | GraphWrite,
+        created_graph: str | None = None,
     ) -> None:
-        self._look(delta, before)
-        if self.readers is not None and len(delta.inserted) + len(delta.deleted) > _MANY:
+        self._announce_write(delta, before_write)
+        if self.readers is not None and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_QUADS:
             with contextlib.suppress(StoreError):
                 self.readers.prepare()
         if request.key:
@@ -245,104 +275,106 @@ class EmbeddedStore:
         elif delta:
             self.dataset.write(delta)
 
-    def has_graph(self, graph: str, check: Check = no_deadline) -> bool:
-        """See `Store`."""
+    def has_graph(self, graph: str, check_canceled: Check = no_deadline) -> bool:
+        """Return whether a named graph exists. A reader process looks it up, if the store has any."""
         if self.readers is None:
-            return self._contains(graph)
-        return self.readers.ask(Question(f"ASK {{ GRAPH {parse_absolute_iri(graph)} {{}} }}"), check)
+            return self._contains_named_graph(graph)
+        return self.readers.ask(Question(f"ASK {{ GRAPH {parse_absolute_iri(graph)} {{}} }}"), check_canceled)
 
-    def _contains(self, graph: str) -> bool:
+    def _contains_named_graph(self, graph: str) -> bool:
         return self.dataset.store.contains_named_graph(parse_absolute_iri(graph))
 
     @property
-    def _pools(self) -> list[ReaderProcesses]:
+    def _process_pools(self) -> list[ReaderProcesses]:
         pools = [] if self.readers is None else [self.readers]
         return pools if self.evaluators is None else [*pools, self.evaluators.pool]
 
     def health(self) -> dict[str, Any]:
-        """How it goes, for operators."""
-        found = self.dataset.health()
+        """Return the store's sections of the health report."""
+        report = self.dataset.health()
         if self.readers is not None:
-            found["readers"] = asdict(self.readers.statistics())
-        return found
+            report["readers"] = asdict(self.readers.statistics())
+        return report
 
     @property
     def answers_when_synced(self) -> bool:
-        """See `Store`."""
+        """Whether a write must be made durable with `sync` before the client gets its response."""
         return self.dataset.answers_when_synced
 
     def sync(self) -> None:
-        """See `Store`.  Raises StoreError."""
+        """Make the writes so far durable. Raise `StoreError` if the disk fails."""
         self.dataset.sync()
 
     def is_sync_due(self) -> bool:
-        """See `Store`."""
+        """Return whether the journal has writes to sync."""
         return self.dataset.is_sync_due()
 
     def is_keep_due(self) -> bool:
-        """See `Store`."""
+        """Return whether the reader processes, the dataset or the idempotency keys may need maintenance."""
         return (
-            any(pool.is_tended for pool in self._pools)
+            any(pool.is_tended for pool in self._process_pools)
             or self.dataset.is_keep_due()
             or self.repeats.is_checkpoint_due()
         )
 
     def keep(self) -> None:
-        """See `Store`."""
-        for pool in self._pools:
+        """Retire idle reader processes, checkpoint the idempotency keys, and run the dataset's background tasks."""
+        for pool in self._process_pools:
             pool.tend(time.monotonic())
         self.repeats.checkpoint_if_due()
         self.dataset.keep()
 
     def close(self) -> None:
-        """See `Store`.  Raises StoreError."""
-        for pool in self._pools:
+        """Stop the reader processes and close the dataset. Raise `StoreError` if the disk fails."""
+        for pool in self._process_pools:
             pool.close()
         self.dataset.close()
 
-    def _question(self, query: Query) -> Question:
-        # Units ask the same again and again, with other keys.
-        is_short = len(query.sparql) <= _REMEMBERED_CHARS
-        return self._remembered(query) if is_short else self._checked_question(query)
+    def _prepare_query(self, query: Query) -> Question:
+        # SPUs repeat the same query with different variable values.
+        is_short = len(query.sparql) <= _MAX_CACHED_QUERY_CHARS
+        return self._remembered(query) if is_short else self._validate_query(query)
 
-    def _checked_question(self, query: Query) -> Question:
-        """The query as Oxigraph takes it.  Raises RequestError where it is refused."""
-        config = self._sparql
+    def _validate_query(self, query: Query) -> Question:
+        """Validate a query and translate it for Oxigraph. Raise `RequestError` if it is rejected."""
+        config = self._sparql_config
         check_query(query.sparql, self._limits)
         check_jena(query.sparql)
-        translated = translate_query(query.sparql, self._defaults)
+        translated = translate_query(query.sparql, self._default_prologue)
         text = translated.text()
         allow_remote(text, config)
-        default, named = self._dataset(query)
+        default_graphs, named_graphs = self._resolve_query_dataset(query)
         return Question(
             text,
             config.base_iri,
             config.prefixes,
-            default,
-            named,
+            default_graphs,
+            named_graphs,
             config.union_default_graph,
             form="" if self.evaluators is None else form_of(text),
             translated=translated,
             source=query.sparql,
         )
 
-    def _dataset(
+    def _resolve_query_dataset(
         self, query: Query
     ) -> tuple[tuple[NamedNode | DefaultGraph, ...] | None, tuple[NamedNode, ...] | None]:
-        """The graphs of the query's dataset; None where it is the store's own, and FROM's."""
-        given = [
+        """Return the default and named graphs that a query may see, or two Nones if only its FROM clauses restrict it."""
+        requested = [
             [parse_absolute_iri(graph).value for graph in graphs]
             for graphs in (query.default_graphs, query.named_graphs)
         ]
         if query.readable is not None:
-            own = own_dataset(query.sparql, self._defaults)
-            default, named = visible(query.readable, given, own, union=self._sparql.union_default_graph)
-        elif any(given):
-            default, named = map(tuple, given)
+            from_clauses = own_dataset(query.sparql, self._default_prologue)
+            default, named = visible(
+                query.readable, requested, from_clauses, union=self._sparql_config.union_default_graph
+            )
+        elif any(requested):
+            default, named = map(tuple, requested)
         else:
             return None, None
-        return tuple(map(_graph, default)), tuple(map(NamedNode, named))
+        return tuple(map(_parse_graph_key, default)), tuple(map(NamedNode, named))
 
 
-def _graph(name: str) -> NamedNode | DefaultGraph:
+def _parse_graph_key(name: str) -> NamedNode | DefaultGraph:
     return DefaultGraph() if name == DEFAULT else NamedNode(name)

@@ -1,4 +1,4 @@
-"""The answer to a query as rows: evaluated here, or by a reader process that can be ended."""
+"""Conversion of query results into rows, from Oxigraph's iterators or from the output of a reader process."""
 
 from __future__ import annotations
 
@@ -29,112 +29,121 @@ from triplewire.broker.wire.media import JSON, N_TRIPLES, AnswerFormat
 Ask: TypeAlias = Callable[[Question], Bindings]
 
 _T = TypeVar("_T")
-_SAID_AT_ONCE = 1000
-_CHECKED_ROWS = 64  # so many are taken between two looks at the clock
+_MAX_VALUES_ROWS = 1000
+_ROWS_PER_CLOCK_CHECK = 64
 
 
-def evaluated(question: Question, given: Sequence[Given] | None, as_values: bool, ask: Ask) -> Bindings:
-    """See `model.Dataset.evaluate`; `ask` answers one question."""
+def evaluated(query: Question, given: Sequence[Given] | None, as_values: bool, ask: Ask) -> Bindings:
+    """Evaluate a query once for each set of variable values in `given`, and concatenate the rows.
+
+    If `given` is None, the query is evaluated once, unrestricted. `run_query` evaluates one variant of the query.
+    """
     if given is None:
-        return ask(question.as_of_now())
-    answers = [ask(one) for one in _restricted(question, given, as_values)]
-    if len(answers) == 1:
-        return answers[0]
-    if not answers:
+        return ask(query.as_of_now())
+    results = [ask(variant) for variant in _build_query_variants(query, given, as_values)]
+    if len(results) == 1:
+        return results[0]
+    if not results:
         return Bindings((), ())
-    return Bindings(answers[0].vars, tuple(chain.from_iterable(answer.rows for answer in answers)))
+    return Bindings(results[0].vars, tuple(chain.from_iterable(result.rows for result in results)))
 
 
-def _restricted(question: Question, given: Sequence[Given], as_values: bool) -> Iterable[Question]:
-    """What is given is said in the text where that can be: of a blank node the text would make a variable."""
-    said: list[Given] = []
-    for one in given:
-        if as_values and all(isinstance(term, NamedNode | Literal) for term in one.values()):
-            said.append(one)
+def _build_query_variants(query: Question, given: Sequence[Given], as_values: bool) -> Iterable[Question]:
+    """Yield queries that together cover all sets of variable values.
+
+    With `as_values`, the values go into VALUES blocks. Blank nodes are always substituted instead, because a
+    blank node in a query's text acts as a variable.
+    """
+    inlined: list[Given] = []
+    for assignment in given:
+        if as_values and all(isinstance(term, NamedNode | Literal) for term in assignment.values()):
+            inlined.append(assignment)
         else:
-            yield question.restricted(one).as_of_now()
-    for start in range(0, len(said), _SAID_AT_ONCE):
-        part = said[start : start + _SAID_AT_ONCE]
-        rows = " ".join([f"({' '.join(map(str, one.values()))})" for one in part])
-        values = f" VALUES ({' '.join(map(str, part[0]))}) {{ {rows} }} "
-        yield question.as_of_now(values)
+            yield query.restricted(assignment).as_of_now()
+    for start in range(0, len(inlined), _MAX_VALUES_ROWS):
+        batch = inlined[start : start + _MAX_VALUES_ROWS]
+        rows = " ".join([f"({' '.join(map(str, assignment.values()))})" for assignment in batch])
+        values_clause = f" VALUES ({' '.join(map(str, batch[0]))}) {{ {rows} }} "
+        yield query.as_of_now(values_clause)
 
 
 def bindings(
-    result: QuerySolutions | QueryBoolean | QueryTriples, most_rows: int, within_s: float | None = None
+    result: QuerySolutions | QueryBoolean | QueryTriples, max_rows: int, max_cpu_s: float | None = None
 ) -> Bindings:
-    """The rows of an answer of Oxigraph's, which take this thread so long at most.
+    """Read Oxigraph's results into `Bindings`.
 
     Raises:
-        RequestTooLarge: there are more than `most_rows`.
-        OverBudget: it takes longer.
+        RequestTooLarge: There are more than `max_rows` rows.
+        OverBudget: Reading takes this thread more than `max_cpu_s` seconds of processor time.
     """
     if isinstance(result, QueryBoolean):
         return Bindings(("boolean",), ((Literal(bool(result)),),))
     if isinstance(result, QuerySolutions):
         variables = tuple(variable.value for variable in result.variables)
-        return Bindings(variables, tuple(_bounded(map(tuple, result), most_rows, within_s)))
-    return _graph(result, most_rows, within_s)
+        return Bindings(variables, tuple(_enforce_limits(map(tuple, result), max_rows, max_cpu_s)))
+    return _graph(result, max_rows, max_cpu_s)
 
 
-def _graph(triples: Iterable[Triple | Quad], most_rows: int, within_s: float | None = None) -> Bindings:
-    rows = _bounded(((one.subject, one.predicate, one.object) for one in triples), most_rows, within_s)
+def _graph(triples: Iterable[Triple | Quad], max_rows: int, max_cpu_s: float | None = None) -> Bindings:
+    rows = _enforce_limits(
+        ((triple.subject, triple.predicate, triple.object) for triple in triples), max_rows, max_cpu_s
+    )
     return Bindings(("subject", "predicate", "object"), tuple(dict.fromkeys(rows)))
 
 
-def _bounded(rows: Iterable[Row], most: int, within_s: float | None) -> Iterable[Row]:
-    for count, row in enumerate(rows if within_s is None else in_time(rows, within_s), 1):
-        if count > most:
-            raise RequestTooLarge(f"the answer has more than {most} rows (limits.answer_rows)")
+def _enforce_limits(rows: Iterable[Row], max_rows: int, max_cpu_s: float | None) -> Iterable[Row]:
+    for count, row in enumerate(rows if max_cpu_s is None else in_time(rows, max_cpu_s), 1):
+        if count > max_rows:
+            raise RequestTooLarge(f"the answer has more than {max_rows} rows (limits.answer_rows)")
         yield row
 
 
-def in_time(rows: Iterable[_T], within_s: float) -> Iterable[_T]:
-    """The rows of an answer as long as they take this thread no longer.  Raises OverBudget."""
-    until = 0.0
+def in_time(rows: Iterable[_T], max_cpu_s: float) -> Iterable[_T]:
+    """Yield the rows, and raise `OverBudget` once this thread has spent `max_cpu_s` seconds on them."""
+    deadline = 0.0
     for count, row in enumerate(rows, 1):
         yield row
-        if not count % _CHECKED_ROWS:
-            now = time.thread_time()  # not asked for before: that takes longer than the first rows
-            until = until or now + within_s
-            if now > until:
-                raise OverBudget("the answer takes the core too long")
+        if not count % _ROWS_PER_CLOCK_CHECK:
+            now = time.thread_time()  # not read earlier, because that costs more than the first rows
+            deadline = deadline or now + max_cpu_s
+            if now > deadline:
+                raise OverBudget("the query takes too long for the core thread")
 
 
 class Rows:
-    """A sink that makes rows of what a reader process writes."""
+    """A sink that buffers the output of a reader process and parses it into rows."""
 
-    def __init__(self, most_bytes: int, setting: str = "limits.subscription_bytes") -> None:
-        self._most_bytes = most_bytes
-        self._setting = setting
+    def __init__(self, max_bytes: int, setting: str = "limits.subscription_bytes") -> None:
+        self._max_bytes = max_bytes
+        self._limit_setting = setting
         self._parts: list[bytes] = []
-        self._size = 0
+        self._received_bytes = 0
         self._is_graph = False
 
     def choose(self, form: QueryForm) -> AnswerFormat:
-        """The format that loses nothing, labels of blank nodes included."""
+        """Return a format that preserves every term, including the labels of blank nodes."""
         return N_TRIPLES if form.is_graph else JSON
 
-    def start(self, form: QueryForm, format_: AnswerFormat) -> None:  # noqa: ARG002 - as chosen
-        """See `Sink`."""
+    def start(self, form: QueryForm, format_: AnswerFormat) -> None:  # noqa: ARG002 - the format is the one from `choose_format`
+        """Record whether the results are triples or rows."""
         self._is_graph = form.is_graph
 
     def write(self, data: bytes) -> int:
-        """See `Sink`.  Raises RequestTooLarge."""
+        """Buffer a chunk of output. Raise `RequestTooLarge` if the total exceeds the byte limit."""
         self._parts.append(data)
-        self._size += len(data)
-        if self._size > self._most_bytes:
-            raise RequestTooLarge(f"the answer has more than {self._most_bytes} bytes ({self._setting})")
+        self._received_bytes += len(data)
+        if self._received_bytes > self._max_bytes:
+            raise RequestTooLarge(f"the answer has more than {self._max_bytes} bytes ({self._limit_setting})")
         return len(data)
 
     def noted(self) -> list[Row]:
-        """The answer to a rehearsal."""
-        return list(pickle.loads(b"".join(self._parts)))  # noqa: S301 - from a process of ours
+        """Return the solutions that the reader process recorded during a dry run."""
+        return list(pickle.loads(b"".join(self._parts)))  # noqa: S301 - from our own reader process
 
-    def bindings(self, most_rows: int) -> Bindings:
-        """The answer.  Raises RequestTooLarge."""
+    def bindings(self, max_rows: int) -> Bindings:
+        """Parse the buffered output into `Bindings`. Raise `RequestTooLarge` if it has more than `max_rows` rows."""
         data = b"".join(self._parts)
         self._parts = []
         if self._is_graph:
-            return _graph(pyoxigraph.parse(data, format=RdfFormat.N_TRIPLES), most_rows)
-        return bindings(pyoxigraph.parse_query_results(data, format=QueryResultsFormat.JSON), most_rows)
+            return _graph(pyoxigraph.parse(data, format=RdfFormat.N_TRIPLES), max_rows)
+        return bindings(pyoxigraph.parse_query_results(data, format=QueryResultsFormat.JSON), max_rows)

@@ -1,4 +1,8 @@
-"""Evaluates the core's queries and updates' WHERE: on its own thread where that is short, else in a process that can be ended."""
+"""Evaluation of subscription queries and of the WHERE clauses of updates, within the core thread's time budget.
+
+A query that is known to be short runs on the core thread. Any other query runs in a reader process, which can
+be killed, while the core waits with the store lock released.
+"""
 
 from __future__ import annotations
 
@@ -24,58 +28,66 @@ from triplewire.broker.update.plan import solved
 
 from .evaluation import Rows, bindings, evaluated, in_time
 
-_FEW_BYTES = 1024 * 1024  # of an answer that the core waits for
-# On a busy machine a process comes to its turn later: it is waited for so many times as long as it may work.
-_BUSY = 5
+_MAX_CORE_RESULT_BYTES = 1024 * 1024
+# On a busy machine a process waits for a processor, so its wall time may be this multiple of its processor time.
+_WALL_TIME_FACTOR = 5
 
 
 class Evaluators:
-    """Lives on the core thread, which holds `quiet`."""
+    """Evaluator that keeps slow queries off the core thread. Only the core thread uses it, with the store lock held.
+
+    Args:
+        dataset: The dataset to query.
+        pool: The reader processes for queries that may be slow.
+        limits: The limits on results and on the duration of updates.
+        budget_s: The time that one evaluation may take on the core thread.
+    """
 
     def __init__(
         self, dataset: Dataset, pool: ReaderProcesses, limits: LimitsConfig, budget_s: float
     ) -> None:
-        """One evaluation may take the core `budget_s`."""
         self.pool = pool
         self._dataset = dataset
         self._limits = limits
         self._budget = Budget(budget_s)
-        # Whether the changed quads that evaluations are for are there.  If not, answers are short, and say nothing
-        # of how long others take
+        # Whether the changed quads that the next evaluations concern are in the store. If not, the results are
+        # small, and their duration says nothing about other evaluations.
         self.finds = True
-        # Set while an update is carried out that must be short: what is not known to be is not begun
+        # Set while an update runs on the event loop. Only work that is known to be short may start then.
         self.is_inline = False
         dataset.listen(lambda delta: self._budget.wrote(len(delta.inserted)))
 
-    def evaluate(self, question: Question, given: Sequence[Given] | None, as_values: bool) -> Bindings:
-        """See `model.Dataset`.
+    def evaluate(self, query: Question, given: Sequence[Given] | None, as_values: bool) -> Bindings:
+        """Evaluate a subscription's query, and return its rows.
 
         Raises:
-            RequestError: the query can't be evaluated.
+            RequestError: The query can't be evaluated.
             StoreError: Oxigraph failed.
-            OverBudget: it takes longer than the core has time.
+            OverBudget: The query takes longer than the core's budget.
         """
-        budget, live = self._budget, self._dataset.churn.live
-        keys = None if given is None else len(given)
-        form = question.form if given is None else (question.form, self.finds)
-        is_short = budget.allows(form, question.text, keys, live)
+        budget, live_quads = self._budget, self._dataset.churn.live
+        value_count = None if given is None else len(given)
+        cost_key = query.form if given is None else (query.form, self.finds)
+        is_short = budget.allows(cost_key, query.text, value_count, live_quads)
         if self.is_inline and not is_short:
             raise NotAtOnce
-        clock = budget.clock(form) if is_short else time.perf_counter
-        began = clock()
+        clock = budget.clock(cost_key) if is_short else time.perf_counter
+        started_at = clock()
         try:
             if is_short:
-                return evaluated(question, given, as_values, self._here)
-            limited = replace(question, cpu_s=budget.seconds)
-            until = began + _BUSY * budget.seconds
-            return evaluated(limited, given, as_values, lambda asked: self._elsewhere(asked, until))
+                return evaluated(query, given, as_values, self._here)
+            limited_query = replace(query, cpu_s=budget.seconds)
+            deadline = started_at + _WALL_TIME_FACTOR * budget.seconds
+            return evaluated(
+                limited_query, given, as_values, lambda variant: self._evaluate_in_reader(variant, deadline)
+            )
         finally:
-            certain = clock is time.thread_time or not is_short
-            budget.saw(form, keys, live, clock() - began, certain=certain)
+            is_exact = clock is time.thread_time or not is_short
+            budget.saw(cost_key, value_count, live_quads, clock() - started_at, certain=is_exact)
 
     @contextlib.contextmanager
     def release_store_lock(self) -> Iterator[None]:
-        """The core is at something long, and not inside the store: others may copy it."""
+        """Release the store lock for a slow block that does not use the store, so that other threads can fork."""
         self._dataset.quiet.release()
         try:
             yield
@@ -83,108 +95,120 @@ class Evaluators:
             self._dataset.quiet.acquire()
 
     def pause(self) -> None:
-        """Let others copy the store now."""
+        """Release the store lock briefly, so that a waiting thread can fork a reader process."""
         with self.release_store_lock():
             pass
 
     def make_solver(self, update: str) -> Callable[..., Iterable[Iterable[Term | None]]]:
-        """What solves the patterns of an update: all of them together within limits.update_s, from now."""
-        return partial(self._solve, update, time.perf_counter() + self._limits.update_s)
+        """Return a function that evaluates the WHERE clauses of one update, all within `limits.update_s` from now."""
+        return partial(self._solve_where, update, time.perf_counter() + self._limits.update_s)
 
-    def _solve(
+    def _solve_where(
         self,
         update: str,
-        until: float,
+        deadline: float,
         sparql: str,
         options: Mapping[str, Any],
         *,
         is_dry_run: bool = False,
     ) -> Iterable[Iterable[Term | None]]:
-        """The solutions of one pattern, or of a rehearsal.  Others can ask meanwhile; other updates wait.
+        """Return the solutions of one WHERE clause or of a dry run. Queries continue meanwhile; other updates wait.
 
         Raises:
-            SyntaxError, ValueError, RuntimeError, OSError: as Oxigraph raised it.
-            DeadlineExceeded: it takes longer than limits.update_s.
-            RequestTooLarge: they have more bytes than limits.answer_bytes.
+            SyntaxError, ValueError, RuntimeError, OSError: Oxigraph raised the exception.
+            DeadlineExceeded: The update takes longer than `limits.update_s`.
+            RequestTooLarge: The solutions exceed `limits.answer_bytes`.
         """
         if self.is_inline:
             raise NotAtOnce
-        budget, live, form = self._budget, self._dataset.churn.live, (form_of(update), is_dry_run)
-        began = time.perf_counter()
+        budget, live_quads, cost_key = self._budget, self._dataset.churn.live, (form_of(update), is_dry_run)
+        started_at = time.perf_counter()
         try:
-            # A rehearsal goes through what it has written itself, too: a quad takes two characters at least
-            if budget.allows(form, sparql, None, live + len(update) // 2 if is_dry_run else live):
+            # A dry run also scans the quads that it has written itself. Each of those takes at least two
+            # characters.
+            if budget.allows(
+                cost_key, sparql, None, live_quads + len(update) // 2 if is_dry_run else live_quads
+            ):
                 if is_dry_run:
                     return rehearsed(self._dataset.store, sparql, options)
-                return list(in_time(solved(self._dataset.store, sparql, options), until - began))
-            rows = Rows(self._limits.answer_bytes, "limits.answer_bytes")
-            self._ask(Question(sparql, dataset=options, is_rehearsal=is_dry_run), rows, until)
-            return rows.noted() if is_dry_run else rows.bindings(sys.maxsize).rows
+                return list(in_time(solved(self._dataset.store, sparql, options), deadline - started_at))
+            collector = Rows(self._limits.answer_bytes, "limits.answer_bytes")
+            self._run_in_reader(
+                Question(sparql, dataset=options, is_rehearsal=is_dry_run), collector, deadline
+            )
+            return collector.noted() if is_dry_run else collector.bindings(sys.maxsize).rows
         except OverBudget as error:
             raise DeadlineExceeded(
                 f"the update's WHERE took longer than {self._limits.update_s:g} s (limits.update_s): nothing has changed"
             ) from error
         finally:
-            budget.saw(form, None, live, time.perf_counter() - began)
+            budget.saw(cost_key, None, live_quads, time.perf_counter() - started_at)
 
-    def _here(self, question: Question) -> Bindings:
-        with engine_errors_of(question):
-            result = self._dataset.store.query(question.text, **question.options())
+    def _here(self, query: Question) -> Bindings:
+        with engine_errors_of(query):
+            result = self._dataset.store.query(query.text, **query.options())
             return bindings(result, self._limits.answer_rows, self._budget.seconds)
 
-    def _elsewhere(self, question: Question, until: float) -> Bindings:
-        rows = Rows(_FEW_BYTES)
+    def _evaluate_in_reader(self, query: Question, deadline: float) -> Bindings:
+        collector = Rows(_MAX_CORE_RESULT_BYTES)
         try:
-            with engine_errors_of(question):
-                self._ask(question, rows, until)
+            with engine_errors_of(query):
+                self._run_in_reader(query, collector, deadline)
         except RequestTooLarge as error:
-            raise OverBudget("the answer is too large for the core") from error
-        return rows.bindings(self._limits.answer_rows)
+            raise OverBudget("the results are too large for the core thread") from error
+        return collector.bindings(self._limits.answer_rows)
 
-    def _ask(self, question: Question, rows: Rows, until: float) -> None:
-        """Ask a process."""
+    def _run_in_reader(self, query: Question, collector: Rows, deadline: float) -> None:
+        """Run a query in a reader process, and wait for it with the store lock released."""
 
-        def check() -> None:
-            if time.perf_counter() > until:
-                raise OverBudget("the answer takes too long")
+        def check_deadline() -> None:
+            if time.perf_counter() > deadline:
+                raise OverBudget("the query takes too long")
 
         with self.release_store_lock():
-            self.pool.answer(question, rows.choose, rows, check)
+            self.pool.answer(query, collector.choose, collector, check_deadline)
 
 
 class CopiedDataset:
-    """One moment's dataset, in a process of its own: for units that are evaluated beside the core."""
+    """The dataset at one point in time, held by a reader process for background evaluation.
+
+    `check_canceled` is called while a query waits for its results, and raises to cancel the query.
+    """
 
     def __init__(
         self,
-        question_of: Callable[[Query], Question],
-        copy: StoreCopy,
+        prepare_query: Callable[[Query], Question],
+        reader: StoreCopy,
         limits: LimitsConfig,
-        check: Check,
+        check_canceled: Check,
         now: int,
     ) -> None:
-        """`check` is called while answers are waited for."""
-        self._question_of = question_of
-        self._copy = copy
+        self._prepare_query = prepare_query
+        self._reader = reader
         self._limits = limits
-        self._check = check
+        self._check_canceled = check_canceled
         self.now = now
-        self.close = copy.close
+        self.close = reader.close
 
     @property
     def match(self) -> Match:
-        """Nobody may ask for it here."""
-        raise AssertionError("a copy answers queries only")
+        """Unsupported attribute: a frozen dataset evaluates only queries, not quad patterns."""
+        raise AssertionError("a frozen dataset evaluates only queries")
 
     def evaluate(
         self, query: Query, given: Sequence[Given] | None = None, as_values: bool = False
     ) -> Bindings:
-        """See `model.Dataset`.  Raises RequestError, StoreError, and what `check` raises."""
-        question = self._question_of(query)
-        return evaluated(question, given, as_values, self._ask)
+        """Evaluate a query in the reader process, and return its rows.
 
-    def _ask(self, question: Question) -> Bindings:
-        rows = Rows(self._limits.subscription_bytes)
-        with engine_errors_of(question):
-            self._copy.answer(question, rows.choose, rows, self._check)
-        return rows.bindings(self._limits.answer_rows)
+        Raises:
+            RequestError: The query can't be evaluated.
+            StoreError: Oxigraph failed.
+        """
+        validated = self._prepare_query(query)
+        return evaluated(validated, given, as_values, self._run_in_reader)
+
+    def _run_in_reader(self, validated: Question) -> Bindings:
+        collector = Rows(self._limits.subscription_bytes)
+        with engine_errors_of(validated):
+            self._reader.answer(validated, collector.choose, collector, self._check_canceled)
+        return collector.bindings(self._limits.answer_rows)

@@ -53,27 +53,27 @@ class Store(Protocol):
     ) -> Bindings:
         """Evaluate a query on the core thread, and return its rows. The arguments are described in `broker.model`."""
 
-    def answer(self, query: Query, choose: Choose, sink: CheckedSink) -> None:
+    def answer(self, query: Query, choose_format: Choose, sink: CheckedSink) -> None:
         """Evaluate a query, and write its results into `sink` in the format that is chosen for the query's form."""
 
     def look_up(self, query: Query) -> Bindings | None:
         """Return the results of a query that needs only a few index lookups. Return None otherwise, or if busy."""
 
-    def apply(self, update: Update, before: Before = ignore_change) -> QuadDelta | None:
+    def apply(self, update: Update, before_write: Before = ignore_change) -> QuadDelta | None:
         """Apply an update atomically. Return its delta, or None if the store does not know the exact delta."""
 
-    def write_graph(self, write: GraphWrite, before: Before = ignore_change) -> bool:
+    def write_graph(self, write: GraphWrite, before_write: Before = ignore_change) -> bool:
         """Apply a Graph Store write atomically, and return whether it created its graph."""
 
-    def replay(self, change: Replay, before: Before = ignore_change) -> None:
+    def replay(self, change: Replay, before_write: Before = ignore_change) -> None:
         """Apply a delta from another broker's journal."""
 
     @property
     def sequence(self) -> int | None:
         """The sequence number of the journal's last record, or None if there is no journal."""
 
-    def has_graph(self, graph: str, check: Check = no_deadline) -> bool:
-        """Return whether a named graph exists. Reader threads call this; `check` raises to cancel the wait."""
+    def has_graph(self, graph: str, check_canceled: Check = no_deadline) -> bool:
+        """Return whether a named graph exists. Reader threads call this; `check_canceled` raises to cancel the wait."""
 
     @property
     def quiet(self) -> FairLock:

@@ -1,4 +1,4 @@
-"""Applies a request with an idempotency key once, however often its sender repeats it.
+"""Idempotency keys: a request with a key is applied once, however often its sender repeats it.
 
 The core thread handles one request at a time. Before it plans a request, it looks the key up among the receipts
 (`receipt_table.py`), so a retry that overlaps the first attempt waits in the queue and then finds the receipt. A request
@@ -32,12 +32,12 @@ from .receipt_table import ReceiptTable
 log = logging.getLogger("triplewire.broker.dataset")
 
 CHECKPOINT_RECORDS = 50_000  # bounds the number of records that a start reads for their receipts
-_RETRY_S = 5.0
-_MAX_GRAPH_CHARS = 512  # the names that the Graph Store generates are shorter
+_CHECKPOINT_RETRY_S = 5.0
+_MAX_GRAPH_NAME_CHARS = 512  # the names that the Graph Store generates are shorter
 
 
 class Repeats:
-    """The receipts of a dataset. Methods are for the core thread unless they say otherwise."""
+    """The receipts of the requests that a dataset has applied. Only the core thread calls a method, unless it says otherwise."""
 
     def __init__(self, dataset: Dataset, config: IdempotencyConfig) -> None:
         """Load the receipts of a persistent dataset.
@@ -49,12 +49,12 @@ class Repeats:
         self._table = ReceiptTable(config)
         self._checkpoint_sequence: int | None = None  # None until a request has a key
         self._checkpoint_bytes = 0  # the journal's `appended_bytes` at the checkpoint
-        self._retry_at = 0.0
+        self._next_checkpoint_retry_at = 0.0
         if dataset.kept is not None:
-            self._load(dataset.kept)
+            self._load_receipts(dataset.kept)
 
     def check(self, request: Update | GraphWrite) -> None:
-        """Make sure that a request with a key is new.
+        """Check that a request with an idempotency key has not been applied yet.
 
         Raises:
             AlreadyApplied: The same request was applied before.
@@ -67,7 +67,7 @@ class Repeats:
             )
 
     def write(self, delta: QuadDelta, request: Update | GraphWrite, created_graph: str | None) -> None:
-        """Write the change of a request with a key, together with its receipt.
+        """Write the delta of a request that has an idempotency key, together with its receipt.
 
         Raises:
             BrokerError: As `Dataset.write` does. Nothing has changed.
@@ -81,15 +81,15 @@ class Repeats:
             int(time.time() * 1000),
             changed=bool(delta),
             created=created_graph is not None,
-            graph=created_graph if created_graph and len(created_graph) <= _MAX_GRAPH_CHARS else "",
+            graph=created_graph if created_graph and len(created_graph) <= _MAX_GRAPH_NAME_CHARS else "",
         )
         if dataset.kept is None and dataset.outgoing is None:
             if delta:
                 dataset.write(delta)
-        # Without a fingerprint, the key is the broker's own, and nobody repeats it after a response
+        # Without a fingerprint, the broker made the key itself, and does not repeat it after a response.
         elif delta or request.fingerprint:
             if dataset.kept is not None and self._checkpoint_sequence is None:
-                self._save(dataset.kept, dataset.sequence, [])
+                self._write_checkpoint(dataset.kept, dataset.sequence, [])
             dataset.write(delta, encode_origin(receipt))
         self._table.add(receipt)
 
@@ -112,63 +112,69 @@ class Repeats:
 
     def is_checkpoint_due(self) -> bool:
         """Return whether `checkpoint_if_due` has work to do. Any thread may call this."""
-        kept = self._dataset.kept
-        if kept is None or self._checkpoint_sequence is None or time.monotonic() < self._retry_at:
+        storage = self._dataset.kept
+        if (
+            storage is None
+            or self._checkpoint_sequence is None
+            or time.monotonic() < self._next_checkpoint_retry_at
+        ):
             return False
         # The journal retains the records after the checkpoint, so the checkpoint must keep up with its segments
         return (
             self._dataset.sequence - self._checkpoint_sequence >= CHECKPOINT_RECORDS
-            or kept.journal.appended_bytes - self._checkpoint_bytes >= kept.config.segment_bytes
+            or storage.journal.appended_bytes - self._checkpoint_bytes >= storage.config.segment_bytes
         )
 
     def checkpoint_if_due(self) -> None:
-        """Write a checkpoint on the keeper thread. A failure loses nothing; it is logged, and retried later."""
-        kept = self._dataset.kept
-        if kept is None or not self.is_checkpoint_due():
+        """Write a checkpoint on the maintenance thread. A failure loses nothing; it is logged, and retried later."""
+        storage = self._dataset.kept
+        if storage is None or not self.is_checkpoint_due():
             return
         try:
             sequence, receipts = self.export()
             # After a power failure, a receipt without its record would acknowledge a lost update
-            kept.journal.sync()
-            self._save(kept, sequence, receipts)
+            storage.journal.sync()
+            self._write_checkpoint(storage, sequence, receipts)
         except StoreError as error:
-            log.warning("! saving the idempotency keys failed: %s", error.description)
-            self._retry_at = time.monotonic() + _RETRY_S
+            log.warning("saving the idempotency keys failed: %s", error.description)
+            self._next_checkpoint_retry_at = time.monotonic() + _CHECKPOINT_RETRY_S
 
-    def _save(self, kept: Kept, sequence: int, receipts: list[Receipt]) -> None:
+    def _write_checkpoint(self, storage: Kept, sequence: int, receipts: list[Receipt]) -> None:
         try:
-            write_checkpoint(kept.directory, sequence, receipts)
+            write_checkpoint(storage.directory, sequence, receipts)
         except OSError as error:
-            path = kept.directory / CHECKPOINT_NAME
+            path = storage.directory / CHECKPOINT_NAME
             raise StoreError(f"{path} can't be written: {error.strerror}") from error
-        self._checkpoint_sequence, self._checkpoint_bytes = sequence, kept.journal.appended_bytes
+        self._checkpoint_sequence, self._checkpoint_bytes = sequence, storage.journal.appended_bytes
 
-    def _load(self, kept: Kept) -> None:
+    def _load_receipts(self, storage: Kept) -> None:
         try:
-            sequence, receipts = read_checkpoint(kept.directory)
+            sequence, receipts = read_checkpoint(storage.directory)
         except FileNotFoundError:
             return
         except (OSError, ValueError) as error:
-            path = kept.directory / CHECKPOINT_NAME
-            log.warning("! %s can't be read, so only the keys in the journal are known: %s", path, error)
+            path = storage.directory / CHECKPOINT_NAME
+            log.warning("%s can't be read, so only the keys in the journal are known: %s", path, error)
             sequence, receipts = 0, []
-        journal = kept.journal
-        last = journal.last_sequence
+        journal = storage.journal
+        last_sequence = journal.last_sequence
         # A repair may have cut records off the journal. Their requests count as not applied.
-        self.restore(receipt for receipt in receipts if not receipt.changed or receipt.sequence <= last)
+        self.restore(
+            receipt for receipt in receipts if not receipt.changed or receipt.sequence <= last_sequence
+        )
         self._checkpoint_sequence = sequence
-        if sequence > last:
-            self._save(kept, last, self._table.export())
+        if sequence > last_sequence:
+            self._write_checkpoint(storage, last_sequence, self._table.export())
             return
         try:
-            self._read_journal(kept, max(sequence, journal.first_sequence - 1))
+            self._read_receipts_from_journal(storage, max(sequence, journal.first_sequence - 1))
         except JournalDamaged as error:
             # The dataset has opened, so it needs none of the damaged records
-            log.warning("! idempotency keys from before the newest snapshot may be lost: %s", error)
-            self._read_journal(kept, max([sequence, *snapshot_sequences(kept.directory)]))
+            log.warning("idempotency keys from before the newest snapshot may be lost: %s", error)
+            self._read_receipts_from_journal(storage, max([sequence, *snapshot_sequences(storage.directory)]))
 
-    def _read_journal(self, kept: Kept, after: int) -> None:
-        with kept.journal.read(after) as reader:
+    def _read_receipts_from_journal(self, storage: Kept, after: int) -> None:
+        with storage.journal.read(after) as reader:
             for frame in reader.frames():
                 self._checkpoint_bytes -= len(frame.payload)  # `appended_bytes` starts at 0 in each run
                 self.restore([decode_origin(origin_of(frame), frame.sequence, frame.time_ms)])

@@ -1,6 +1,10 @@
-"""Patterns that one look into the store answers: a triple of a known subject, as in most updates of sensors' values.
+"""Fast path for a WHERE clause that is one triple pattern with a known subject, as in most updates of a sensor's value.
 
-Asking Oxigraph to read, plan and evaluate such a pattern takes forty times as long as the look.
+Theory of operation. When the shape of an update is first parsed, such a clause is recognized and cached with
+its operation. The general planner then finds the solutions with one index lookup, instead of having Oxigraph
+parse, plan and evaluate a SELECT, which takes forty times as long. The lookup goes through the staged
+changes, so it also sees the effect of the request's earlier operations, and needs no dry run. If it finds
+many quads, the planner falls back to Oxigraph.
 """
 
 from __future__ import annotations
@@ -16,12 +20,12 @@ from triplewire.broker.sparql.tree import Group, Optional
 from .staged import StagedChanges
 from .templates import Constant, Template, Variable
 
-_MOST = 1000  # quads that the solutions make; what has more is for who can be ended
+_MAX_DELTA_QUADS = 1000  # larger updates are evaluated in a reader process, which can be killed
 
 
 @dataclass(frozen=True, slots=True)
 class Lookup:
-    """A pattern of one triple, which may be `optional`."""
+    """A WHERE clause that consists of one triple pattern with a known subject, possibly inside OPTIONAL."""
 
     pattern: Template
     optional: bool
@@ -29,47 +33,46 @@ class Lookup:
     @classmethod
     def read(cls, where: Group, base_iri: str) -> Lookup | None:
         """Recognize a WHERE clause that is one triple of a known subject. Return None for any other."""
-        optional = where.elements[0] if len(where.elements) == 1 else None
-        pattern = Template.of_pattern(optional.group if isinstance(optional, Optional) else where, base_iri)
+        only_element = where.elements[0] if len(where.elements) == 1 else None
+        pattern = Template.of_pattern(
+            only_element.group if isinstance(only_element, Optional) else where, base_iri
+        )
         if pattern is None or len(pattern.quads) != 1:
             return None
         ((subject, predicate, object_, graph),) = pattern.quads
-        known = (
+        is_supported = (
             isinstance(subject, NamedNode | Constant)
             and isinstance(predicate, NamedNode | Constant | Variable)
             and isinstance(object_, NamedNode | Literal | Constant | Variable)
             and isinstance(graph, DefaultGraph | NamedNode | Constant)
         )
-        return cls(pattern, isinstance(optional, Optional)) if known else None
+        return cls(pattern, isinstance(only_element, Optional)) if is_supported else None
 
     def bind(self, constants: Sequence[str]) -> Lookup:
-        """See `Template.bind`.  Raises ValueError."""
+        """Return the pattern with the constants of a text filled in. Raise `ValueError` if one needs Oxigraph's parser."""
         return Lookup(self.pattern.bind(constants), self.optional)
 
     def solutions(
-        self, staged: StagedChanges, graph: GraphName, each: int
+        self, staged: StagedChanges, default_graph: GraphName, quads_per_solution: int
     ) -> list[Mapping[str, Term | None]] | None:
-        """What the variables are in each solution; None where many quads would be made, `each` of one.
-
-        `graph` is the default graph.
-        """
-        ((subject, predicate, object_, own),) = self.pattern.quads
-        found = staged.matching(
+        """Return the solutions of the pattern, or None if the templates would produce too many quads from them."""
+        ((subject, predicate, object_, pattern_graph),) = self.pattern.quads
+        matches = staged.matching(
             subject,
             None if isinstance(predicate, Variable) else predicate,
             None if isinstance(object_, Variable) else object_,
-            own if isinstance(own, NamedNode) else graph,
-            _MOST // max(1, each),
+            pattern_graph if isinstance(pattern_graph, NamedNode) else default_graph,
+            _MAX_DELTA_QUADS // max(1, quads_per_solution),
         )
-        if found is None:
+        if matches is None:
             return None
-        # A blank node of the pattern is none of the templates'
-        value = object_.name if isinstance(object_, Variable) and object_.name[0] != "\0" else None
+        # A blank node in the pattern is unrelated to the blank nodes in the templates.
+        object_variable = object_.name if isinstance(object_, Variable) and object_.name[0] != "\0" else None
         solutions: list[Mapping[str, Term | None]] = []
-        for quad in found:
+        for quad in matches:
             solution: dict[str, Term | None] = {}
             if isinstance(predicate, Variable):
                 solution[predicate.name] = quad.predicate
-            if value is None or solution.setdefault(value, quad.object) == quad.object:
+            if object_variable is None or solution.setdefault(object_variable, quad.object) == quad.object:
                 solutions.append(solution)
         return solutions or ([{}] if self.optional else [])

@@ -1,6 +1,6 @@
 """The operations of an update (SPARQL 1.1 Update, 3), built from the parser's tree.
 
-Applications send the same update again and again with other constants. `OperationReader` parses their shape once, with
+Applications send the same update again and again with other constants. `UpdateParser` parses their shape once, with
 placeholders for the constants, and caches the operations. For each text it then only puts in the constants.
 """
 
@@ -27,7 +27,7 @@ from .templates import GraphRef, Template, constant_node
 
 
 class All(Enum):
-    """The targets of CLEAR and DROP that are no single graph."""
+    """The targets NAMED and ALL of CLEAR and DROP, which stand for several graphs."""
 
     NAMED = "NAMED"
     ALL = "ALL"
@@ -35,14 +35,14 @@ class All(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Data:
-    """INSERT DATA or DELETE DATA."""
+    """An INSERT DATA or DELETE DATA operation."""
 
     insert: bool
     template: Template
 
 
 class Seen(NamedTuple):
-    """The graphs that a pattern sees, where it is not to see more: those of its default graph, and the named ones."""
+    """The graphs that a WHERE clause may see when the client's read rights are restricted."""
 
     default: tuple[GraphRef, ...]
     named: tuple[NamedNode, ...]
@@ -50,9 +50,11 @@ class Seen(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Modify:
-    """DELETE and INSERT by the solutions of a pattern; `where` is its group with the braces, in normal spelling.
+    """A DELETE/INSERT operation, which fills its templates with the solutions of a WHERE clause.
 
-    `prologue` is the request's BASE declaration, if it has one; `seen` stands for WITH and USING where it is set.
+    `where` is the clause's group, with its braces, in normal spelling. `base_declaration` is the request's
+    BASE declaration, if it has one. `visible_graphs`, if set, replaces the dataset that WITH and USING
+    specify.
     """
 
     delete: Template | None
@@ -63,11 +65,11 @@ class Modify:
     using_named: tuple[NamedNode, ...] = ()
     prologue: str = ""
     seen: Seen | None = None
-    lookup: Lookup | None = None  # what the pattern is, if it is so simple
+    lookup: Lookup | None = None  # set if the WHERE clause is a single pattern
 
     @property
     def templates(self) -> list[Template]:
-        """Those of DELETE and INSERT that it has."""
+        """The operation's DELETE and INSERT templates, as far as it has them."""
         return [template for template in (self.delete, self.insert) if template is not None]
 
     @property
@@ -77,13 +79,13 @@ class Modify:
 
     @property
     def names_dataset(self) -> bool:
-        """Whether it has WITH or USING."""
+        """Whether the operation has a WITH or USING clause."""
         return self.with_graph is not None or bool(self.using or self.using_named)
 
 
 @dataclass(frozen=True, slots=True)
 class Clear:
-    """CLEAR, or DROP where `drop`."""
+    """A CLEAR or DROP operation."""
 
     target: GraphRef | All
     drop: bool
@@ -92,7 +94,7 @@ class Clear:
 
 @dataclass(frozen=True, slots=True)
 class Create:
-    """CREATE GRAPH."""
+    """A CREATE GRAPH operation."""
 
     graph: NamedNode
     silent: bool
@@ -100,7 +102,7 @@ class Create:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """ADD, COPY or MOVE."""
+    """An ADD, COPY or MOVE operation between two graphs."""
 
     kind: str
     source: GraphRef
@@ -110,7 +112,7 @@ class Transfer:
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """LOAD of a document."""
+    """A LOAD operation, which inserts the triples of a document from the web."""
 
     source: NamedNode
     target: GraphRef
@@ -121,25 +123,25 @@ Operation: TypeAlias = Data | Modify | Clear | Create | Transfer | Load
 
 
 def read_operations(sparql: str, prefixes: Mapping[str, str], base_iri: str) -> tuple[Operation, ...]:
-    """Read an update without the cache of shapes.
+    """Parse an update into operations, without the cache of shapes.
 
     Raises:
         SparqlSyntaxError: The text is not an update.
-        SyntaxError: Oxigraph refuses one of its terms.
+        SyntaxError: Oxigraph rejects one of its terms.
     """
-    return _operations_of(parse_update(sparql, Prologue(base_iri, prefixes)), base_iri)
+    return _build_operations(parse_update(sparql, Prologue(base_iri, prefixes)), base_iri)
 
 
-def _operations_of(parsed: Parsed[list[tree.UpdateOperation]], base_iri: str) -> tuple[Operation, ...]:
+def _build_operations(parsed: Parsed[list[tree.UpdateOperation]], base_iri: str) -> tuple[Operation, ...]:
     rewriter = Rewriter(parsed)
-    return tuple([_operation_of(node, rewriter, base_iri) for node in parsed.root])
+    return tuple([_build_operation(node, rewriter, base_iri) for node in parsed.root])
 
 
-def _operation_of(node: tree.UpdateOperation, rewriter: Rewriter, base_iri: str) -> Operation:
+def _build_operation(node: tree.UpdateOperation, rewriter: Rewriter, base_iri: str) -> Operation:
     if isinstance(node, tree.DataUpdate):
         return Data(node.insert, Template.read(node.data, base_iri))
     if isinstance(node, tree.GraphUpdate):
-        return _graph_operation_of(node)
+        return _build_graph_operation(node)
     return Modify(
         None if node.delete is None else Template.read(node.delete, base_iri),
         None if node.insert is None else Template.read(node.insert, base_iri),
@@ -151,11 +153,11 @@ def _operation_of(node: tree.UpdateOperation, rewriter: Rewriter, base_iri: str)
     )
 
 
-def _graph_operation_of(node: tree.GraphUpdate) -> Operation:
+def _build_graph_operation(node: tree.GraphUpdate) -> Operation:
     if node.keyword in {"CLEAR", "DROP"}:
-        target = All(node.target) if node.target in {"NAMED", "ALL"} else _graph_of(node.target)
+        target = All(node.target) if node.target in {"NAMED", "ALL"} else _build_graph_ref(node.target)
         return Clear(target, node.keyword == "DROP", node.silent)
-    source, graph = _graph_of(node.source), _graph_of(node.target)
+    source, graph = _build_graph_ref(node.source), _build_graph_ref(node.target)
     if node.keyword == "CREATE" and isinstance(graph, NamedNode):
         return Create(graph, node.silent)
     if node.keyword == "LOAD" and isinstance(source, NamedNode):
@@ -163,7 +165,7 @@ def _graph_operation_of(node: tree.GraphUpdate) -> Operation:
     return Transfer(node.keyword, source, graph, node.silent)
 
 
-def _graph_of(graph: tree.Constant | str | None) -> GraphRef:
+def _build_graph_ref(graph: tree.Constant | str | None) -> GraphRef:
     return named_node_of(graph.text) if isinstance(graph, tree.Constant) else DefaultGraph()
 
 
@@ -172,46 +174,46 @@ _MAX_CACHED_SHAPES = 512
 
 
 class OperationReader:
-    """Reads updates, and caches the shapes of short ones. Not thread-safe."""
+    """A parser from update text to operations, which caches the shapes of short updates. It is not thread-safe."""
 
     def __init__(self, prefixes: Mapping[str, str], base_iri: str) -> None:
-        self._defaults = Prologue.shared(base_iri, prefixes)
+        self._default_prologue = Prologue.shared(base_iri, prefixes)
         self._base_iri = base_iri
-        self._shapes: OrderedDict[Shape, _Form | None] = OrderedDict()
+        self._shape_cache: OrderedDict[Shape, _CachedShape | None] = OrderedDict()
 
     def read(self, sparql: str) -> tuple[Operation, ...]:
-        """Read an update. The errors are those of `read_operations`."""
-        shaped = shape(sparql, self._defaults)
-        if shaped is not None and (form := self._form(shaped[0])) is not None:
+        """Parse an update into operations. Raise `SparqlSyntaxError` or Oxigraph's `SyntaxError` if it is invalid."""
+        shaped = shape(sparql, self._default_prologue)
+        if shaped is not None and (cached := self._form(shaped[0])) is not None:
             try:
-                return form.operations(shaped[1])
+                return cached.operations(shaped[1])
             except ValueError:
-                pass  # only Oxigraph's reader can tell what one of the constants is
-        return read_operations(sparql, self._defaults.prefixes, self._base_iri)
+                pass  # a constant needs Oxigraph's parser
+        return read_operations(sparql, self._default_prologue.prefixes, self._base_iri)
 
     def prepared(self, sparql: str) -> tuple[PreparedUpdate, tuple[str, ...]] | None:
-        """Return the prepared form of an update and its constants, if its shape was read before and has one."""
-        shaped = shape(sparql, self._defaults)
-        form = None if shaped is None else self._shapes.get(shaped[0])
-        if shaped is None or form is None or form.prepared is None:
+        """Return the prepared update for a text and the text's constants, or None if its shape has none in the cache."""
+        shaped = shape(sparql, self._default_prologue)
+        cached = None if shaped is None else self._shape_cache.get(shaped[0])
+        if shaped is None or cached is None or cached.prepared is None:
             return None
-        self._shapes.move_to_end(shaped[0])
-        return form.prepared, shaped[1]
+        self._shape_cache.move_to_end(shaped[0])
+        return cached.prepared, shaped[1]
 
-    def _form(self, update_shape: Shape) -> _Form | None:
-        if update_shape in self._shapes:
-            self._shapes.move_to_end(update_shape)
-            return self._shapes[update_shape]
-        form = self._shapes[update_shape] = self._read_shape(update_shape)
-        if len(self._shapes) > _MAX_CACHED_SHAPES:
-            self._shapes.popitem(last=False)
-        return form
+    def _form(self, update_shape: Shape) -> _CachedShape | None:
+        if update_shape in self._shape_cache:
+            self._shape_cache.move_to_end(update_shape)
+            return self._shape_cache[update_shape]
+        cached = self._shape_cache[update_shape] = self._parse_shape(update_shape)
+        if len(self._shape_cache) > _MAX_CACHED_SHAPES:
+            self._shape_cache.popitem(last=False)
+        return cached
 
-    def _read_shape(self, update_shape: Shape) -> _Form | None:
-        """Return None for an error, which must be located in the client's text, and for operations on whole graphs."""
+    def _parse_shape(self, update_shape: Shape) -> _CachedShape | None:
+        """Parse a shape. Return None if it has an operation on whole graphs, or an error to locate in the client's text."""
         try:
-            parsed = parse_update(update_shape.example(), self._defaults, update_shape.slots())
-            operations = _operations_of(parsed, self._base_iri)
+            parsed = parse_update(update_shape.example(), self._default_prologue, update_shape.slots())
+            operations = _build_operations(parsed, self._base_iri)
         except (SparqlSyntaxError, SyntaxError):
             return None
         parts: list[tuple[Data | Modify, placeholders.TextParts]] = []
@@ -225,12 +227,12 @@ class OperationReader:
                 )
             else:
                 return None
-        return _Form(tuple(parts), _prepared(parts[0][0]) if len(parts) == 1 else None)
+        return _CachedShape(tuple(parts), _prepare_operation(parts[0][0]) if len(parts) == 1 else None)
 
 
 @dataclass(frozen=True, slots=True)
-class _Form:
-    """The operations of a shape, each with the parts of its WHERE clause."""
+class _CachedShape:
+    """The parsed operations of a shape, each with its WHERE clause split at the constants."""
 
     parts: tuple[tuple[Data | Modify, placeholders.TextParts], ...]
     prepared: PreparedUpdate | None
@@ -239,21 +241,23 @@ class _Form:
         """Build the operations of the text that has these constants.
 
         Raises:
-            ValueError: Only Oxigraph's reader can tell what one of the constants is.
+            ValueError: A constant needs Oxigraph's parser.
         """
         if any(constant[0] == "<" and not has_scheme(constant) for constant in constants):
             raise ValueError("a relative IRI")
-        return tuple([_bound(operation, where, constants) for operation, where in self.parts])
+        return tuple([_bind_operation(operation, where, constants) for operation, where in self.parts])
 
 
-def _prepared(operation: Data | Modify) -> PreparedUpdate | None:
-    """None for data, too: to have that parsed takes less time."""
+def _prepare_operation(operation: Data | Modify) -> PreparedUpdate | None:
+    """Compile an operation to a prepared update, if it qualifies. Data operations do not, because parsing them is faster."""
     if isinstance(operation, Data) or operation.lookup is None or operation.using or operation.using_named:
         return None
     return PreparedUpdate.compile(operation.lookup, operation.delete, operation.insert, operation.with_graph)
 
 
-def _bound(operation: Data | Modify, where: placeholders.TextParts, constants: Sequence[str]) -> Operation:
+def _bind_operation(
+    operation: Data | Modify, where: placeholders.TextParts, constants: Sequence[str]
+) -> Operation:
     if isinstance(operation, Data):
         return Data(operation.insert, operation.template.bind(constants))
     delete, insert = operation.delete, operation.insert
@@ -270,9 +274,9 @@ def _bound(operation: Data | Modify, where: placeholders.TextParts, constants: S
 
 
 def _node(node: NamedNode, constants: Sequence[str]) -> NamedNode:
-    place = constant_node(node)
-    if isinstance(place, NamedNode):
-        return place
-    term = place.term(constants[place.number])
-    assert isinstance(term, NamedNode), "it was marked as one"
+    placeholder = constant_node(node)
+    if isinstance(placeholder, NamedNode):
+        return placeholder
+    term = placeholder.term(constants[placeholder.number])
+    assert isinstance(term, NamedNode), "the placeholder stands for an IRI"
     return term

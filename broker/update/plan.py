@@ -1,16 +1,18 @@
-"""What an update will change, exactly, before anything is written (`Store.update` says nothing of it).
+"""Computing the exact delta of a sequence of update operations, which Oxigraph's `Store.update` does not report.
 
-Theory of operation.  Each operation is turned into the quads that it deletes and inserts, staged over the store:
-what is already so is no change, and several operations net out.  Only the solutions of WHERE need the store's engine:
+Theory of operation. Each operation is turned into the quads that it deletes and inserts, and those are staged
+on top of the store. Staging ignores what changes nothing, and nets out the operations. Only WHERE clauses
+need Oxigraph:
 
-- The first pattern of a request sees the store as it is: it is asked as a SELECT of the variables that the templates
-  need, over the dataset that WITH or USING name.
-- A later pattern sees what the operations before it did.  Oxigraph is the only one who knows how to evaluate that, so
-  the request is given to it once, as a *rehearsal*: each WHERE ends in a call of a function of ours that writes down
-  the solution, and the request ends in an operation that fails, which takes everything back.  Blank nodes of templates
-  are made by a function of ours too, so that a later pattern that meets them meets the ones that will be written.
+- A WHERE clause that precedes all changes sees the store as it is. It is evaluated as a SELECT of the
+  variables that the templates need, over the dataset that WITH or USING specify.
+- A later WHERE clause must see the effect of earlier operations. Only Oxigraph can evaluate that, so it
+  executes the whole request once as a *dry run*. Each WHERE clause ends in a call of a custom function that
+  records the solution, and the request ends in an operation that fails and so rolls everything back. Another
+  custom function creates the blank nodes of templates, so that later clauses match the same blank nodes that
+  will be written.
 
-Functions like NOW() or UUID() are evaluated once: the solutions that are written down are the ones that are used.
+Functions such as NOW() and UUID() are evaluated only once, because the recorded solutions are the ones that are used.
 """
 
 from __future__ import annotations
@@ -38,20 +40,24 @@ from .staged import StagedChanges
 from .templates import GraphRef, without_placeholders
 
 Solution: TypeAlias = Mapping[str, Term | None]
-Solve: TypeAlias = Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]
+SolveFunction: TypeAlias = Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]
 
-_UNBOUND = NamedNode(f"{placeholders.NAMESPACE}unbound")
-_BLANK_VARIABLE = "triplewire_blank_"
+_UNBOUND_MARKER = NamedNode(f"{placeholders.NAMESPACE}unbound")
+_BLANK_VARIABLE_PREFIX = "triplewire_blank_"
 
 
 class Solving(NamedTuple):
-    """How patterns are solved: by text and Oxigraph's options; what lets others go on; rows that were taken out.
+    """The functions with which an `UpdatePlan` evaluates WHERE clauses.
 
-    `rehearse` does what `rehearsed` does.
+    Attributes:
+        solve: Evaluates a SELECT, given its text and Oxigraph's options.
+        dry_run: Executes an update and rolls it back, like `execute_dry_run`.
+        pause: Lets other threads use the store between batches of quads.
+        long_values: The rows of a huge VALUES block that were cut out of the text.
     """
 
-    solve: Solve
-    rehearse: Solve
+    solve: SolveFunction
+    rehearse: SolveFunction
     pause: Callable[[], None] | None = None
     rows: LongValues | None = None
 
@@ -59,20 +65,29 @@ class Solving(NamedTuple):
 def solved(
     store: pyoxigraph.Store, sparql: str, options: Mapping[str, Any]
 ) -> Iterable[Iterable[Term | None]]:
-    """The solutions of a SELECT."""
-    found = store.query(sparql, **options)
-    assert isinstance(found, QuerySolutions)
-    return found
+    """Evaluate a SELECT on the calling thread, and return its solutions."""
+    solutions = store.query(sparql, **options)
+    assert isinstance(solutions, QuerySolutions)
+    return solutions
 
 
-class _NeedsRehearsalError(Exception):
-    """A pattern comes after a change."""
+class _NeedsDryRunError(Exception):
+    """Raised when a WHERE clause follows a change, and so needs a dry run."""
 
 
 class UpdatePlan:
-    """One request's operations over one store."""
+    """The computation of one request's delta on one store.
 
-    def __init__(  # noqa: PLR0913, PLR0917 - all that it depends on
+    Args:
+        store: The store, which is not changed.
+        prologue: The declarations that the rows of a cut-out VALUES block need.
+        operations: The request's operations, to which `apply_rights` has been applied.
+        base_iri: The default base IRI.
+        rights: The client's rights, against which each quad is checked.
+        solvers: Evaluate the WHERE clauses. By default the calling thread does, without a time limit.
+    """
+
+    def __init__(  # noqa: PLR0913, PLR0917 - these are all its dependencies
         self,
         store: pyoxigraph.Store,
         prologue: str,
@@ -81,11 +96,7 @@ class UpdatePlan:
         rights: Rights = ALL,
         solving: Solving | None = None,
     ) -> None:
-        """What whoever has these `rights` may not do has been taken out of the `operations` (`restriction`).
-
-        `prologue` has the declarations that the rows of `solving` need. Without `solving` patterns are solved here, however long that takes.
-        """
-        self._solve, self._rehearse, self._pause, self._rows = solving or Solving(
+        self._solve, self._dry_run, self._pause, self._rows = solving or Solving(
             partial(solved, store), partial(rehearsed, store)
         )
         self._store = store
@@ -94,106 +105,119 @@ class UpdatePlan:
         self._base_iri = base_iri
         self._rights = rights
         self._staged = StagedChanges(store, rights, self._pause)
-        self._rehearsed: dict[int, list[Solution]] | None = None
+        self._dry_run_solutions: dict[int, list[Solution]] | None = None
 
     def delta(self) -> QuadDelta:
-        """The net change.
+        """Return the net delta of all operations.
 
         Raises:
-            RequestError: an operation fails (a graph that is not there, or there already; a term that is too long).
-            SyntaxError: a WHERE is not one (Oxigraph's own error).
+            RequestError: An operation fails, because a graph is missing or already exists, or a term is too long.
+            SyntaxError: Oxigraph rejects a WHERE clause.
         """
         try:
-            return self._net()
-        except _NeedsRehearsalError:
+            return self._stage_operations()
+        except _NeedsDryRunError:
             if self._rows is not None:
                 raise RequestTooLarge(
-                    "so many rows of VALUES must be in the first operation that has a WHERE"
+                    "a VALUES block of this size must be in the first operation that has a WHERE"
                 ) from None
-            self._rehearsed = self._rehearsal()
+            self._dry_run_solutions = self._record_solutions_by_dry_run()
             self._staged = StagedChanges(self._store, self._rights, self._pause)
-            return self._net()
+            return self._stage_operations()
 
-    def _rehearsal(self) -> dict[int, list[Solution]]:
-        """Have Oxigraph carry the request out and take it back: the solutions that came by, by their operation's place."""
-        parts = [_written(number, one) for number, one in enumerate(self._operations)]
+    def _record_solutions_by_dry_run(self) -> dict[int, list[Solution]]:
+        """Execute the request as a dry run, and return the solutions of each operation by the operation's index."""
+        operation_texts = [_written(index, operation) for index, operation in enumerate(self._operations)]
         base = next(
-            (one.prologue for one in self._operations if isinstance(one, Modify) and one.prologue), ""
+            (
+                operation.prologue
+                for operation in self._operations
+                if isinstance(operation, Modify) and operation.prologue
+            ),
+            "",
         )
         try:
-            rows = self._rehearse(f"{base} {' ; '.join(parts)}", {"base_iri": self._base_iri})
+            rows = self._dry_run(f"{base} {' ; '.join(operation_texts)}", {"base_iri": self._base_iri})
         except RuntimeError as error:
-            raise _failed(f"{error!s:.300}") from error
-        noted: dict[int, list[Solution]] = defaultdict(list)
-        for number, *values in rows:
-            assert isinstance(number, Literal)
+            raise _make_update_error(f"{error!s:.300}") from error
+        solutions_by_operation: dict[int, list[Solution]] = defaultdict(list)
+        for index, *values in rows:
+            assert isinstance(index, Literal)
             check_lengths(values)
-            place = int(number.value)
-            pairs = zip(_noted_names(self._operations[place]), values, strict=True)
-            noted[place].append({name: None if value == _UNBOUND else value for name, value in pairs})
-        return dict(noted)
+            operation_index = int(index.value)
+            pairs = zip(_list_recorded_variables(self._operations[operation_index]), values, strict=True)
+            solutions_by_operation[operation_index].append(
+                {name: None if value == _UNBOUND_MARKER else value for name, value in pairs}
+            )
+        return dict(solutions_by_operation)
 
-    def _net(self) -> QuadDelta:
-        for number, operation in enumerate(self._operations):
+    def _stage_operations(self) -> QuadDelta:
+        for index, operation in enumerate(self._operations):
             match operation:
                 case Data():
-                    self._data(number, operation)
+                    self._stage_data(index, operation)
                 case Modify():
-                    self._modify(number, operation)
+                    self._stage_modify(index, operation)
                 case Clear():
-                    self._clear(operation)
+                    self._stage_clear(operation)
                 case Create():
-                    self._create(operation)
+                    self._stage_create(operation)
                 case Transfer():
-                    self._transfer(operation)
+                    self._stage_transfer(operation)
                 case Load():
                     raise AssertionError("documents are fetched before a plan is made")
         return self._staged.delta()
 
-    def _data(self, number: int, operation: Data) -> None:
+    def _stage_data(self, index: int, operation: Data) -> None:
         values: Solution = {}
-        if self._rehearsed is not None and operation.template.blanks:
-            (values,) = self._rehearsed[number]
+        if self._dry_run_solutions is not None and operation.template.blanks:
+            (values,) = self._dry_run_solutions[index]
         quads = operation.template.fill(values, DefaultGraph())
         if operation.insert:
             self._staged.insert(without_placeholders(quads))
         else:
             self._staged.delete(quads)
 
-    def _modify(self, number: int, operation: Modify) -> None:
-        default = operation.with_graph or DefaultGraph()
+    def _stage_modify(self, index: int, operation: Modify) -> None:
+        default_graph = operation.with_graph or DefaultGraph()
         delete, insert = operation.delete, operation.insert
-        solutions = self._solutions(number, operation)
+        solutions = self._find_solutions(index, operation)
         if delete is not None and insert is not None:
             solutions = list(solutions)
         if delete is not None:
-            self._staged.delete(quad for row in solutions for quad in delete.fill(row, default))
+            self._staged.delete(
+                quad for solution in solutions for quad in delete.fill(solution, default_graph)
+            )
         if insert is not None:
             self._staged.insert(
-                without_placeholders(quad for row in solutions for quad in insert.fill(row, default))
+                without_placeholders(
+                    quad for solution in solutions for quad in insert.fill(solution, default_graph)
+                )
             )
 
-    def _solutions(self, number: int, operation: Modify) -> Iterable[Solution]:
-        if self._rehearsed is not None:
-            return self._rehearsed.get(number, [])
-        found = self._looked_up(operation)
-        if found is not None:
-            return found
+    def _find_solutions(self, index: int, operation: Modify) -> Iterable[Solution]:
+        if self._dry_run_solutions is not None:
+            return self._dry_run_solutions.get(index, [])
+        solutions = self._find_solutions_by_lookup(operation)
+        if solutions is not None:
+            return solutions
         if not self._staged.is_empty:
-            raise _NeedsRehearsalError
+            raise _NeedsDryRunError
         return self._select(operation)
 
-    def _looked_up(self, operation: Modify) -> Iterable[Solution] | None:
+    def _find_solutions_by_lookup(self, operation: Modify) -> Iterable[Solution] | None:
         if operation.lookup is None or self._rows is not None:
             return None
         if operation.seen is not None or operation.using or operation.using_named:
             return None
-        each = sum(len(one.quads) for one in operation.templates)
-        return operation.lookup.solutions(self._staged, operation.with_graph or DefaultGraph(), each)
+        quads_per_solution = sum(len(template.quads) for template in operation.templates)
+        return operation.lookup.solutions(
+            self._staged, operation.with_graph or DefaultGraph(), quads_per_solution
+        )
 
     def _select(self, operation: Modify) -> Iterator[Solution]:
         variables = operation.variables
-        names = " ".join([f"?{name}" for name in variables]) or "(1 AS ?solution)"
+        projection = " ".join([f"?{name}" for name in variables]) or "(1 AS ?solution)"
         options: dict[str, Any] = {"base_iri": self._base_iri}
         if operation.seen is not None:
             options["default_graph"] = list(operation.seen.default)
@@ -206,12 +230,12 @@ class UpdatePlan:
         translated = translate_pattern(operation.where)
         for where in [translated] if self._rows is None else self._rows.parts(translated):
             for row in self._solve(
-                f"{self._prologue} {operation.prologue} SELECT {names} WHERE {where}", options
+                f"{self._prologue} {operation.prologue} SELECT {projection} WHERE {where}", options
             ):
                 check_lengths(row)
                 yield dict(zip(variables, row, strict=False))
 
-    def _clear(self, operation: Clear) -> None:
+    def _stage_clear(self, operation: Clear) -> None:
         if isinstance(operation.target, All):
             targets: list[Any] = list(self._staged.named_graphs())
             if operation.target is All.ALL:
@@ -219,20 +243,20 @@ class UpdatePlan:
         else:
             targets = [operation.target]
             if not operation.silent:
-                self._must_be_there(operation.target)
+                self._require_graph(operation.target)
         for graph in targets:
             if operation.drop:
                 self._staged.drop(graph)
             else:
                 self._staged.clear(graph)
 
-    def _create(self, operation: Create) -> None:
+    def _stage_create(self, operation: Create) -> None:
         if self._staged.has_graph(operation.graph) and not operation.silent:
-            raise _failed(f"the graph {operation.graph} already exists")
+            raise _make_update_error(f"the graph {operation.graph} already exists")
         self._staged.create(operation.graph)
 
-    def _transfer(self, operation: Transfer) -> None:
-        """SPARQL 1.1 Update, 3.2.3 to 3.2.5; a graph onto itself is nothing at all."""
+    def _stage_transfer(self, operation: Transfer) -> None:
+        """Stage an ADD, COPY or MOVE (SPARQL 1.1 Update, 3.2.3 to 3.2.5). Nothing happens if both graphs are the same."""
         source, target = operation.source, operation.target
         if source == target:
             return
@@ -244,78 +268,85 @@ class UpdatePlan:
         self._staged.insert(quads)
         if operation.kind == "MOVE":
             if not operation.silent:
-                self._must_be_there(source)
+                self._require_graph(source)
             self._staged.drop(source)
 
-    def _must_be_there(self, graph: GraphRef) -> None:
+    def _require_graph(self, graph: GraphRef) -> None:
         if not self._staged.has_graph(graph):
-            raise _failed(f"the graph {graph} does not exist")
+            raise _make_update_error(f"the graph {graph} does not exist")
 
 
-def _failed(reason: str) -> RequestError:
+def _make_update_error(reason: str) -> RequestError:
     return RequestError(f"the update failed: {reason}", code="update_failed")
 
 
-def _written(number: int, operation: Operation) -> str:
-    """An operation as it stands in a rehearsal; `number` is its place in the request."""
+def _written(index: int, operation: Operation) -> str:
+    """Return the text of an operation in a dry run. `index` is the operation's position in the request."""
     match operation:
         case Modify():
-            return _noting(number, operation)
+            return _serialize_with_recording(index, operation)
         case Data(insert=True, template=template) if template.blanks:
-            return _noting(number, Modify(None, template, "{}"))
+            return _serialize_with_recording(index, Modify(None, template, "{}"))
         case Data(insert, template):
             return f"{'INSERT' if insert else 'DELETE'} DATA {{ {template.text('')} }}"
         case Clear(target, drop, silent):
-            return f"{'DROP' if drop else 'CLEAR'} {_silent(silent)} {_graph(target)}"
+            return f"{'DROP' if drop else 'CLEAR'} {_format_silent(silent)} {_graph(target)}"
         case Create(graph, silent):
-            return f"CREATE {_silent(silent)} {_graph(graph)}"
+            return f"CREATE {_format_silent(silent)} {_graph(graph)}"
         case Transfer(kind, source, target, silent):
-            return f"{kind} {_silent(silent)} {_graph(source)} TO {_graph(target)}"
+            return f"{kind} {_format_silent(silent)} {_graph(source)} TO {_graph(target)}"
         case Load():
             raise AssertionError("documents are fetched before a plan is made")
 
 
-def _noting(number: int, operation: Modify) -> str:
-    """The operation with a WHERE that makes its blank nodes and writes down each solution."""
+def _serialize_with_recording(index: int, operation: Modify) -> str:
+    """Return the text of an operation whose WHERE clause also creates its blank nodes and records each solution."""
     blanks = operation.insert.blanks if operation.insert is not None else ()
-    made = [f"BIND({BLANK}({place}) AS ?{_BLANK_VARIABLE}{name[1:]})" for place, name in enumerate(blanks)]
-    values = [f"COALESCE(?{name}, <{_UNBOUND.value}>)" for name in operation.variables]
-    values += [f"?{_BLANK_VARIABLE}{name[1:]}" for name in blanks]
-    arguments = ", ".join([str(number), *values])
-    names = " ".join(f"?{name}" for name in operation.variables) or "(1 AS ?triplewire_solution)"
-    note = f"BIND({NOTE}({arguments}) AS ?triplewire_noted)"
+    blank_bindings = [
+        f"BIND({BLANK}({position}) AS ?{_BLANK_VARIABLE_PREFIX}{name[1:]})"
+        for position, name in enumerate(blanks)
+    ]
+    values = [f"COALESCE(?{name}, <{_UNBOUND_MARKER.value}>)" for name in operation.variables]
+    values += [f"?{_BLANK_VARIABLE_PREFIX}{name[1:]}" for name in blanks]
+    arguments = ", ".join([str(index), *values])
+    projection = " ".join(f"?{name}" for name in operation.variables) or "(1 AS ?triplewire_solution)"
+    record_call = f"BIND({NOTE}({arguments}) AS ?triplewire_noted)"
     parts = [f"WITH {operation.with_graph}"] if operation.with_graph is not None else []
     if operation.delete is not None:
         parts.append(f"DELETE {{ {operation.delete.text('')} }}")
     if operation.insert is not None:
-        parts.append(f"INSERT {{ {operation.insert.text(_BLANK_VARIABLE)} }}")
+        parts.append(f"INSERT {{ {operation.insert.text(_BLANK_VARIABLE_PREFIX)} }}")
     using, where = _dataset(operation)
     where = translate_pattern(where)
     parts += using
-    parts.append(f"WHERE {{ {{ SELECT {names} WHERE {where} }} {' '.join(made)} {note} }}")
+    parts.append(
+        f"WHERE {{ {{ SELECT {projection} WHERE {where} }} {' '.join(blank_bindings)} {record_call} }}"
+    )
     return " ".join(parts)
 
 
 def _dataset(operation: Modify) -> tuple[list[str], str]:
-    """USING and USING NAMED, and the pattern."""
-    default, named = operation.using, operation.using_named
+    """Return the USING and USING NAMED clauses of an operation, and its WHERE clause restricted to the visible graphs."""
+    default_graphs, named_graphs = operation.using, operation.using_named
     if operation.seen is not None:
-        if DefaultGraph() in operation.seen.default:  # which USING has no name for
+        if DefaultGraph() in operation.seen.default:  # USING can't name the default graph
             return [], only_named(operation.where, operation.seen.named)
-        default = tuple(graph for graph in operation.seen.default if isinstance(graph, NamedNode))
-        default, named = default or (NOWHERE,), operation.seen.named
-    using = [f"USING {graph}" for graph in default] + [f"USING NAMED {graph}" for graph in named]
+        default_graphs = tuple(graph for graph in operation.seen.default if isinstance(graph, NamedNode))
+        default_graphs, named_graphs = default_graphs or (NOWHERE,), operation.seen.named
+    using = [f"USING {graph}" for graph in default_graphs] + [
+        f"USING NAMED {graph}" for graph in named_graphs
+    ]
     return using, operation.where
 
 
-def _noted_names(operation: Operation) -> tuple[str, ...]:
+def _list_recorded_variables(operation: Operation) -> tuple[str, ...]:
     if isinstance(operation, Data):
         return operation.template.blanks
     assert isinstance(operation, Modify)
     return (*operation.variables, *(operation.insert.blanks if operation.insert is not None else ()))
 
 
-def _silent(silent: bool) -> str:
+def _format_silent(silent: bool) -> str:
     return "SILENT" if silent else ""
 
 

@@ -1,6 +1,6 @@
 """The general planner, which computes the delta of any update without changing the store.
 
-It parses the text into operations (operations.py), applies the client's rights to them (restriction.py), fetches the
+It parses the text into operations (operations.py), applies the client's rights to them (authorization.py), fetches the
 documents that LOAD names, and stages the operations one by one (plan.py).
 """
 

@@ -1,17 +1,19 @@
-"""What an update can change at most, worked out from its text, for a store that does not tell its changes.
+"""An upper bound of what an update can change, derived from its text, for a store that does not report its deltas.
 
-Theory of operation.  A quad that an update adds or removes is made by one of its templates, so it meets the template
-with anything in the place of a variable: ``DELETE { ?s :value ?old } INSERT { ?s :value 5 } WHERE ..`` touches nothing
-but quads with the predicate `:value`.  That holds whatever the data is, and whoever else writes at the same time, and
-costs no question.  CLEAR and the like can touch any quad of their graphs.  Literals are those that Oxigraph would keep, as in
-the queries' analyses: an endpoint that keeps `01` apart from `1` has both routed as `1`.
+Theory of operation. Every quad that an update adds or removes comes from one of its templates, so it matches
+that template with a wildcard for each variable. ``DELETE { ?s :value ?old } INSERT { ?s :value 5 } WHERE ..``
+touches only quads with the predicate `:value`. This holds for any data and any concurrent writers, and needs
+no query. CLEAR and similar operations can touch any quad of their graphs. Literals are canonicalized as in
+the analysis of subscriptions, so for an endpoint that distinguishes `01` from `1`, both are routed as `1`.
 
-Where such patterns lead to many queries, the solutions of WHERE tell more.  They may be asked for where the pattern is
-the first operation's, so that it sees the dataset as it is, and where a query for it means the same
-(`CandidateReader.question`).  A blank node of a solution is some blank node: it stands against variables only.
+If these patterns affect many subscriptions, the solutions of the WHERE clause give a tighter bound. They can
+be queried if the clause belongs to the first operation, and so sees the current dataset, and if a SELECT has
+the same solutions (`ChangePredictor.build_solutions_query`). A blank node in a solution stands for any blank
+node, and matches only variables.
 
-Stores disagree on what the default graph is: a graph apart, as in the standard, or all graphs together, or one of the
-named ones.  Unless the settings say that graphs are apart, what is written into the default graph may be anywhere.
+Stores disagree about the default graph: it may be a separate graph as in the standard, the union of all
+graphs, or one of the named graphs. Unless the settings say that it is separate, a write to the default graph
+may affect any graph.
 """
 
 from __future__ import annotations
@@ -43,14 +45,17 @@ from .operations import All, Clear, Create, Data, Load, Modify, Operation, Opera
 from .plain_data import plain_data_quads
 
 NOTHING = Candidates(frozenset())
-_ANY = NamedNode("urn:x-triplewire:any")
-# What has other solutions each time, or may have.
-_UNSETTLED_FUNCTIONS = VOLATILE_FUNCTIONS | {"NOW", "SAMPLE", "GROUP_CONCAT"}
+_DUMMY_IRI = NamedNode("urn:x-triplewire:any")
+# These functions may return a different value in each evaluation.
+_NONDETERMINISTIC_FUNCTIONS = VOLATILE_FUNCTIONS | {"NOW", "SAMPLE", "GROUP_CONCAT"}
 
 
 @dataclass(frozen=True, slots=True)
 class Foreseen:
-    """What the text of an update tells; the solutions of `first` would tell more, where there is one."""
+    """The possible changes of an update, as far as its text shows them.
+
+    If `first_operation` is set, its solutions can narrow the prediction. `later_changes` covers the other operations.
+    """
 
     candidates: Candidates
     first: Modify | None = None
@@ -58,162 +63,180 @@ class Foreseen:
 
 
 class CandidateReader:
-    """Reads updates, and remembers the shapes of short ones.  Not thread-safe."""
+    """A predictor of the quads that updates can change. It caches the shapes of short updates, and is not thread-safe."""
 
     def __init__(self, prefixes: Mapping[str, str], base_iri: str, *, graphs_apart: bool) -> None:
-        self._apart = graphs_apart
+        self._is_default_graph_separate = graphs_apart
         self._base_iri = base_iri
-        self._declared = declarations(prefixes)
-        self._reader = OperationReader(prefixes, base_iri)
+        self._default_declarations = declarations(prefixes)
+        self._parser = OperationReader(prefixes, base_iri)
 
     def update(self, sparql: str) -> Foreseen | None:
-        """What an update can change; None where it is not understood."""
-        # What these say about triples depends on the store's version of RDF
+        """Predict what an update can change. Return None if the text can't be analyzed."""
+        # The meaning of reified triples and annotations depends on the store's version of RDF.
         if "<<" in sparql or "{|" in sparql:
             return None
         try:
-            plain = plain_data_quads(sparql, self._declared, self._base_iri)
-            if plain is not None:
-                return Foreseen(self._quads(plain[1]))
-            return self._foreseen(self._reader.read(sparql))
+            data_block = plain_data_quads(sparql, self._default_declarations, self._base_iri)
+            if data_block is not None:
+                return Foreseen(self._changes_to_quads(data_block[1]))
+            return self._predict_operations(self._parser.read(sparql))
         except (RequestError, SyntaxError, ValueError):
             return None
 
     def graph(self, write: GraphWrite) -> Candidates:
-        """What a Graph Store operation can change.
+        """Predict what a Graph Store write can change.
 
         Raises:
-            SyntaxError: its triples can't be read.
+            SyntaxError: The triples of the write can't be parsed.
         """
         graph = DefaultGraph() if write.graph is None else NamedNode(write.graph)
         graphs = frozenset({graph}) if isinstance(graph, NamedNode) else frozenset()
         if write.edit is not GraphEdit.MERGE:
-            return Candidates(frozenset({self._whole(graph)}), graphs)
+            return Candidates(frozenset({self._whole_graph_pattern(graph)}), graphs)
         triples = pyoxigraph.parse(write.triples, format=RdfFormat.N_TRIPLES, rename_blank_nodes=True)
-        quads = [Quad(one.subject, one.predicate, one.object, graph) for one in triples]
-        return self._quads(quads) | Candidates(frozenset(), graphs)
+        quads = [Quad(triple.subject, triple.predicate, triple.object, graph) for triple in triples]
+        return self._changes_to_quads(quads) | Candidates(frozenset(), graphs)
 
-    def question(self, foreseen: Foreseen, update: Update, most: int) -> Query | None:
-        """The query for solutions that tell more, for at most `most` of them; None where none would, or means the same."""
-        first = foreseen.first
-        if first is None or not first.variables:
+    def question(self, prediction: Foreseen, update: Update, max_solutions: int) -> Query | None:
+        """Build a SELECT for the solutions of the update's first WHERE clause. Return None if it is useless or not equivalent."""
+        first_operation = prediction.first
+        if first_operation is None or not first_operation.variables:
             return None
-        pattern = parse_pattern(first.where)
-        if not _is_settled(pattern.root):
+        pattern = parse_pattern(first_operation.where)
+        if not _is_deterministic(pattern.root):
             return None
-        default, named = update.using_graphs, update.using_named_graphs
-        if default or named:
-            if first.names_dataset:
+        default_graphs, named_graphs = update.using_graphs, update.using_named_graphs
+        if default_graphs or named_graphs:
+            if first_operation.names_dataset:
                 return None
-        elif first.using or first.using_named:
-            default = tuple(graph.value for graph in first.using)
-            named = tuple(graph.value for graph in first.using_named)
-        elif first.with_graph is not None:
-            if pattern.graph_names:  # a query that names its default graph has no other named ones
+        elif first_operation.using or first_operation.using_named:
+            default_graphs = tuple(graph.value for graph in first_operation.using)
+            named_graphs = tuple(graph.value for graph in first_operation.using_named)
+        elif first_operation.with_graph is not None:
+            if pattern.graph_names:  # a query that specifies its default graph sees no named graphs
                 return None
-            default = (first.with_graph.value,)
-        names = " ".join(f"?{name}" for name in first.variables)
-        text = f"{first.prologue} SELECT DISTINCT {names} WHERE {first.where} LIMIT {most}"
-        return Query(text, default, named)
+            default_graphs = (first_operation.with_graph.value,)
+        projection = " ".join(f"?{name}" for name in first_operation.variables)
+        text = f"{first_operation.prologue} SELECT DISTINCT {projection} WHERE {first_operation.where} LIMIT {max_solutions}"
+        return Query(text, default_graphs, named_graphs)
 
-    def narrowed(self, foreseen: Foreseen, answer: Bindings) -> Candidates:
-        """What the update can change, where these are all solutions of its first pattern."""
-        first = foreseen.first
-        assert first is not None, "there was a question"
-        solutions = [dict(zip(answer.vars, row, strict=True)) for row in answer.rows]
-        default = first.with_graph or DefaultGraph()
+    def narrowed(self, prediction: Foreseen, results: Bindings) -> Candidates:
+        """Return what the update can change, given all solutions of its first WHERE clause."""
+        first_operation = prediction.first
+        assert first_operation is not None, "`build_solutions_query` returned a query"
+        solutions = [dict(zip(results.vars, row, strict=True)) for row in results.rows]
+        default_graph = first_operation.with_graph or DefaultGraph()
         quads = {
-            quad for one in first.templates for values in solutions for quad in one.fill(values, default)
+            quad
+            for template in first_operation.templates
+            for solution in solutions
+            for quad in template.fill(solution, default_graph)
         }
-        return self._quads(quads) | foreseen.rest
+        return self._changes_to_quads(quads) | prediction.rest
 
-    def _foreseen(self, operations: tuple[Operation, ...]) -> Foreseen:
-        each = [self._operation(operation) for operation in operations]
-        first = operations[0] if operations else None
-        emptied = self._emptied(operations)
-        rest = _united([*each[1:], emptied])
-        return Foreseen(_united([*each, emptied]), first if isinstance(first, Modify) else None, rest)
+    def _predict_operations(self, operations: tuple[Operation, ...]) -> Foreseen:
+        changes_per_operation = [self._predict_operation(operation) for operation in operations]
+        first_operation = operations[0] if operations else None
+        empty_graphs = self._predict_empty_graphs(operations)
+        later_changes = _merge_changes([*changes_per_operation[1:], empty_graphs])
+        return Foreseen(
+            _merge_changes([*changes_per_operation, empty_graphs]),
+            first_operation if isinstance(first_operation, Modify) else None,
+            later_changes,
+        )
 
-    def _emptied(self, operations: tuple[Operation, ...]) -> Candidates:
-        """Graphs that one operation begins and a later one may empty: they stay, without a quad."""
-        last = max((place for place, operation in enumerate(operations) if _deletes(operation)), default=0)
-        found: set[NamedNode] = set()
-        for operation in operations[:last]:
+    def _predict_empty_graphs(self, operations: tuple[Operation, ...]) -> Candidates:
+        """Predict the graphs that one operation creates and a later one may empty, because they remain without any quad."""
+        last_deletion = max(
+            (index for index, operation in enumerate(operations) if _may_delete(operation)), default=0
+        )
+        graphs: set[NamedNode] = set()
+        for operation in operations[:last_deletion]:
             if not isinstance(operation, Data | Modify):
                 continue
             template = operation.insert if isinstance(operation, Modify) else operation.template
-            begun = [] if template is None else [quad[3] for quad in template.quads]
+            target_graphs = [] if template is None else [quad[3] for quad in template.quads]
             if isinstance(operation, Modify) and operation.with_graph is not None:
-                found.add(operation.with_graph)
-            found.update([graph for graph in begun if isinstance(graph, NamedNode)])
-            if any(not isinstance(graph, NamedNode | DefaultGraph) for graph in begun):
-                return self._graphs([None])
-        return Candidates(frozenset(), frozenset(found))
+                graphs.add(operation.with_graph)
+            graphs.update([graph for graph in target_graphs if isinstance(graph, NamedNode)])
+            if any(not isinstance(graph, NamedNode | DefaultGraph) for graph in target_graphs):
+                return self._changes_to_graphs([None])
+        return Candidates(frozenset(), frozenset(graphs))
 
-    def _operation(self, operation: Operation) -> Candidates:
+    def _predict_operation(self, operation: Operation) -> Candidates:
         match operation:
             case Data():
-                return self._quads(operation.template.fill({}, DefaultGraph()))
+                return self._changes_to_quads(operation.template.fill({}, DefaultGraph()))
             case Modify():
                 return Candidates(frozenset(self._made(operation)))
             case Clear():
-                return self._graphs([None if isinstance(operation.target, All) else operation.target])
+                return self._changes_to_graphs(
+                    [None if isinstance(operation.target, All) else operation.target]
+                )
             case Create():
                 return Candidates(frozenset(), frozenset({operation.graph}))
             case Transfer():
                 moved = [operation.source] if operation.kind == "MOVE" else []
-                return self._graphs([operation.target, *moved])
+                return self._changes_to_graphs([operation.target, *moved])
             case Load():
-                return self._graphs([operation.target])
+                return self._changes_to_graphs([operation.target])
 
     def _made(self, operation: Modify) -> Iterator[QuadPattern]:
-        default = operation.with_graph or DefaultGraph()
+        default_graph = operation.with_graph or DefaultGraph()
         for template in operation.templates:
             for subject, predicate, object_, graph in template.quads:
-                place = default if isinstance(graph, DefaultGraph) else _known(graph)
-                yield QuadPattern(_known(subject), _known(predicate), _known(object_), self._graph(place))  # type: ignore[arg-type]  # IRIs where there must be
+                graph_name = (
+                    default_graph if isinstance(graph, DefaultGraph) else _constant_or_wildcard(graph)
+                )
+                yield QuadPattern(
+                    _constant_or_wildcard(subject),
+                    _constant_or_wildcard(predicate),
+                    _constant_or_wildcard(object_),
+                    self._graph_or_wildcard(graph_name),
+                )  # type: ignore[arg-type]  # only IRIs can be in the positions that need them
 
-    def _quads(self, quads: Iterable[Quad]) -> Candidates:
-        found = [
-            QuadPattern(quad.subject, quad.predicate, quad.object, self._graph(quad.graph_name))
+    def _changes_to_quads(self, quads: Iterable[Quad]) -> Candidates:
+        patterns = [
+            QuadPattern(quad.subject, quad.predicate, quad.object, self._graph_or_wildcard(quad.graph_name))
             for quad in canonical(quads)
         ]
-        return Candidates(frozenset(found))
+        return Candidates(frozenset(patterns))
 
-    def _graphs(self, graphs: Iterable[GraphName | None]) -> Candidates:
-        return Candidates(frozenset(map(self._whole, graphs)))
+    def _changes_to_graphs(self, graphs: Iterable[GraphName | None]) -> Candidates:
+        return Candidates(frozenset(map(self._whole_graph_pattern, graphs)))
 
-    def _whole(self, graph: GraphName | None) -> QuadPattern:
-        return QuadPattern(None, None, None, self._graph(graph))
+    def _whole_graph_pattern(self, graph: GraphName | None) -> QuadPattern:
+        return QuadPattern(None, None, None, self._graph_or_wildcard(graph))
 
-    def _graph(self, graph: GraphName | None) -> GraphName | None:
-        return None if isinstance(graph, DefaultGraph) and not self._apart else graph
+    def _graph_or_wildcard(self, graph: GraphName | None) -> GraphName | None:
+        return None if isinstance(graph, DefaultGraph) and not self._is_default_graph_separate else graph
 
 
-def _deletes(operation: Operation) -> bool:
+def _may_delete(operation: Operation) -> bool:
     if isinstance(operation, Modify):
         return operation.delete is not None
     return not (isinstance(operation, Data) and operation.insert)
 
 
-def _known(place: object) -> Term | None:
-    if isinstance(place, Literal | Triple):
-        return canonical([Quad(_ANY, _ANY, place)])[0].object
-    return place if isinstance(place, NamedNode) else None
+def _constant_or_wildcard(term: object) -> Term | None:
+    if isinstance(term, Literal | Triple):
+        return canonical([Quad(_DUMMY_IRI, _DUMMY_IRI, term)])[0].object
+    return term if isinstance(term, NamedNode) else None
 
 
-def _united(each: Iterable[Candidates]) -> Candidates:
-    found = NOTHING
-    for one in each:
-        found = found | one if found else one
-    return found
+def _merge_changes(all_changes: Iterable[Candidates]) -> Candidates:
+    merged = NOTHING
+    for changes in all_changes:
+        merged = merged | changes if merged else changes
+    return merged
 
 
-def _is_settled(where: Group) -> bool:
+def _is_deterministic(where: Group) -> bool:
     """Check that a pattern has the same solutions whenever it is evaluated, and that evaluating it has no effects."""
     return not any(
         isinstance(node, Service)
         or (isinstance(node, Select) and node.sliced)
-        or (isinstance(node, Call) and (node.name in _UNSETTLED_FUNCTIONS or node.is_extension))
+        or (isinstance(node, Call) and (node.name in _NONDETERMINISTIC_FUNCTIONS or node.is_extension))
         for node in walk(where)
     )

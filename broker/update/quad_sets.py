@@ -13,36 +13,36 @@ from pyoxigraph import Quad
 from triplewire.broker.journal.quad_lines import lines, read_lines
 
 _T = TypeVar("_T")
-_SHARDS = 251
+_SHARD_COUNT = 251
 
 
-class _Quads(AbstractSet[Quad]):
-    """For a very large change: one plain set would hold Python's lock whenever it grows, and when it is freed."""
+class _LargeQuadSet(AbstractSet[Quad]):
+    """Base class of the sets for very large deltas. A single built-in set would hold the GIL while it grows or is freed."""
 
     @classmethod
     def _from_iterable(cls, items: Iterable[_T]) -> frozenset[_T]:
-        """What the operators of sets give."""
+        """Build the result of a set operator as a frozenset."""
         return frozenset(items)
 
 
-class ShardedQuads(_Quads):
-    """Quads that go, in many small sets; the store may have some that no text can name."""
+class ShardedQuads(_LargeQuadSet):
+    """A set of deleted quads, split into many small sets. It holds objects, because some stored quads can't be serialized."""
 
     def __init__(self) -> None:
-        self._shards: list[set[Quad]] = [set() for _ in range(_SHARDS)]
+        self._shards: list[set[Quad]] = [set() for _ in range(_SHARD_COUNT)]
 
     def update(self, quads: Iterable[Quad]) -> None:
-        """Add some quads."""
+        """Add quads to the set."""
         for quad in quads:
-            self._shards[hash(quad) % _SHARDS].add(quad)
+            self._shards[hash(quad) % _SHARD_COUNT].add(quad)
 
     def difference_update(self, quads: Iterable[Quad]) -> None:
-        """Remove those of the quads that are here."""
+        """Remove quads from the set, and ignore those that it does not contain."""
         for quad in quads:
-            self._shards[hash(quad) % _SHARDS].discard(quad)
+            self._shards[hash(quad) % _SHARD_COUNT].discard(quad)
 
     def __contains__(self, quad: object) -> bool:
-        return quad in self._shards[hash(quad) % _SHARDS]
+        return quad in self._shards[hash(quad) % _SHARD_COUNT]
 
     def __iter__(self) -> Iterator[Quad]:
         for shard in self._shards:
@@ -55,61 +55,62 @@ class ShardedQuads(_Quads):
         return any(self._shards)
 
     def __del__(self) -> None:
-        """Free them one by one, so that other threads go on meanwhile."""
+        """Free the quads one by one, so that other threads can run meanwhile."""
         for shard in self._shards:
             while shard:
                 shard.pop()
 
 
-class PackedQuads(_Quads):
-    """Quads that come, as compressed text that is parsed again whenever they are gone through.
+class PackedQuads(_LargeQuadSet):
+    """A set of inserted quads, held as compressed N-Quads that are parsed again on each iteration.
 
-    As objects they would take as much memory again as the store.
+    As Python objects, the quads would take as much memory again as they do in the store.
     """
 
     def __init__(self) -> None:
-        self._blocks: list[bytes] = []
-        # Of each line in the blocks, by their first byte: one large set would hold Python's lock while it grows.
-        self._digests: list[set[bytes]] = [set() for _ in range(256)]
-        self._removed: set[Quad] = set()  # they stay in their blocks
+        self._compressed_blocks: list[bytes] = []
+        # The digest of each line, sharded by its first byte, because one large set would hold the GIL while it
+        # grows.
+        self._digest_shards: list[set[bytes]] = [set() for _ in range(256)]
+        self._removed_quads: set[Quad] = set()  # these are still in the blocks
 
     def update(self, quads: Collection[Quad]) -> None:
-        """Add some quads.  Raises MalformedRequest where one can't be written."""
-        new = []
+        """Add quads to the set. Raise `MalformedRequest` if a quad can't be serialized."""
+        new_lines = []
         for line in lines(quads).split(b"\n")[:-1]:
-            digest = _digest(line)
-            known = self._digests[digest[0]]
-            if digest not in known:
-                known.add(digest)
-                new.append(line)
-        if new:
-            self._blocks.append(zlib.compress(b"\n".join(new), 1))
-        if self._removed:
-            self._removed.difference_update(quads)
+            digest = _hash_line(line)
+            shard = self._digest_shards[digest[0]]
+            if digest not in shard:
+                shard.add(digest)
+                new_lines.append(line)
+        if new_lines:
+            self._compressed_blocks.append(zlib.compress(b"\n".join(new_lines), 1))
+        if self._removed_quads:
+            self._removed_quads.difference_update(quads)
 
     def difference_update(self, quads: Iterable[Quad]) -> None:
-        """Remove those of the quads that are here."""
-        self._removed.update([quad for quad in quads if quad in self])
+        """Remove quads from the set, and ignore those that it does not contain."""
+        self._removed_quads.update([quad for quad in quads if quad in self])
 
     def __contains__(self, quad: object) -> bool:
-        digest = _digest(f"{quad} .".encode())
-        return digest in self._digests[digest[0]] and quad not in self._removed
+        digest = _hash_line(f"{quad} .".encode())
+        return digest in self._digest_shards[digest[0]] and quad not in self._removed_quads
 
     def __iter__(self) -> Iterator[Quad]:
-        removed = self._removed
-        for block in self._blocks:
-            # No parser outlives a step: it belongs to the thread that made it.
+        removed = self._removed_quads
+        for block in self._compressed_blocks:
+            # The parser must not outlive this step, because it is bound to the thread that created it.
             quads = list(read_lines(zlib.decompress(block)))
             yield from [quad for quad in quads if quad not in removed] if removed else quads
 
     def __len__(self) -> int:
-        return sum(map(len, self._digests)) - len(self._removed)
+        return sum(map(len, self._digest_shards)) - len(self._removed_quads)
 
     def __del__(self) -> None:
-        """Free them in steps, between which other threads go on."""
-        for digests in self._digests:
+        """Free the digests shard by shard, so that other threads can run meanwhile."""
+        for digests in self._digest_shards:
             digests.clear()
 
 
-def _digest(line: bytes) -> bytes:
-    return blake2b(line, digest_size=15).digest()  # the most that an object of 48 bytes holds
+def _hash_line(line: bytes) -> bytes:
+    return blake2b(line, digest_size=15).digest()  # the longest digest that fits into a 48-byte object

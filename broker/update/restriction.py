@@ -1,9 +1,9 @@
-"""An update as it is for a client that may not read every graph, and may not write every graph.
+"""Authorization of update operations for a client that may not read or write every graph.
 
-What can be told from the text is judged here, before anything is looked up: whole graphs that are cleared, copied or
-created.  Single quads are judged when they are known (`staged`).  What a pattern sees is restricted to the graphs that
-the client may read, whatever WITH and USING say; so what is in the others can't be brought out, nor learned from whether
-an update is refused.
+Operations on whole graphs are authorized here from their text, before the store is read. Single quads are
+authorized later, once they are known (staged.py). A WHERE clause sees only the graphs that the client may
+read, whatever WITH and USING say. So a client can neither copy data out of other graphs, nor infer their
+content from whether an update is rejected.
 """
 
 from __future__ import annotations
@@ -28,15 +28,17 @@ NOWHERE = NamedNode(f"{placeholders.NAMESPACE}nowhere")
 
 
 def restricted(operation: Operation, rights: Rights) -> Operation:
-    """The operation by somebody with these rights.
+    """Return the operation as it applies to a client with these rights.
 
     Raises:
-        Forbidden: it does what they may not do, whatever is in the store.
+        Forbidden: The client may not perform the operation, whatever the store contains.
     """
     match operation:
         case Modify():
             return (
-                operation if rights.read is None else replace(operation, seen=_seen(operation, rights.read))
+                operation
+                if rights.read is None
+                else replace(operation, seen=_compute_visible_graphs(operation, rights.read))
             )
         case Clear(target=target):
             if isinstance(target, All):
@@ -58,33 +60,35 @@ def restricted(operation: Operation, rights: Rights) -> Operation:
     return operation
 
 
-def check(graph: GraphRef, may: Callable[[str], bool], what: str) -> None:
-    """Raises Forbidden where something may not be done with a graph."""
+def check(graph: GraphRef, is_permitted: Callable[[str], bool], action: str) -> None:
+    """Raise `Forbidden` unless `is_permitted` accepts the graph. `action` is a participle for the message."""
     name = name_of(graph)
-    if not may(name):
+    if not is_permitted(name):
         raise Forbidden(
-            f"{f'the graph <{name}>' if name else 'the default graph'} may not be {what} by this client"
+            f"{f'the graph <{name}>' if name else 'the default graph'} may not be {action} by this client"
         )
 
 
-def _seen(operation: Modify, readable: frozenset[str]) -> Seen:
-    """The dataset of the pattern (SPARQL 1.1 Update, 3.1.3), as far as it can be read."""
-    named: Iterable[NamedNode] = [NamedNode(name) for name in sorted(readable) if name != DEFAULT]
-    default: Iterable[GraphRef]
+def _compute_visible_graphs(operation: Modify, readable_graphs: frozenset[str]) -> Seen:
+    """Return the readable part of the dataset that the operation's WHERE clause uses (SPARQL 1.1 Update, 3.1.3)."""
+    named_graphs: Iterable[NamedNode] = [
+        NamedNode(name) for name in sorted(readable_graphs) if name != DEFAULT
+    ]
+    default_graphs: Iterable[GraphRef]
     if operation.using or operation.using_named:
-        default, named = operation.using, operation.using_named
+        default_graphs, named_graphs = operation.using, operation.using_named
     else:
-        default = (operation.with_graph or DefaultGraph(),)
+        default_graphs = (operation.with_graph or DefaultGraph(),)
     return Seen(
-        tuple(graph for graph in default if name_of(graph) in readable),
-        tuple(graph for graph in named if graph.value in readable),
+        tuple(graph for graph in default_graphs if name_of(graph) in readable_graphs),
+        tuple(graph for graph in named_graphs if graph.value in readable_graphs),
     )
 
 
 def only_named(where: str, named: Iterable[NamedNode]) -> str:
     """Rewrite a pattern in normal spelling so that GRAPH sees only the `named` graphs.
 
-    `VALUES ?g { .. } GRAPH ?g { P }` is `GRAPH ?g { P }` for those graphs, wherever it stands: a join is associative.
+    `VALUES ?g { .. } GRAPH ?g { P }` equals `GRAPH ?g { P }` over those graphs in any position, because joins are associative.
 
     Raises:
         SyntaxError: The name of a graph is not a valid IRI.

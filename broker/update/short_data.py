@@ -1,7 +1,11 @@
-"""A short INSERT DATA into one graph, as sensors send it, goes straight to Oxigraph's TriG reader.
+"""Fast planner for a short INSERT DATA into one graph, as sensors send it.
 
-Without its two words, such an update is a TriG document.  Between braces TriG has no directives and lets the last dot
-go, as SPARQL does.  Whatever is in doubt, or wrong, goes the longer way, which also says what is wrong.
+Theory of operation. Without the words INSERT DATA, such an update is a TriG document: between braces, TriG
+allows no directives and makes the last dot optional, as SPARQL does. One regular expression recognizes the
+update, Oxigraph's TriG parser reads it in one call, and the delta is the quads that the store lacks. The
+guard is skipped, because a text with no more brackets than the nesting limit would pass it.
+
+The planner declines anything doubtful or invalid. The general planner then reports the error.
 """
 
 from __future__ import annotations
@@ -21,44 +25,46 @@ from triplewire.broker.sparql.prologue import DECLARATIONS, declarations
 from .canonical import are_canonical, canonical
 from .plain_data import GRAPH_BLOCK_START
 
-# Characters; they are read in some milliseconds at most, without a pause.
-_SHORT = 32 * 1024
-_SPACE = r"[ \t\r\n]*+"
-_BLOCK = r"[^{}]*+\}"
-_INSERT = re.compile(
-    rf"({DECLARATIONS})INSERT[ \t\r\n]++DATA{_SPACE}"
-    rf"(?:(\{{{_BLOCK})|\{{{_SPACE}({GRAPH_BLOCK_START}{_BLOCK}){_SPACE}\.?{_SPACE}\}}){_SPACE};?{_SPACE}",
+# An update of this size is parsed in a few milliseconds, so the planner need not pause for other threads.
+_MAX_UPDATE_CHARS = 32 * 1024
+_OPTIONAL_SPACE = r"[ \t\r\n]*+"
+_BLOCK_BODY = r"[^{}]*+\}"
+_SHORT_INSERT_DATA = re.compile(
+    rf"({DECLARATIONS})INSERT[ \t\r\n]++DATA{_OPTIONAL_SPACE}"
+    rf"(?:(\{{{_BLOCK_BODY})|\{{{_OPTIONAL_SPACE}({GRAPH_BLOCK_START}{_BLOCK_BODY}){_OPTIONAL_SPACE}\.?{_OPTIONAL_SPACE}\}}){_OPTIONAL_SPACE};?{_OPTIONAL_SPACE}",
     re.IGNORECASE | re.ASCII,
 )
-_BRACKETS, _BRACES = ("(", "[", "<<"), 2
+_OPENING_BRACKETS, _ENCLOSING_BRACES = ("(", "[", "<<"), 2
 _TRIG = RdfFormat.TRIG
-_NOTHING: frozenset[pyoxigraph.Quad] = frozenset()
+_NO_QUADS: frozenset[pyoxigraph.Quad] = frozenset()
 
 
 class ShortDataPlanner:
-    """Finds the exact change of such updates."""
+    """Fast planner for a short INSERT DATA into one graph."""
 
     def __init__(self, config: SparqlConfig, nesting: int) -> None:
-        """No text has more brackets than the `nesting` that is allowed, so the guard would let each pass."""
         self._base_iri = config.base_iri
-        self._declared = f"{declarations(config.prefixes)} "
+        self._default_declarations = f"{declarations(config.prefixes)} "
         self._names = tuple(f"{name}:" for name in config.prefixes)
-        self._brackets = nesting - _BRACES
+        self._max_brackets = nesting - _ENCLOSING_BRACES
 
     def plan(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
-        """What an update will change; None where it is not such a one."""
+        """Return the delta of an update, or None to leave the update to the next planner."""
         text = update.sparql
-        found = _INSERT.fullmatch(text) if len(text) <= _SHORT else None
-        if found is None or update.using_graphs or update.using_named_graphs:
+        match = _SHORT_INSERT_DATA.fullmatch(text) if len(text) <= _MAX_UPDATE_CHARS else None
+        if match is None or update.using_graphs or update.using_named_graphs:
             return None
-        prologue, in_default, in_named = found.groups()
-        block, has = in_default or in_named, text.__contains__
-        if sum(map(block.count, _BRACKETS)) > self._brackets or any(map(has, JENA_MARKS)):
+        prologue, default_graph_block, named_graph_block = match.groups()
+        block, text_contains = default_graph_block or named_graph_block, text.__contains__
+        if sum(map(block.count, _OPENING_BRACKETS)) > self._max_brackets or any(
+            map(text_contains, JENA_MARKS)
+        ):
             return None
-        # To read the declarations takes as long as two triples do
-        declared = self._declared if any(map(block.__contains__, self._names)) else ""
+        # Parsing the default declarations takes as long as parsing two triples, so they are left out if they are
+        # unused.
+        defaults = self._default_declarations if any(map(block.__contains__, self._names)) else ""
         try:
-            document = f"{declared}{prologue}{block}".encode()
+            document = f"{defaults}{prologue}{block}".encode()
             quads = list(pyoxigraph.parse(document, _TRIG, base_iri=self._base_iri, rename_blank_nodes=True))
         except (SyntaxError, ValueError):
             return None
@@ -66,12 +72,12 @@ class ShortDataPlanner:
             return None
         if not are_canonical(quads):
             quads = canonical(quads)
-        new = frozenset(filterfalse(store.__contains__, quads))
-        if in_named is None and update.rights is ALL:
-            return QuadDelta(new, _NOTHING)
+        new_quads = frozenset(filterfalse(store.__contains__, quads))
+        if named_graph_block is None and update.rights is ALL:
+            return QuadDelta(new_quads, _NO_QUADS)
         graph = quads[0].graph_name
         if not update.rights.may_append(name_of(graph)):
             return None
         if isinstance(graph, NamedNode) and not store.contains_named_graph(graph):
-            return QuadDelta(new, _NOTHING, implied=frozenset({graph}))
-        return QuadDelta(new, _NOTHING)
+            return QuadDelta(new_quads, _NO_QUADS, implied=frozenset({graph}))
+        return QuadDelta(new_quads, _NO_QUADS)

@@ -1,4 +1,4 @@
-"""The dataset as it will be: what is stored, with the changes that a request has worked out and not yet written."""
+"""A view of the store with the changes that a request has computed, but that are not written yet."""
 
 from __future__ import annotations
 
@@ -17,166 +17,181 @@ from .canonical import canonical
 from .quad_sets import PackedQuads, ShardedQuads
 from .templates import GraphRef
 
-_AT_ONCE = 1024
-_MANY = 50_000  # quads, which take 25 MB
-_ANY = NamedNode("urn:any")
+_BATCH_QUADS = 1024
+_MANY = 50_000  # these take 25 MB
+_DUMMY_IRI = NamedNode("urn:any")
 
 
 class StagedChanges:
-    """Net changes over a store; a quad that goes and comes back is no change.
+    """The net changes that a request has staged on top of a store. A quad that is deleted and inserted again is no change.
 
-    Quads that whoever has these `rights` may not add or take away are refused, whether or not that would change
-    anything: what is in a graph is not to be told by what is refused.  `insert` and `delete` raise Forbidden.
+    Inserting or deleting a quad that `rights` do not permit raises `Forbidden`, even if it would change
+    nothing, so that errors do not reveal a graph's content. `pause` is called between batches of quads, to
+    let other threads use the store.
     """
 
     def __init__(
         self, store: pyoxigraph.Store, rights: Rights = ALL, pause: Callable[[], None] | None = None
     ) -> None:
-        """`pause` is called now and then where there is much to do, and lets others go on."""
         self._store = store
         self._rights = rights
         self._pause = pause
-        self._inserted: set[Quad] | PackedQuads = set()
-        self._deleted: set[Quad] | ShardedQuads = set()
+        self._inserted_quads: set[Quad] | PackedQuads = set()
+        self._deleted_quads: set[Quad] | ShardedQuads = set()
         self._created: set[NamedNode] = set()
-        self._dropped: set[NamedNode] = set()
-        self._emptied: set[GraphName] = set()
+        self._dropped_graphs: set[NamedNode] = set()
+        self._emptied_graphs: set[GraphName] = set()
 
     @property
     def is_empty(self) -> bool:
-        """Whether nothing would change."""
-        return not (self._inserted or self._deleted or self._created or self._dropped)
+        """Whether the staged changes leave the store as it is."""
+        return not (self._inserted_quads or self._deleted_quads or self._created or self._dropped_graphs)
 
     def insert(self, quads: Iterable[Quad]) -> None:
-        """Add quads, and the graphs that they are the first of."""
-        for some in self._in_parts(quads):
-            stored = canonical(some)
+        """Stage the insertion of quads, and the creation of their graphs."""
+        for batch in self._split_into_batches(quads):
+            canonical_quads = canonical(batch)
             if self._rights is not ALL:
-                _check(stored, self._rights.may_append, "added to")
-            self._inserted.update([quad for quad in stored if quad not in self._store])
-            if self._deleted:
-                self._deleted.difference_update(stored)
-            graphs = {quad.graph_name for quad in stored}
-            self._emptied -= graphs
+                _check_quad_permissions(canonical_quads, self._rights.may_append, "added to")
+            self._inserted_quads.update([quad for quad in canonical_quads if quad not in self._store])
+            if self._deleted_quads:
+                self._deleted_quads.difference_update(canonical_quads)
+            graphs = {quad.graph_name for quad in canonical_quads}
+            self._emptied_graphs -= graphs
             for graph in graphs:
                 if isinstance(graph, NamedNode):
                     self.create(graph)
-            if isinstance(self._inserted, set) and len(self._inserted) > _MANY:
-                loose, self._inserted = self._inserted, PackedQuads()
-                for part in self._in_parts(loose.pop() for _ in range(len(loose))):
-                    self._inserted.update(part)
+            if isinstance(self._inserted_quads, set) and len(self._inserted_quads) > _MANY:
+                plain_set, self._inserted_quads = self._inserted_quads, PackedQuads()
+                for packed_batch in self._split_into_batches(plain_set.pop() for _ in range(len(plain_set))):
+                    self._inserted_quads.update(packed_batch)
 
     def delete(self, quads: Iterable[Quad]) -> None:
-        """Take quads away; their graphs stay, as Oxigraph keeps them."""
-        for some in self._in_parts(quads):
-            stored = canonical(some)
+        """Stage the deletion of quads. Their graphs remain even if they become empty, as in Oxigraph."""
+        for batch in self._split_into_batches(quads):
+            canonical_quads = canonical(batch)
             if self._rights is not ALL:
-                _check(stored, self._rights.may_write, "taken from")
-            self._take([quad for quad in stored if quad in self._store])
-            if self._inserted:
-                self._inserted.difference_update(stored)
+                _check_quad_permissions(canonical_quads, self._rights.may_write, "taken from")
+            self._take([quad for quad in canonical_quads if quad in self._store])
+            if self._inserted_quads:
+                self._inserted_quads.difference_update(canonical_quads)
 
     def clear(self, graph: GraphName) -> None:
-        """Take all quads of a graph."""
-        there = self._store.quads_for_pattern(None, None, None, graph)
-        for some in self._in_parts(there):
+        """Stage the deletion of all quads of a graph."""
+        stored_quads = self._store.quads_for_pattern(None, None, None, graph)
+        for batch in self._split_into_batches(stored_quads):
             if self._rights is not ALL:
-                _check(some, self._rights.may_write, "taken from")
-            self._take(some)
-        if self._inserted:
-            self._inserted.difference_update([quad for quad in self._inserted if quad.graph_name == graph])
+                _check_quad_permissions(batch, self._rights.may_write, "taken from")
+            self._take(batch)
+        if self._inserted_quads:
+            self._inserted_quads.difference_update(
+                [quad for quad in self._inserted_quads if quad.graph_name == graph]
+            )
         if not isinstance(graph, BlankNode):
-            self._emptied.add(graph)
+            self._emptied_graphs.add(graph)
 
-    def _take(self, stored: list[Quad]) -> None:
-        self._deleted.update(stored)
-        if isinstance(self._deleted, set) and len(self._deleted) > _MANY:
-            loose, self._deleted = self._deleted, ShardedQuads()
-            self._deleted.update(loose)
+    def _take(self, stored_quads: list[Quad]) -> None:
+        self._deleted_quads.update(stored_quads)
+        if isinstance(self._deleted_quads, set) and len(self._deleted_quads) > _MANY:
+            plain_set, self._deleted_quads = self._deleted_quads, ShardedQuads()
+            self._deleted_quads.update(plain_set)
 
     def quads(self, graph: GraphName) -> list[Quad]:
-        """The quads of one graph."""
-        found: list[Quad] = []
-        for some in self._in_parts(self._store.quads_for_pattern(None, None, None, graph)):
-            found += [quad for quad in some if quad not in self._deleted] if self._deleted else some
-        return found + [quad for quad in self._inserted if quad.graph_name == graph]
+        """Return the quads that a graph has after the staged changes."""
+        matches: list[Quad] = []
+        for batch in self._split_into_batches(self._store.quads_for_pattern(None, None, None, graph)):
+            matches += (
+                [quad for quad in batch if quad not in self._deleted_quads] if self._deleted_quads else batch
+            )
+        return matches + [quad for quad in self._inserted_quads if quad.graph_name == graph]
 
     def matching(
-        self, subject: Any, predicate: Any, object_: Any, graph: GraphName, most: int
+        self, subject: Any, predicate: Any, object_: Any, graph: GraphName, max_quads: int
     ) -> list[Quad] | None:
-        """The quads of a pattern, None being anything; None where there are more than `most`, or many changes."""
-        if len(self._inserted) > most:
-            return None
-        found = list(islice(self._store.quads_for_pattern(subject, predicate, object_, graph), most + 1))
-        if len(found) > most:
-            return None
-        if self._deleted:
-            found = [quad for quad in found if quad not in self._deleted]
-        if self._inserted:
-            if isinstance(object_, Literal):
-                ((_, _, object_, _),) = canonical([Quad(subject, predicate or _ANY, object_)])
-            wanted = (subject, predicate, object_, graph)
-            found += [
-                quad
-                for quad in self._inserted
-                if all(want is None or want == part for want, part in zip(wanted, quad, strict=True))
-            ]
-        return found
+        """Return the quads that match a pattern after the staged changes. None in the pattern matches any term.
 
-    def _in_parts(self, quads: Iterable[Quad]) -> Iterator[list[Quad]]:
-        """Some at a time.  Other threads get Python's lock between a generator's items, not within `list` or `update`."""
-        rest = (quad for quad in quads)
-        while some := list(islice(rest, _AT_ONCE)):
-            yield some
-            if len(some) < _AT_ONCE:
+        Return None instead if there are more than `max_quads` matches or staged insertions.
+        """
+        if len(self._inserted_quads) > max_quads:
+            return None
+        matches = list(
+            islice(self._store.quads_for_pattern(subject, predicate, object_, graph), max_quads + 1)
+        )
+        if len(matches) > max_quads:
+            return None
+        if self._deleted_quads:
+            matches = [quad for quad in matches if quad not in self._deleted_quads]
+        if self._inserted_quads:
+            if isinstance(object_, Literal):
+                ((_, _, object_, _),) = canonical([Quad(subject, predicate or _DUMMY_IRI, object_)])
+            pattern = (subject, predicate, object_, graph)
+            matches += [
+                quad
+                for quad in self._inserted_quads
+                if all(
+                    pattern_term is None or pattern_term == quad_term
+                    for pattern_term, quad_term in zip(pattern, quad, strict=True)
+                )
+            ]
+        return matches
+
+    def _split_into_batches(self, quads: Iterable[Quad]) -> Iterator[list[Quad]]:
+        """Yield the quads in batches. The inner generator lets other threads take the GIL, which `list` alone would not."""
+        remaining = (quad for quad in quads)
+        while batch := list(islice(remaining, _BATCH_QUADS)):
+            yield batch
+            if len(batch) < _BATCH_QUADS:
                 return
             if self._pause is not None:
                 self._pause()
 
     def has_graph(self, graph: GraphRef) -> bool:
-        """Whether a graph is there; the default graph always is."""
+        """Return whether a graph exists after the staged changes. The default graph always exists."""
         if not isinstance(graph, NamedNode) or graph in self._created:
             return True
-        return graph not in self._dropped and self._store.contains_named_graph(graph)
+        return graph not in self._dropped_graphs and self._store.contains_named_graph(graph)
 
     def create(self, graph: NamedNode) -> None:
-        """Make a graph be there."""
-        if graph in self._dropped:
-            self._dropped.discard(graph)
+        """Stage the creation of a named graph, unless it exists."""
+        if graph in self._dropped_graphs:
+            self._dropped_graphs.discard(graph)
         elif graph not in self._created and not self._store.contains_named_graph(graph):
             self._created.add(graph)
 
     def drop(self, graph: GraphRef) -> None:
-        """Take all quads of a graph, and the graph."""
+        """Stage the removal of a graph and of all its quads."""
         self.clear(graph)
         if not isinstance(graph, NamedNode):
             return
         if graph in self._created:
             self._created.discard(graph)
         elif self._store.contains_named_graph(graph):
-            self._dropped.add(graph)
+            self._dropped_graphs.add(graph)
 
     def named_graphs(self) -> list[NamedNode | BlankNode]:
-        """All named graphs."""
-        stored = [graph for graph in self._store.named_graphs() if graph not in self._dropped]
-        return stored + list(self._created)
+        """Return the named graphs that exist after the staged changes."""
+        stored_graphs = [graph for graph in self._store.named_graphs() if graph not in self._dropped_graphs]
+        return stored_graphs + list(self._created)
 
     def delta(self) -> QuadDelta:
-        """The net change, after which nothing more is staged; graphs that come with their first quad are not named apart."""
-        implied = {quad.graph_name for quad in self._inserted} if self._created else set()
+        """Return the net delta. Nothing may be staged afterwards, because the delta shares this object's sets.
+
+        A graph that is created by its first quad is listed as implied, not as created.
+        """
+        implied = {quad.graph_name for quad in self._inserted_quads} if self._created else set()
         return QuadDelta(
-            self._inserted,
-            self._deleted,
+            self._inserted_quads,
+            self._deleted_quads,
             frozenset(self._created - implied),
-            frozenset(self._dropped),
-            frozenset(self._emptied),
+            frozenset(self._dropped_graphs),
+            frozenset(self._emptied_graphs),
             frozenset(self._created & implied),
         )
 
 
-def _check(quads: Iterable[Quad], may: Callable[[str], bool], what: str) -> None:
+def _check_quad_permissions(quads: Iterable[Quad], is_permitted: Callable[[str], bool], action: str) -> None:
     for graph in {quad.graph_name for quad in quads}:
         name = name_of(graph)
-        if not may(name):
-            where = f"the graph <{name}>" if name else "the default graph"
-            raise Forbidden(f"nothing may be {what} {where} by this client")
+        if not is_permitted(name):
+            graph_description = f"the graph <{name}>" if name else "the default graph"
+            raise Forbidden(f"nothing may be {action} {graph_description} by this client")

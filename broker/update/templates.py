@@ -1,10 +1,10 @@
-"""Quad templates and data blocks: read by Oxigraph's TriG reader, and filled in from solutions.
+"""Quad templates and data blocks, which are parsed by Oxigraph's TriG parser and filled in from solutions.
 
-The parser writes each block as TriG, with placeholders for its variables (`sparql.update_parser`). So Oxigraph alone decides
-what each term is.
+The SPARQL parser writes each block as TriG, with placeholders for its variables (`sparql.update_parser`). So
+Oxigraph alone decides what each term means.
 
-A template can also have placeholders for the constants of a shape. It is then read once for all texts of the shape, and
-`Template.bind` puts in the constants of each.
+A template can also have placeholders for the constants of a shape. It is then parsed once for all texts of
+the shape, and `QuadTemplate.bind` fills in the constants of each text.
 """
 
 from __future__ import annotations
@@ -24,25 +24,25 @@ from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.long_texts import PIECE, Encoded
 from triplewire.broker.sparql.prologue import has_scheme
 
-_NUMBERS = (
+_NUMBER_DATATYPES = (
     (re.compile(r"[+-]?[0-9]+"), NamedNode("http://www.w3.org/2001/XMLSchema#integer")),
     (re.compile(r"[+-]?[0-9]*\.[0-9]+"), NamedNode("http://www.w3.org/2001/XMLSchema#decimal")),
 )
-_DOUBLE = NamedNode("http://www.w3.org/2001/XMLSchema#double")
-_ESCAPE = re.compile(r"\\(.)", re.DOTALL)
+_XSD_DOUBLE = NamedNode("http://www.w3.org/2001/XMLSchema#double")
+_ESCAPE_SEQUENCE = re.compile(r"\\(.)", re.DOTALL)
 _ESCAPED = {"t": "\t", "b": "\b", "n": "\n", "r": "\r", "f": "\f", '"': '"', "'": "'", "\\": "\\"}
 
 
 @dataclass(frozen=True, slots=True)
 class Variable:
-    """A place in a template; blank nodes of an INSERT template are places too, filled anew for each solution."""
+    """A variable in a template. A blank node is a variable too, with a name that starts with NUL and a new value per solution."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class Constant:
-    """A place for a constant of the text, by its number; what stands behind a string in the text is here."""
+    """A placeholder for the constant at `index` of a text, with the datatype or language tag that follows the constant."""
 
     number: int
     datatype: NamedNode | None = None
@@ -50,53 +50,55 @@ class Constant:
     direction: BaseDirection | None = None
 
     def term(self, text: str) -> NamedNode | Literal:
-        """The constant `text` as a term.
+        """Convert the text of the constant into a term.
 
         Raises:
-            ValueError: Oxigraph's reader alone can tell.
+            ValueError: The constant needs Oxigraph's parser.
         """
-        first = text[0]
-        if first == "<":
-            # Only Oxigraph's reader resolves relative IRIs, dot segments and escapes.
+        first_character = text[0]
+        if first_character == "<":
+            # Only Oxigraph's parser resolves relative IRIs, dot segments and escapes.
             if not has_scheme(text) or "\\" in text or "/." in text or ":." in text:
                 raise ValueError(text)
             return NamedNode(text[1:-1])
-        if first in "\"'":
-            value = _unquoted(text)
+        if first_character in "\"'":
+            value = _unquote(text)
             if self.language is not None:
                 return Literal(value, language=self.language, direction=self.direction)
             return Literal(value, datatype=self.datatype)
-        for number, datatype in _NUMBERS:
-            if number.fullmatch(text) is not None:
+        for number_regex, datatype in _NUMBER_DATATYPES:
+            if number_regex.fullmatch(text) is not None:
                 return Literal(text, datatype=datatype)
-        return Literal(text, datatype=_DOUBLE)
+        return Literal(text, datatype=_XSD_DOUBLE)
 
 
 def constant_node(node: NamedNode) -> NamedNode | Constant:
-    """A node, or the place that it marks."""
-    number = node.value.removeprefix(placeholders.CONSTANT)
-    return node if len(number) == len(node.value) else Constant(int(number))
+    """Return the placeholder that an IRI encodes, or the IRI itself if it is an ordinary one."""
+    index = node.value.removeprefix(placeholders.CONSTANT)
+    return node if len(index) == len(node.value) else Constant(int(index))
 
 
-_SUBJECTS = (NamedNode, BlankNode)
-_OBJECTS = (NamedNode, BlankNode, Literal, Triple)
+_SUBJECT_TYPES = (NamedNode, BlankNode)
+_OBJECT_TYPES = (NamedNode, BlankNode, Literal, Triple)
 
 GraphRef: TypeAlias = NamedNode | DefaultGraph
-Place: TypeAlias = "Term | Variable | Constant | _Composed | DefaultGraph"
 
 
 @dataclass(frozen=True, slots=True)
-class _Composed:
-    """A triple term with places in it."""
+class _TripleTermTemplate:
+    """A triple term that contains variables or placeholders."""
 
     subject: Place
     predicate: Place
     object: Place
 
 
+Place: TypeAlias = Term | Variable | Constant | _TripleTermTemplate | DefaultGraph
+
+
 @dataclass(frozen=True, slots=True)
 class Template:
-    """Quads with places: what one DELETE or INSERT clause names."""
+    """The quads of a DELETE or INSERT clause or of a data block, which may contain variables and placeholders."""
 
     quads: tuple[tuple[Place, Place, Place, Place], ...]
     variables: tuple[str, ...]
@@ -104,36 +106,36 @@ class Template:
 
     @classmethod
     def read(cls, block: tree.QuadBlock, base_iri: str) -> Template:
-        """Read a block of the parser.
+        """Build a template from a block of the SPARQL parser.
 
         Raises:
-            SyntaxError: Oxigraph's reader refuses a term.
+            SyntaxError: Oxigraph's parser rejects a term.
         """
         names: dict[str, str] = {}
         variables: dict[str, None] = {}
-        found: list[Any] = list(parsed_quads(block.chunks, base_iri))
-        # Equal terms are kept once
-        place = lru_cache(maxsize=256)(partial(_place, names=names, variables=variables))
-        for number, quad in enumerate(found):
-            found[number] = (
-                place(quad.subject),
-                place(quad.predicate),
-                place(quad.object),
-                place(quad.graph_name),
+        quads: list[Any] = list(parsed_quads(block.chunks, base_iri))
+        # The cache makes equal terms share one object.
+        convert = lru_cache(maxsize=256)(partial(_convert_term, names=names, variables=variables))
+        for index, quad in enumerate(quads):
+            quads[index] = (
+                convert(quad.subject),
+                convert(quad.predicate),
+                convert(quad.object),
+                convert(quad.graph_name),
             )
-        return cls(tuple(found), tuple(variables), tuple(names.values()))
+        return cls(tuple(quads), tuple(variables), tuple(names.values()))
 
     @classmethod
     def of_pattern(cls, group: tree.Group, base_iri: str) -> Template | None:
-        """Read a group of plain triple patterns, which may be inside one GRAPH. Return None for any other group."""
+        """Build a template from a group of plain triple patterns, possibly inside one GRAPH. Return None for other groups."""
         opening = closing = ""
         match group.elements:
             case [tree.InGraph(name, inner)]:
-                opening, closing, group = f"GRAPH {_as_trig(name)} {{", "}", inner
+                opening, closing, group = f"GRAPH {_format_as_trig(name)} {{", "}", inner
         match group.elements:
             case [tree.Triples(items)] if all(map(tree.is_plain_triple, items)):
                 triples = [
-                    f"{_as_trig(s)} {_as_trig(p.predicate)} {_as_trig(o)} . "
+                    f"{_format_as_trig(s)} {_format_as_trig(p.predicate)} {_format_as_trig(o)} . "
                     for s, p, o in items
                     if isinstance(p, tree.Link)
                 ]
@@ -145,56 +147,66 @@ class Template:
 
     @classmethod
     def of(cls, quads: Iterable[Quad], graph: GraphName) -> Template:
-        """Given triples, in one graph."""
-        names: dict[str, str] = {}
-        found = [
-            (*(_place(term, names, {}) for term in (quad.subject, quad.predicate, quad.object)), graph)
+        """Build a template that puts the triples of `quads` into `graph`."""
+        blank_names: dict[str, str] = {}
+        template_quads = [
+            (
+                *(
+                    _convert_term(term, blank_names, {})
+                    for term in (quad.subject, quad.predicate, quad.object)
+                ),
+                graph,
+            )
             for quad in quads
         ]
-        return cls(tuple(found), (), tuple(names.values()))  # type: ignore[arg-type]
+        return cls(tuple(template_quads), (), tuple(blank_names.values()))  # type: ignore[arg-type]
 
     def bind(self, constants: Sequence[str]) -> Template:
-        """The template with the constants of a text in their places.
+        """Return the template with the constants of a text in place of its placeholders.
 
         Raises:
-            ValueError: Oxigraph's reader alone can tell what one of them is.
+            ValueError: A constant needs Oxigraph's parser.
         """
         quads = [
-            tuple([_bound(place, constants) if type(place) in _HOLDERS else place for place in quad])
+            tuple([_bound(term, constants) if type(term) in _TYPES_WITH_CONSTANTS else term for term in quad])
             for quad in self.quads
         ]
         return Template(tuple(quads), self.variables, self.blanks)  # type: ignore[arg-type]
 
-    def fill(self, values: Mapping[str, Term | None], default: GraphName) -> Iterator[Quad]:
-        """The quads of one solution; one that is ill-formed or has an unbound place is left out (Update, 3.1.3).
+    def fill(self, solution: Mapping[str, Term | None], default_graph: GraphName) -> Iterator[Quad]:
+        """Yield the quads for one solution, omitting those with an unbound or illegal term (SPARQL 1.1 Update, 3.1.3).
 
-        Blank nodes are new ones, unless `values` has them.
+        Blank nodes are created fresh, unless `solution` has values for them.
         """
         if self.blanks:
-            values = {**values, **{name: BlankNode() for name in self.blanks if name not in values}}
+            solution = {**solution, **{name: BlankNode() for name in self.blanks if name not in solution}}
         for subject, predicate, object_, graph in self.quads:
-            s, p, o = _filled(subject, values), _filled(predicate, values), _filled(object_, values)
-            g = default if isinstance(graph, DefaultGraph) else _filled(graph, values)
-            if isinstance(s, _SUBJECTS) and isinstance(p, NamedNode) and isinstance(o, _OBJECTS):
+            s, p, o = (
+                _substitute_variables(subject, solution),
+                _substitute_variables(predicate, solution),
+                _substitute_variables(object_, solution),
+            )
+            g = default_graph if isinstance(graph, DefaultGraph) else _substitute_variables(graph, solution)
+            if isinstance(s, _SUBJECT_TYPES) and isinstance(p, NamedNode) and isinstance(o, _OBJECT_TYPES):
                 if isinstance(g, DefaultGraph):
-                    yield Quad(s, p, o)  # half the time of telling it
-                elif isinstance(g, _SUBJECTS):
+                    yield Quad(s, p, o)  # passing the default graph explicitly doubles the time
+                elif isinstance(g, _SUBJECT_TYPES):
                     yield Quad(s, p, o, g)
 
-    def text(self, blank_as: str) -> str:
-        """The template as SPARQL again, its blank nodes as variables that begin with `blank_as`."""
+    def text(self, blank_prefix: str) -> str:
+        """Serialize the template as SPARQL, with its blank nodes as variables whose names start with `blank_prefix`."""
         parts = []
         for subject, predicate, object_, graph in self.quads:
-            triple = " ".join(_written(place, blank_as) for place in (subject, predicate, object_))
+            triple = " ".join(_written(term, blank_prefix) for term in (subject, predicate, object_))
             parts.append(
                 triple + " ."
                 if isinstance(graph, DefaultGraph)
-                else f"GRAPH {_written(graph, blank_as)} {{ {triple} }}"
+                else f"GRAPH {_written(graph, blank_prefix)} {{ {triple} }}"
             )
         return " ".join(parts)
 
 
-def _as_trig(node: tree.Node) -> str:
+def _format_as_trig(node: tree.Node) -> str:
     if isinstance(node, tree.Constant):
         return node.text
     assert isinstance(node, str), "see is_plain_triple"
@@ -202,10 +214,10 @@ def _as_trig(node: tree.Node) -> str:
 
 
 def without_placeholders(quads: Iterable[Quad]) -> Iterator[Quad]:
-    """Pass quads on that are about to be stored.
+    """Yield quads that are about to be stored, after checking that they contain no internal placeholder.
 
     Raises:
-        EngineError: One has a placeholder in it. That is a fault of the broker, and must fail the update.
+        EngineError: A quad contains a placeholder. That is a bug in the broker, and must fail the update.
     """
     for quad in quads:
         if placeholders.NAMESPACE in str(quad):
@@ -213,14 +225,14 @@ def without_placeholders(quads: Iterable[Quad]) -> Iterator[Quad]:
         yield quad
 
 
-def parsed_quads(texts: Sequence[str], base_iri: str) -> Generator[Quad]:
-    """Read TriG that is given in several pieces. The thread that starts the generator must finish or close it.
+def parsed_quads(chunks: Sequence[str], base_iri: str) -> Generator[Quad]:
+    """Parse TriG that is given in several chunks. The thread that starts the generator must finish or close it.
 
     Raises:
-        SyntaxError: Oxigraph's reader refuses the text.
+        SyntaxError: Oxigraph's parser rejects the text.
     """
     for quad in pyoxigraph.parse(  # noqa: UP028 - unlike `yield from`, this lets other threads run
-        "".join(texts).encode() if sum(map(len, texts)) <= PIECE else Encoded(texts),  # type: ignore[arg-type]  # read() is enough
+        "".join(chunks).encode() if sum(map(len, chunks)) <= PIECE else Encoded(chunks),  # type: ignore[arg-type]  # read() is enough
         format=RdfFormat.TRIG,
         base_iri=base_iri,
         rename_blank_nodes=True,
@@ -228,7 +240,8 @@ def parsed_quads(texts: Sequence[str], base_iri: str) -> Generator[Quad]:
         yield quad
 
 
-def _place(term: Term | DefaultGraph, names: dict[str, str], variables: dict[str, None]) -> Place:
+def _convert_term(term: Term | DefaultGraph, names: dict[str, str], variables: dict[str, None]) -> Place:
+    """Convert a parsed term into a template term, and register its variables and blank nodes."""
     if isinstance(term, NamedNode) and term.value.startswith(placeholders.VARIABLE):
         name = term.value.removeprefix(placeholders.VARIABLE)
         variables[name] = None
@@ -236,73 +249,80 @@ def _place(term: Term | DefaultGraph, names: dict[str, str], variables: dict[str
     if isinstance(term, NamedNode):
         return constant_node(term)
     if isinstance(term, Literal):
-        return _literal(term)
+        return _convert_literal(term)
     if isinstance(term, BlankNode):
         return Variable(names.setdefault(term.value, f"\0{len(names)}"))
     if isinstance(term, Triple):
-        parts = [_place(part, names, variables) for part in (term.subject, term.predicate, term.object)]
-        if any(isinstance(part, Variable | Constant | _Composed) for part in parts):
-            return _Composed(*parts)
+        parts = [
+            _convert_term(part, names, variables) for part in (term.subject, term.predicate, term.object)
+        ]
+        if any(isinstance(part, Variable | Constant | _TripleTermTemplate) for part in parts):
+            return _TripleTermTemplate(*parts)
     return term
 
 
-def _literal(term: Literal) -> Place:
-    text = term.value  # each look is a copy
+def _convert_literal(term: Literal) -> Place:
+    text = term.value  # each access copies the string
     if not text.startswith(placeholders.CONSTANT):
         return term
-    number, datatype = text.removeprefix(placeholders.CONSTANT), term.datatype
-    if datatype not in _IMPLIED and datatype.value.startswith(placeholders.NAMESPACE):
+    index, datatype = text.removeprefix(placeholders.CONSTANT), term.datatype
+    if datatype not in _IMPLICIT_DATATYPES and datatype.value.startswith(placeholders.NAMESPACE):
         # Nothing would fill it in. Shapes exclude this case, and prepared updates rely on that.
         raise EngineError("the update was not applied: a datatype is an internal placeholder")
     if term.language is not None:
-        return Constant(int(number), None, term.language, term.direction)
-    return Constant(int(number), None if datatype in _IMPLIED else datatype)
+        return Constant(int(index), None, term.language, term.direction)
+    return Constant(int(index), None if datatype in _IMPLICIT_DATATYPES else datatype)
 
 
-_IMPLIED = {NamedNode("http://www.w3.org/2001/XMLSchema#string"), NamedNode(placeholders.NUMBER_DATATYPE)}
+_IMPLICIT_DATATYPES = {
+    NamedNode("http://www.w3.org/2001/XMLSchema#string"),
+    NamedNode(placeholders.NUMBER_DATATYPE),
+}
 
 
-def _unquoted(text: str) -> str:
-    marks = 3 if text.startswith(('"""', "'''")) else 1
-    value = text[marks:-marks]
+def _unquote(text: str) -> str:
+    quote_length = 3 if text.startswith(('"""', "'''")) else 1
+    value = text[quote_length:-quote_length]
     if "\\" not in value:
         return value
     try:
-        return _ESCAPE.sub(lambda found: _ESCAPED[found[1]], value)
+        return _ESCAPE_SEQUENCE.sub(lambda match: _ESCAPED[match[1]], value)
     except KeyError:
         raise ValueError(value) from None
 
 
-_HOLDERS = frozenset({Constant, _Composed})
+_TYPES_WITH_CONSTANTS = frozenset({Constant, _TripleTermTemplate})
 
 
-def _bound(place: Place, constants: Sequence[str]) -> Place:
-    if isinstance(place, Constant):
-        return place.term(constants[place.number])
-    if isinstance(place, _Composed):
-        parts = [_bound(part, constants) for part in (place.subject, place.predicate, place.object)]
-        if any(isinstance(part, Variable | _Composed) for part in parts):
-            return _Composed(*parts)
-        return Triple(*parts)  # type: ignore[arg-type]  # read as one, and each constant is of its kind
-    return place
+def _bound(term: Place, constants: Sequence[str]) -> Place:
+    if isinstance(term, Constant):
+        return term.term(constants[term.number])
+    if isinstance(term, _TripleTermTemplate):
+        parts = [_bound(part, constants) for part in (term.subject, term.predicate, term.object)]
+        if any(isinstance(part, Variable | _TripleTermTemplate) for part in parts):
+            return _TripleTermTemplate(*parts)
+        return Triple(*parts)  # type: ignore[arg-type]  # it was parsed as a triple, and each constant keeps its kind
+    return term
 
 
-def _filled(place: Place, values: Mapping[str, Term | None]) -> Term | DefaultGraph | None:
-    if isinstance(place, Variable):
-        return values.get(place.name)
-    if isinstance(place, _Composed):
-        parts = [_filled(part, values) for part in (place.subject, place.predicate, place.object)]
+def _substitute_variables(term: Place, solution: Mapping[str, Term | None]) -> Term | DefaultGraph | None:
+    if isinstance(term, Variable):
+        return solution.get(term.name)
+    if isinstance(term, _TripleTermTemplate):
+        parts = [
+            _substitute_variables(part, solution) for part in (term.subject, term.predicate, term.object)
+        ]
         try:
             return Triple(*parts)  # type: ignore[arg-type]  # its constructor checks
         except TypeError:
             return None
-    return place  # type: ignore[return-value]  # a template is bound before it is filled
+    return term  # type: ignore[return-value]  # a template is bound before it is filled
 
 
-def _written(place: Place, blank_as: str) -> str:
-    if isinstance(place, Variable):
-        return f"?{blank_as}{place.name[1:]}" if place.name.startswith("\0") else f"?{place.name}"
-    if isinstance(place, _Composed):
-        inner = " ".join(_written(part, blank_as) for part in (place.subject, place.predicate, place.object))
+def _written(term: Place, blank_prefix: str) -> str:
+    if isinstance(term, Variable):
+        return f"?{blank_prefix}{term.name[1:]}" if term.name.startswith("\0") else f"?{term.name}"
+    if isinstance(term, _TripleTermTemplate):
+        inner = " ".join(_written(part, blank_prefix) for part in (term.subject, term.predicate, term.object))
         return f"<<( {inner} )>>"
-    return str(place)
+    return str(term)

@@ -8,7 +8,7 @@ import pyoxigraph
 import pytest
 from support.readers import World, quad
 
-from triplewire.broker.readers import opened
+from triplewire.broker.readers import disk_reader
 from triplewire.broker.readers.sources import OpenedStore
 
 
@@ -17,10 +17,10 @@ def test_the_store_as_it_is(tmp_path):
     path = tmp_path / "s"
     store = pyoxigraph.Store(str(path))
     store.add(quad("a", "1"))
-    first = opened.open_store(path)
+    first = disk_reader.open_store(path)
     store.add(quad("a", "2"))
     assert len(first) == 1
-    assert len(opened.open_store(path)) == 2
+    assert len(disk_reader.open_store(path)) == 2
 
 
 def test_tables_that_change_meanwhile(tmp_path, monkeypatch):
@@ -40,13 +40,13 @@ def test_tables_that_change_meanwhile(tmp_path, monkeypatch):
                 store.flush()
             return "the store"
 
-    monkeypatch.setattr(opened.pyoxigraph, "Store", Writing)
-    assert opened.open_store(path) == "the store"
+    monkeypatch.setattr(disk_reader.pyoxigraph, "Store", Writing)
+    assert disk_reader.open_store(path) == "the store"
     assert len(openings) == 3
     Writing.times = 100
     with pytest.raises(OSError, match="change too often"):
-        opened.open_store(path)
-    assert len(openings) == 3 + opened._ATTEMPTS
+        disk_reader.open_store(path)
+    assert len(openings) == 3 + disk_reader._ATTEMPTS
 
 
 def test_a_table_that_goes_meanwhile(tmp_path):

@@ -1,0 +1,70 @@
+"""The program of a reader process for an on-disk store: `python -m triplewire.broker.readers.disk_reader`.
+
+The process sees what was committed when it opened the store's files. The broker tells it when to reopen them.
+"""
+
+from __future__ import annotations
+
+import gc
+import sys
+import threading
+from contextlib import suppress
+from pathlib import Path
+
+import pyoxigraph
+
+from triplewire.broker.runtime.threads import STACK_BYTES
+
+from .child import Child
+from .forking import alone
+from .memory import MemoryLimit
+from .wire import Channel
+
+# RocksDB writes a new file at most every few seconds, and opening takes 10 ms.
+_MAX_OPEN_ATTEMPTS = 5
+
+
+def open_shared_store(path: Path) -> pyoxigraph.Store:
+    """Open the broker's store read-only, with everything that has been committed.
+
+    RocksDB first reads the manifest, which lists its tables, and then the logs that are not in a table yet. A
+    log that becomes a table between those steps would be missed silently. So the manifest must not change
+    during the opening.
+
+    Raises:
+        OSError, RuntimeError: The store can't be opened, or changes during every attempt.
+    """
+    for _ in range(_MAX_OPEN_ATTEMPTS):
+        manifest_version = _read_manifest_version(path)
+        store = pyoxigraph.Store.read_only(str(path))
+        if _read_manifest_version(path) == manifest_version:
+            return store
+    raise OSError(f"the files in {path} change too often to be opened")
+
+
+def _read_manifest_version(path: Path) -> tuple[str, int]:
+    """Return the name and size of RocksDB's manifest, which identify its content because it is only appended to."""
+    name = (path / "CURRENT").read_text(encoding="ascii").strip()
+    return name, (path / name).stat().st_size
+
+
+def main(socket_fd: str, parent_pid: str, memory_bytes: str, private_path: str, shared_path: str) -> None:
+    """Evaluate queries until the broker disconnects. Use the files in `private_path` if possible, else the broker's."""
+    channel = Channel(alone(int(socket_fd), int(parent_pid)))
+    gc.disable()
+
+    def open_best_store() -> pyoxigraph.Store:
+        if Path(private_path).is_dir():
+            with suppress(OSError):  # no disk space for what RocksDB writes on opening
+                return pyoxigraph.Store(private_path)
+        return open_shared_store(Path(shared_path))
+
+    loop = Child(channel, open_best_store, MemoryLimit(int(memory_bytes)), _MAX_OPEN_ATTEMPTS)
+    threading.stack_size(STACK_BYTES)  # as on the broker's own threads
+    thread = threading.Thread(target=loop.serve)
+    thread.start()
+    thread.join()
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
