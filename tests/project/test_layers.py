@@ -1,4 +1,4 @@
-"""The picture in ARCHITECTURE.md as a test: who may import whom."""
+"""The layers in ARCHITECTURE.md as a test: which package may import which."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("broker", "clients", "conf", "gates", "jsap", "spu")
 
-# The nouns, and what knows nothing but them: everybody may use these.
-COMMON = (
+# The data model and the modules that depend only on it. Every package may import these.
+COMMON_MODULES = (
     "broker.composition",
     "broker.config",
     "broker.errors",
@@ -23,22 +23,22 @@ COMMON = (
     "broker.telemetry",
     "broker.wire",
 )
-# What each may use besides itself and `COMMON`; the longest name that fits counts.
-PICTURE: dict[str, tuple[str, ...]] = {
-    **dict.fromkeys(COMMON, ()),
+# What each package may import besides itself and `COMMON_MODULES`. The longest matching name applies.
+ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
+    **dict.fromkeys(COMMON_MODULES, ()),
     "broker.security": (),
     "spu": (),
     "jsap": (),
-    # Exact changes, kept
+    # Persistence of deltas
     "broker.journal": (),
     "broker.readers": ("broker.journal",),
     "broker.dataset": ("broker.journal", "broker.readers"),
-    # From a text to its answer or its change
+    # From SPARQL text to results or a delta
     "broker.update": ("broker.journal", "broker.readers"),
     "broker.store": ("broker.dataset", "broker.journal", "broker.readers", "broker.update"),
     "broker.remote_store": ("broker.readers", "broker.store", "broker.update", "spu"),
     "broker.engine": ("broker.readers", "broker.store", "spu"),
-    # Ways in and out
+    # Protocols and clients
     "gates": ("broker.engine", "broker.security", "clients", "jsap"),
     "gates.journal_feed": ("broker.dataset", "broker.journal", "broker.security", "gates"),
     "broker.replication": (
@@ -54,14 +54,14 @@ PICTURE: dict[str, tuple[str, ...]] = {
     "clients.kafka": ("broker.journal", "clients"),
     "clients.mcp": ("clients", "jsap", "spu"),
     "clients.historic": ("broker.dataset", "broker.journal", "clients"),
-    # Programs: nobody imports `broker.server` but who starts it
+    # Programs: only the code that starts a broker imports `broker.server`
     "broker.server": ("broker", "gates", "spu"),
     "broker.server.commands": ("broker", "clients.commands"),
     "clients.testing": ("broker.server", "clients", "jsap"),
     "clients.commands": ("broker.dataset", "broker.journal", "broker.server", "clients", "jsap", "spu"),
     "conf": ("broker.server", "clients", "jsap"),
 }
-ASYNCIO = (
+ASYNCIO_USERS = (
     "broker.engine.alarm",
     "broker.engine.answer",
     "broker.engine.resumable",
@@ -75,11 +75,11 @@ ASYNCIO = (
     "conf",
     "gates",
 )
-BARE = re.compile(rf"\s*(from|import) ({'|'.join(FOLDERS)})[ .]")
+BARE_IMPORT = re.compile(rf"\s*(from|import) ({'|'.join(FOLDERS)})[ .]")
 SOURCES = sorted(path for folder in FOLDERS for path in (ROOT / folder).rglob("*.py"))
 
 
-def name_of(path: Path) -> str:
+def module_name(path: Path) -> str:
     parts = path.relative_to(ROOT).with_suffix("").parts
     return ".".join(part for part in parts if part != "__init__")
 
@@ -94,7 +94,7 @@ def is_folder(name: str) -> bool:
 
 @cache
 def import_statements(path: Path) -> list[tuple[ast.Import | ast.ImportFrom, bool]]:
-    """Each with whether it is only for the type checker."""
+    """Return each import statement of a file, and whether it is only for the type checker."""
     return [
         (node, isinstance(block, ast.If) and ast.unparse(block.test) == "TYPE_CHECKING")
         for block in ast.parse(path.read_text(encoding="utf-8")).body
@@ -103,112 +103,121 @@ def import_statements(path: Path) -> list[tuple[ast.Import | ast.ImportFrom, boo
     ]
 
 
-def imports_of(path: Path, *, at_run_time: bool = False) -> set[str]:
-    """Absolute names, without the leading `triplewire.`; foreign modules by their first name."""
-    package = name_of(path).split(".")
+def list_imports(path: Path, *, at_run_time: bool = False) -> set[str]:
+    """Return the absolute names that a file imports, without the leading `triplewire.`."""
+    package = module_name(path).split(".")
     if path.name != "__init__.py":
         package = package[:-1]
-    found: set[str] = set()
-    for node, for_types in import_statements(path):
-        if at_run_time and for_types:
+    imports: set[str] = set()
+    for node, is_type_only in import_statements(path):
+        if at_run_time and is_type_only:
             continue
         if isinstance(node, ast.Import):
-            found.update(alias.name.removeprefix("triplewire.") for alias in node.names)
+            imports.update(alias.name.removeprefix("triplewire.") for alias in node.names)
         else:
-            above = package[: len(package) - node.level + 1] if node.level else []
-            module = ".".join([*above, *([node.module] if node.module else [])]).removeprefix("triplewire.")
+            parent_package = package[: len(package) - node.level + 1] if node.level else []
+            module = ".".join([*parent_package, *([node.module] if node.module else [])]).removeprefix(
+                "triplewire."
+            )
             names = [f"{module}.{alias.name}" for alias in node.names]
-            found.update(name if is_module(name) or is_folder(name) else module for name in names)
-    return found
+            imports.update(name if is_module(name) or is_folder(name) else module for name in names)
+    return imports
 
 
-def allowed_for(name: str) -> tuple[str, ...]:
-    prefix = max((part for part in PICTURE if is_in(name, part)), key=len, default=None)
-    assert prefix is not None, f"{name} has no place in the picture: give it one"
-    return (prefix, *COMMON, *PICTURE[prefix])
+def allowed_imports(name: str) -> tuple[str, ...]:
+    prefix = max((part for part in ALLOWED_IMPORTS if is_within(name, part)), key=len, default=None)
+    assert prefix is not None, f"{name} is not covered by ALLOWED_IMPORTS: add it"
+    return (prefix, *COMMON_MODULES, *ALLOWED_IMPORTS[prefix])
 
 
-def is_in(name: str, folder: str) -> bool:
+def is_within(name: str, folder: str) -> bool:
     return name == folder or name.startswith(f"{folder}.")
 
 
 @cache
-def imports_of_all() -> dict[str, tuple[Path, set[str]]]:
-    return {name_of(path): (path, imports_of(path)) for path in SOURCES}
+def imports_by_module() -> dict[str, tuple[Path, set[str]]]:
+    return {module_name(path): (path, list_imports(path)) for path in SOURCES}
 
 
-def test_imports_point_down():
-    """No file imports what the picture does not let it."""
-    wrong = {}
-    for name, (path, imports) in imports_of_all().items():
+def test_modules_import_only_from_their_allowed_layers():
+    violations = {}
+    for name, (path, imports) in imports_by_module().items():
         if path.name == "__init__.py" and path.parent.parent == ROOT:
             continue
-        allowed = allowed_for(name)
-        ours = {found for found in imports if found.split(".")[0] in FOLDERS}
-        forbidden = {found for found in ours if not any(is_in(found, part) for part in allowed)}
+        allowed = allowed_imports(name)
+        internal_imports = {imported for imported in imports if imported.split(".")[0] in FOLDERS}
+        forbidden = {
+            imported
+            for imported in internal_imports
+            if not any(is_within(imported, part) for part in allowed)
+        }
         if forbidden:
-            wrong[name] = forbidden
-    assert not wrong
+            violations[name] = forbidden
+    assert not violations
 
 
-def test_no_folders_import_each_other_in_a_circle():
-    """A folder that has folders in it counts by its modules."""
+def test_packages_have_no_import_cycles():
+    """A package that has subpackages is checked module by module."""
     folders = {path.parent for path in SOURCES}
     parents = {folder.parent for folder in folders}
 
-    def place(name: str) -> str:
+    def graph_node(name: str) -> str:
         path = ROOT / name.replace(".", "/")
         return (
-            name if path in parents or (path.parent in parents and is_module(name)) else name_of(path.parent)
+            name
+            if path in parents or (path.parent in parents and is_module(name))
+            else module_name(path.parent)
         )
 
-    below: dict[str, set[str]] = {}
+    dependencies: dict[str, set[str]] = {}
     for path in SOURCES:
-        here = place(name_of(path)) if path.name != "__init__.py" else name_of(path)
-        found = {place(name) if is_module(name) else name for name in imports_of(path, at_run_time=True)}
-        below.setdefault(here, set()).update(
-            name for name in found if name.split(".")[0] in FOLDERS and name != here
+        node = graph_node(module_name(path)) if path.name != "__init__.py" else module_name(path)
+        imported = {
+            graph_node(name) if is_module(name) else name for name in list_imports(path, at_run_time=True)
+        }
+        dependencies.setdefault(node, set()).update(
+            name for name in imported if name.split(".")[0] in FOLDERS and name != node
         )
-    # Whoever needs nobody any more goes, until only circles are left
-    while lowest := {name for name, needs in below.items() if not needs & below.keys()}:
-        below = {name: needs for name, needs in below.items() if name not in lowest}
-    while highest := below.keys() - set(chain.from_iterable(below.values())):
-        below = {name: needs for name, needs in below.items() if name not in highest}
-    cycles = {name: needs & below.keys() for name, needs in below.items() if not is_module(name)}
+    # Remove the nodes without dependencies, and then those without dependents, until only cycles are left.
+    while lowest := {name for name, needs in dependencies.items() if not needs & dependencies.keys()}:
+        dependencies = {name: needs for name, needs in dependencies.items() if name not in lowest}
+    while highest := dependencies.keys() - set(chain.from_iterable(dependencies.values())):
+        dependencies = {name: needs for name, needs in dependencies.items() if name not in highest}
+    cycles = {
+        name: needs & dependencies.keys() for name, needs in dependencies.items() if not is_module(name)
+    }
     assert not cycles, str(cycles)
 
 
-def test_the_bare_folder_names_are_never_imported():
-    """`import broker` would make second copies of every class: only `triplewire.broker` is right."""
-    found = [
+def test_top_level_folders_are_never_imported_without_triplewire():
+    """`import broker` would create a second copy of every class."""
+    violations = [
         f"{path}:{number}"
         for path in SOURCES
         for number, line in enumerate(path.read_text(encoding="utf-8").splitlines(), 1)
-        if BARE.match(line)
+        if BARE_IMPORT.match(line)
     ]
-    assert not found
+    assert not violations
 
 
-def test_asyncio_stays_above_the_core():
-    """Above the scheduler everything is asyncio, below it nothing is."""
-    users = [name for name, (_, imports) in imports_of_all().items() if "asyncio" in imports]
+def test_asyncio_is_not_imported_below_the_scheduler():
+    users = [name for name, (_, imports) in imports_by_module().items() if "asyncio" in imports]
     assert users
-    assert not [name for name in users if not any(is_in(name, folder) for folder in ASYNCIO)]
+    assert not [name for name in users if not any(is_within(name, folder) for folder in ASYNCIO_USERS)]
 
 
-def test_pyspark_stays_in_the_historic_clients():
+def test_pyspark_is_imported_only_by_the_historic_clients():
     """A sensor that imports the clients must not load Spark."""
     users = [
         name
-        for name, (_, imports) in imports_of_all().items()
+        for name, (_, imports) in imports_by_module().items()
         if any(imported.split(".")[0] == "pyspark" for imported in imports)
     ]
     assert users
-    assert not [name for name in users if not is_in(name, "clients.historic")]
+    assert not [name for name in users if not is_within(name, "clients.historic")]
 
 
-def test_a_forbidden_import_is_seen():
-    """The check can fail: a unit that imports a gate is caught."""
-    allowed = allowed_for("spu.units.naive")
-    assert not any(is_in("gates.subscribers.outbox", part) for part in allowed)
-    assert any(is_in("broker.model", part) for part in allowed)
+def test_layer_rules_forbid_an_spu_to_import_a_gate():
+    allowed = allowed_imports("spu.units.naive")
+    assert not any(is_within("gates.subscribers.outbox", part) for part in allowed)
+    assert any(is_within("broker.model", part) for part in allowed)

@@ -1,4 +1,4 @@
-"""Writing, renewing and keeping, with and without a journal."""
+"""Writes, compaction, snapshots and syncs of a dataset, with and without a journal."""
 
 from __future__ import annotations
 
@@ -26,44 +26,44 @@ from triplewire.broker.journal.inspection import dump
 from triplewire.broker.journal.snapshot import snapshot_sequences
 from triplewire.broker.model import QuadDelta
 
-BLANK = Quad(BlankNode("kept"), NamedNode(f"{EX}p"), BlankNode("other"), BlankNode("graph"))
+BLANK_NODE_QUAD = Quad(BlankNode("kept"), NamedNode(f"{EX}p"), BlankNode("other"), BlankNode("graph"))
 
 
-def opened(directory, engine="memory", **journal):
+def open_persistent(directory, engine="memory", **journal):
     return open_dataset(StoreConfig(data=str(directory), engine=engine), JournalConfig(**journal))
 
 
-def in_memory():
+def make_volatile_dataset():
     return Dataset(pyoxigraph.Store(), Churn(0))
 
 
 @pytest.fixture(params=["none", "memory", "disk"])
 def dataset(request, tmp_path):
-    one = in_memory() if request.param == "none" else opened(tmp_path, request.param)
-    yield one
-    one.close()
+    opened_dataset = (
+        make_volatile_dataset() if request.param == "none" else open_persistent(tmp_path, request.param)
+    )
+    yield opened_dataset
+    opened_dataset.close()
 
 
 @examples(60)
 @given(histories(max_size=12), st.data())
-def test_a_renewal_changes_nothing(history, data):
-    """At any place of any history, blank nodes and empty graphs and all."""
-    dataset = in_memory()
-    at = data.draw(st.sets(st.integers(0, len(history.deltas) - 1), max_size=3))
+def test_compaction_preserves_quads_blank_nodes_and_empty_graphs(history, data):
+    dataset = make_volatile_dataset()
+    compaction_points = data.draw(st.sets(st.integers(0, len(history.deltas) - 1), max_size=3))
     for number, delta in enumerate(history.deltas):
-        if number in at:
+        if number in compaction_points:
             dataset.renew()
         dataset.write(delta)
     dataset.renew()
     assert World.of(dataset.store) == history.worlds[-1]
-    assert dataset.upkeep.renewals == len(at) + 1
+    assert dataset.upkeep.renewals == len(compaction_points) + 1
 
 
 @examples(60)
 @given(histories(max_size=6), histories(max_size=6))
-def test_a_copy_is_what_was_copied(first, second):
-    """And is a store of its own."""
-    dataset = in_memory()
+def test_store_copy_is_equal_and_independent(first, second):
+    dataset = make_volatile_dataset()
     for delta in first.deltas:
         dataset.write(delta)
     copy = copy_of(dataset.store, lambda: None)
@@ -75,60 +75,57 @@ def test_a_copy_is_what_was_copied(first, second):
 
 
 @pytest.mark.slow
-def test_renewals_while_changes_go_on(dataset):
-    """Nothing is lost, nothing is told twice, and whoever reads sees whole changes."""
-    numbers = 0
-    torn = []
+def test_concurrent_compactions_lose_no_write_and_expose_no_partial_delta(dataset):
+    write_count = 0
+    partial_reads = []
     stop = threading.Event()
 
-    def look():
+    def read_repeatedly():
         while not stop.is_set():
             values = list(dataset.store.quads_for_pattern(NamedNode(f"{EX}sensor"), None, None))
             if len(values) > 1:
-                torn.append(values)
+                partial_reads.append(values)
 
-    def renew():
+    def compact_repeatedly():
         while not stop.is_set():
             dataset.renew()
 
-    told = []
-    dataset.listen(told.append)
-    threads = [threading.Thread(target=target) for target in (look, renew)]
+    notified_deltas = []
+    dataset.listen(notified_deltas.append)
+    threads = [threading.Thread(target=target) for target in (read_repeatedly, compact_repeatedly)]
     for thread in threads:
         thread.start()
-    dataset.write(QuadDelta(frozenset({BLANK}), frozenset()))
-    while numbers < 3000 or dataset.upkeep.renewals < 2:
-        numbers += 1
+    dataset.write(QuadDelta(frozenset({BLANK_NODE_QUAD}), frozenset()))
+    while write_count < 3000 or dataset.upkeep.renewals < 2:
+        write_count += 1
         with dataset.quiet:
-            dataset.write(replacement(numbers))
+            dataset.write(replacement(write_count))
     stop.set()
     for thread in threads:
         thread.join()
-    assert frozenset(dataset.store) == replacement(numbers).inserted | {BLANK}
-    assert told[1:] == [replacement(number) for number in range(1, numbers + 1)]
-    assert not torn
+    assert frozenset(dataset.store) == replacement(write_count).inserted | {BLANK_NODE_QUAD}
+    assert notified_deltas[1:] == [replacement(number) for number in range(1, write_count + 1)]
+    assert not partial_reads
 
 
-def test_what_is_dead_is_renewed_when_it_costs(tmp_path):
-    """By the keeper, and again only after a rest."""
-    dataset = in_memory()
+def test_maintenance_compacts_the_store_when_dead_quads_pile_up(tmp_path):
+    dataset = make_volatile_dataset()
     for number in range(1, 3000):
         dataset.write(replacement(number))
     assert dataset.churn.dead == 2998
     assert dataset.churn.is_due
     assert dataset.is_keep_due()
-    old = dataset.store
+    old_store = dataset.store
     dataset.keep()
     assert dataset.upkeep.renewals == 1
-    assert dataset.store is not old
+    assert dataset.store is not old_store
     assert dataset.churn.dead == 0
     assert not dataset.churn.is_due
     assert frozenset(dataset.store) == replacement(2999).inserted
 
 
-def test_the_old_store_goes_at_a_quiet_moment(monkeypatch):
-    """Not while changes come, unless they come for too long."""
-    dataset = in_memory()
+def test_old_store_is_freed_late_while_writes_continue(monkeypatch):
+    dataset = make_volatile_dataset()
     dataset.write(replacement(1))
     dataset.renew()
     dataset.write(replacement(2))
@@ -141,9 +138,8 @@ def test_the_old_store_goes_at_a_quiet_moment(monkeypatch):
     assert not dataset.is_keep_due()
 
 
-def test_a_failed_renewal_leaves_the_store(monkeypatch):
-    """And the next one goes."""
-    dataset = in_memory()
+def test_failed_compaction_leaves_the_store_usable(monkeypatch):
+    dataset = make_volatile_dataset()
     for number in range(1, 3000):
         dataset.write(replacement(number))
 
@@ -160,9 +156,8 @@ def test_a_failed_renewal_leaves_the_store(monkeypatch):
     assert frozenset(dataset.store) == replacement(3000).inserted
 
 
-def test_a_change_that_the_store_refuses_is_not_in_the_journal(tmp_path, monkeypatch):
-    """Nor anywhere else, and the next one is."""
-    dataset = opened(tmp_path)
+def test_delta_that_the_store_rejects_is_removed_from_the_journal(tmp_path, monkeypatch):
+    dataset = open_persistent(tmp_path)
     dataset.write(replacement(1))
 
     def fail(*_):
@@ -179,65 +174,62 @@ def test_a_change_that_the_store_refuses_is_not_in_the_journal(tmp_path, monkeyp
 
 
 @pytest.mark.parametrize("is_ended", [False, True])
-def test_what_the_disk_engine_refused_and_kept_is_taken_back(tmp_path, monkeypatch, is_ended):
-    """RocksDB may have a change in its log when it says that the disk is full; nobody was told of it."""
+def test_delta_that_rocksdb_rejected_but_stored_is_undone(tmp_path, monkeypatch, is_ended):
+    """RocksDB may have a delta in its log although it reported a full disk."""
 
-    def refused(current, delta):
+    def write_then_fail(current, delta):
         write_delta(current.store, delta)
         raise StoreError("No space left on device")
 
-    def full(_):
+    def fail_space_check(_):
         raise StoreError("full")
 
-    dataset = opened(tmp_path, engine="disk")
+    dataset = open_persistent(tmp_path, engine="disk")
     dataset.write(replacement(1))
     dataset.flush()
     with monkeypatch.context() as broken:
-        broken.setattr(current_store.CurrentStore, "apply_delta", refused)
-        broken.setattr(disk, "check_room", full)
+        broken.setattr(current_store.CurrentStore, "apply_delta", write_then_fail)
+        broken.setattr(disk, "check_room", fail_space_check)
         with pytest.raises(StoreError, match="full"):
             dataset.write(replacement(2))
-        with pytest.raises(StoreError, match="not open"):  # what it has must not be read
+        with pytest.raises(StoreError, match="not open"):  # the rejected delta must not be readable
             _ = dataset.store
         if is_ended:
             dataset.close()
     if is_ended:
-        dataset = opened(tmp_path, engine="disk")
+        dataset = open_persistent(tmp_path, engine="disk")
     else:
         dataset.keep()
     assert frozenset(dataset.store) == replacement(1).inserted
     dataset.write(replacement(2))
     dataset.close()
     assert [record.delta() for record in dump(tmp_path)] == [replacement(1), replacement(2)]
-    again = opened(tmp_path, engine="disk")
-    assert frozenset(again.store) == replacement(2).inserted
-    again.close()
+    reopened = open_persistent(tmp_path, engine="disk")
+    assert frozenset(reopened.store) == replacement(2).inserted
+    reopened.close()
 
 
-def test_snapshots_are_written_when_due(tmp_path):
-    """And the journal in front of them goes."""
-    dataset = opened(tmp_path, snapshot_bytes=2000, segment_bytes=1000, keep_bytes=0)
+def test_maintenance_writes_due_snapshots_and_prunes_the_journal(tmp_path):
+    dataset = open_persistent(tmp_path, snapshot_bytes=2000, segment_bytes=1000, keep_bytes=0)
     for number in range(1, 200):
         dataset.write(replacement(number))
-        if number % 20 == 0 and dataset.is_keep_due():  # the keeper asks before it begins
+        if number % 20 == 0 and dataset.is_keep_due():  # as the maintenance thread does
             dataset.keep()
     assert dataset.upkeep.snapshots > 3
     assert len(snapshot_sequences(tmp_path)) == 2
     assert dataset.kept.journal.first_sequence > 1
     dataset.close()
-    again = opened(tmp_path)
-    assert frozenset(again.store) == replacement(199).inserted
-    again.close()
+    reopened = open_persistent(tmp_path)
+    assert frozenset(reopened.store) == replacement(199).inserted
+    reopened.close()
 
 
-def test_without_a_directory_there_is_no_snapshot():
-    """It is told."""
+def test_snapshot_without_a_data_directory_raises():
     with pytest.raises(StoreError, match=r"store\.data"):
-        in_memory().snapshot()
+        make_volatile_dataset().snapshot()
 
 
-def test_closed_twice_and_kept_afterwards(dataset):
-    """Nothing happens."""
+def test_closed_dataset_ignores_maintain_sync_and_close(dataset):
     dataset.write(replacement(1))
     dataset.close()
     dataset.keep()
@@ -246,9 +238,8 @@ def test_closed_twice_and_kept_afterwards(dataset):
 
 
 @pytest.mark.parametrize("fsync", ["always", "interval", "never"])
-def test_syncing(tmp_path, fsync):
-    """As the settings say; closing makes all of it safe."""
-    dataset = opened(tmp_path, fsync=fsync)
+def test_sync_follows_the_fsync_setting(tmp_path, fsync):
+    dataset = open_persistent(tmp_path, fsync=fsync)
     assert dataset.answers_when_synced is (fsync == "always")
     dataset.write(replacement(1))
     dataset.sync()
@@ -259,21 +250,20 @@ def test_syncing(tmp_path, fsync):
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a small file system")
 @pytest.mark.parametrize("engine", ["memory", "disk"])
-def test_a_full_disk(tmp_path, engine):
-    """Changes are refused with a reason, what was there stays and can be read, and it goes on when there is room."""
+def test_full_disk_rejects_writes_keeps_data_readable_and_recovers(tmp_path, engine):
     mount = tmp_path / "small"
     mount.mkdir()
     size = "8m" if engine == "memory" else "16m"
-    made = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", mount], check=False)
-    if made.returncode:
+    mount_result = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", mount], check=False)
+    if mount_result.returncode:
         pytest.skip("no small file system can be mounted here")
-    dataset = opened(mount / "data", engine, fsync="never")
+    dataset = open_persistent(mount / "data", engine, fsync="never")
     filler = mount / "filler"
     try:
         dataset.write(replacement(1))
         fill(mount, 16384)
         number = 2
-        with pytest.raises(StoreError, match="No space left"):  # noqa: PT012 - sooner or later
+        with pytest.raises(StoreError, match="No space left"):  # noqa: PT012 - one of the writes fails eventually
             while True:
                 dataset.write(replacement(number))
                 number += 1
@@ -286,9 +276,9 @@ def test_a_full_disk(tmp_path, engine):
             number += 1
         assert frozenset(dataset.store) == replacement(number - 1).inserted
         dataset.close()
-        again = opened(mount / "data", engine)
-        assert frozenset(again.store) == replacement(number - 1).inserted
-        again.close()
+        reopened = open_persistent(mount / "data", engine)
+        assert frozenset(reopened.store) == replacement(number - 1).inserted
+        reopened.close()
     finally:
         del dataset
         subprocess.run(["umount", "--lazy", mount], check=True)

@@ -1,4 +1,4 @@
-"""Exact changes written into Oxigraph: all or nothing, blank nodes by their labels."""
+"""Deltas are written into Oxigraph atomically, with the labels of their blank nodes."""
 
 from __future__ import annotations
 
@@ -23,8 +23,7 @@ G = NamedNode(f"{EX}g")
 @pytest.mark.parametrize("write", [write_delta, write_alone])
 @given(history=histories())
 @examples()
-def test_the_store_holds_what_the_changes_say(write, history):
-    """Every kind of term, empty graphs, and blank nodes that are the same ones as before."""
+def test_store_content_follows_any_sequence_of_deltas(write, history):
     store = pyoxigraph.Store()
     for delta, world in zip(history.deltas, history.worlds[1:], strict=True):
         write(store, delta)
@@ -33,8 +32,7 @@ def test_the_store_holds_what_the_changes_say(write, history):
 
 @given(history=histories())
 @examples()
-def test_a_write_that_fails_half_way_is_taken_back(history):
-    """Whatever had been written by then."""
+def test_exclusive_write_that_fails_midway_is_rolled_back(history):
     store = pyoxigraph.Store()
     for delta, world in zip(history.deltas, history.worlds[1:], strict=True):
         before = World.of(store)
@@ -43,14 +41,14 @@ def test_a_write_that_fails_half_way_is_taken_back(history):
                 {quad.graph_name for quad in delta.inserted} - before.graphs - {DefaultGraph()}
             )
             with pytest.raises(StoreError, match="full"):
-                write_alone(Full(store), replace(delta, implied=implied))
+                write_alone(FullStore(store), replace(delta, implied=implied))
             assert World.of(store) == before
         write_alone(store, delta)
         assert World.of(store) == world
 
 
-class Full:
-    """A store that fails with the last quad of several, and keeps the others."""
+class FullStore:
+    """A store whose `extend` writes all quads but the last, and then fails."""
 
     def __init__(self, store):
         self.add, self.remove, self.remove_graph = store.add, store.remove, store.remove_graph
@@ -63,8 +61,7 @@ class Full:
 
 @given(histories())
 @examples(50)
-def test_many_blank_nodes_are_written_in_rows(history):
-    """The way for more terms than there are variables leads to the same dataset."""
+def test_row_based_write_gives_the_same_result_as_variables(history):
     store = pyoxigraph.Store()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(delta_writer, "_VARIABLES", 0)
@@ -73,20 +70,18 @@ def test_many_blank_nodes_are_written_in_rows(history):
     assert World.of(store) == history.worlds[-1]
 
 
-def nodes(count, text, graph=G):
+def blank_node_quads(count, text, graph=G):
     return frozenset(Quad(BlankNode(f"n{number}"), P, Literal(text), graph) for number in range(count))
 
 
-def test_thousands_of_blank_nodes():
-    """A graph of blank nodes is replaced in one piece, within Oxigraph's stack."""
+def test_replacing_thousands_of_blank_nodes_does_not_overflow_the_stack():
     store = pyoxigraph.Store()
-    write_delta(store, QuadDelta(nodes(3000, "old"), frozenset()))
-    write_delta(store, QuadDelta(nodes(3000, "new"), nodes(3000, "old")))
-    assert frozenset(store) == nodes(3000, "new")
+    write_delta(store, QuadDelta(blank_node_quads(3000, "old"), frozenset()))
+    write_delta(store, QuadDelta(blank_node_quads(3000, "new"), blank_node_quads(3000, "old")))
+    assert frozenset(store) == blank_node_quads(3000, "new")
 
 
-def test_blank_nodes_inside_triple_terms():
-    """A reifier's triple keeps pointing at the node it was said of."""
+def test_blank_node_inside_a_triple_term_keeps_its_identity():
     store = pyoxigraph.Store()
     node = BlankNode()
     old, new = (Quad(node, P, Triple(node, P, Literal(text))) for text in ("1", "2"))
@@ -97,8 +92,7 @@ def test_blank_nodes_inside_triple_terms():
 
 @given(quads)
 @examples()
-def test_single_quads_come_and_go(quad):
-    """The shortest ways, for one quad in and one quad out."""
+def test_single_quad_is_inserted_and_deleted(quad):
     store = pyoxigraph.Store()
     write_delta(store, QuadDelta(frozenset([quad]), frozenset()))
     assert list(store) == [quad]
@@ -106,61 +100,58 @@ def test_single_quads_come_and_go(quad):
     assert not list(store)
 
 
-def test_nothing_is_nothing():
-    """An empty change is no call of the store."""
+def test_empty_delta_does_not_touch_the_store():
     write_delta(None, QuadDelta(frozenset(), frozenset()))
 
 
-def broken_iri():
-    """One that only a lenient reader lets in; no SPARQL text may name it."""
+def make_invalid_iri():
+    """Return an IRI that only a lenient parser admits, and that SPARQL text can't express."""
     (quad,) = pyoxigraph.parse(
         b"<http://a b> <http://p> 'x' .", format=pyoxigraph.RdfFormat.TURTLE, lenient=True
     )
     return quad.subject
 
 
-def test_iris_that_are_none():
-    """What a lenient load brought in can be changed and taken away like the rest."""
+def test_quads_with_invalid_iris_can_be_replaced():
     store = pyoxigraph.Store()
-    old, new = Quad(broken_iri(), P, Literal("x")), Quad(broken_iri(), P, Literal("y"), G)
+    old, new = Quad(make_invalid_iri(), P, Literal("x")), Quad(make_invalid_iri(), P, Literal("y"), G)
     store.add(old)
     write_delta(store, QuadDelta(frozenset([new]), frozenset([old])))
     assert list(store) == [new]
 
 
-def test_a_graph_whose_name_is_no_iri_is_emptied():
-    """Quad by quad: no text can name it."""
+def test_graph_with_an_invalid_name_can_be_cleared():
     store = pyoxigraph.Store()
-    quads = frozenset(Quad(P, P, Literal(text), broken_iri()) for text in "xy")
+    quads = frozenset(Quad(P, P, Literal(text), make_invalid_iri()) for text in "xy")
     store.extend(quads)
-    write_delta(store, QuadDelta(frozenset(), quads, emptied=frozenset([broken_iri()])))
+    write_delta(store, QuadDelta(frozenset(), quads, emptied=frozenset([make_invalid_iri()])))
     assert list(store) == []
 
 
-def test_a_failure_changes_nothing():
-    """Oxigraph's error is ours, and the dataset is as it was."""
+def test_failed_write_raises_store_error_and_changes_nothing():
     store = pyoxigraph.Store()
     before = Quad(P, P, P)
     store.add(before)
-    delta = QuadDelta(frozenset([Quad(P, P, G)]), frozenset([before]), dropped=frozenset([broken_iri()]))
+    delta = QuadDelta(
+        frozenset([Quad(P, P, G)]), frozenset([before]), dropped=frozenset([make_invalid_iri()])
+    )
     with pytest.raises(StoreError, match="could not be written"):
         write_delta(store, delta)
     assert list(store) == [before]
 
 
-def test_readers_see_all_or_nothing():
-    """A reader on another thread never finds a half-written change, with blank nodes or without."""
+def test_concurrent_reader_never_sees_a_partial_delta():
     store = pyoxigraph.Store()
     done = threading.Event()
-    found = []
+    observations = []
 
     def read():
-        # A pause between two looks, or the writer would wait for the interpreter at each blank node.
+        # Pause between reads, or the writer would wait for the GIL at each blank node.
         while not done.wait(0.0002):
-            found.append({quad.object.value for quad in store})
+            observations.append({quad.object.value for quad in store})
 
     def values(text):
-        return nodes(20, text) | frozenset(
+        return blank_node_quads(20, text) | frozenset(
             Quad(NamedNode(f"{EX}{number}"), P, Literal(text)) for number in range(20)
         )
 
@@ -171,4 +162,4 @@ def test_readers_see_all_or_nothing():
         write_delta(store, QuadDelta(values(str(number + 1)), values(str(number))))
     done.set()
     reader.join()
-    assert all(len(seen) == 1 for seen in found)
+    assert all(len(seen) == 1 for seen in observations)

@@ -1,4 +1,4 @@
-"""Whose records are whose."""
+"""Which records of earlier epochs still belong to a journal."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ import pytest
 from triplewire.broker.dataset.epochs import Epochs
 
 
-def test_records_of_an_earlier_epoch_are_ours_up_to_where_the_next_began(tmp_path):
-    """What came after that was lost, and its numbers were given to others."""
+def test_records_of_an_earlier_epoch_are_valid_up_to_the_next_start(tmp_path):
+    """Later records were lost, and their numbers were reused."""
     first = Epochs.begin(tmp_path, 0)
     second = Epochs.begin(tmp_path, 10)
     third = Epochs.begin(tmp_path, 7)
@@ -20,8 +20,7 @@ def test_records_of_an_earlier_epoch_are_ours_up_to_where_the_next_began(tmp_pat
     assert not third.holds(first.current, 10)
 
 
-def test_nobody_elses_are_ours(tmp_path):
-    """Nor any where the file is lost or not to be read."""
+def test_unknown_epoch_or_unreadable_file_validates_no_record(tmp_path):
     first = Epochs.begin(tmp_path, 5)
     assert not first.holds("unknown", 0)
     (tmp_path / "epochs.json").write_text("{")
@@ -29,8 +28,7 @@ def test_nobody_elses_are_ours(tmp_path):
 
 
 @pytest.mark.slow
-def test_they_are_bounded(tmp_path):
-    """The oldest are forgotten."""
+def test_oldest_epochs_are_forgotten_beyond_the_limit(tmp_path):
     names = [Epochs.begin(tmp_path, number).current for number in range(1010)]
     last = Epochs.begin(tmp_path, 2000)
     assert not last.holds(names[0], 0)

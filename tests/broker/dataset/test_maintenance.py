@@ -1,4 +1,4 @@
-"""What the keeper says of work that fails."""
+"""How failed maintenance tasks are reported."""
 
 from __future__ import annotations
 
@@ -10,16 +10,15 @@ from triplewire.broker.dataset.dataset import Dataset
 
 
 @pytest.mark.parametrize(
-    ("error", "is_ours"), [(OSError(24, "Too many open files"), False), (KeyError(1), True)]
+    ("error", "is_bug"), [(OSError(24, "Too many open files"), False), (KeyError(1), True)]
 )
-def test_only_faults_of_ours_have_a_traceback(error, is_ours, caplog):
-    """What the system refuses is said by its name; both are a problem until the work succeeds."""
+def test_failed_task_is_a_problem_and_only_bugs_log_a_traceback(error, is_bug, caplog):
 
-    def renew():
+    def fail_to_compact():
         raise error
 
     dataset = Dataset(pyoxigraph.Store(), Churn(0))
-    dataset.churn.dead, dataset._maintenance.compact = 1_000_000, renew
+    dataset.churn.dead, dataset._maintenance.compact = 1_000_000, fail_to_compact
     dataset.keep()
     assert str(error) in dataset.problems()["renewals"]
-    assert ("Traceback" in caplog.text) is is_ours
+    assert ("Traceback" in caplog.text) is is_bug

@@ -1,4 +1,4 @@
-"""What a dataset does by itself after its disk has failed; real brokers live through the same in tests/end_to_end/test_faults.py."""
+"""A dataset recovers by itself after its disk has failed. tests/end_to_end/test_faults.py tests this with real brokers."""
 
 from __future__ import annotations
 
@@ -16,27 +16,27 @@ from triplewire.broker.errors import StoreError
 
 
 @pytest.fixture
-def opened(tmp_path, monkeypatch):
-    """Opens the directory; it is looked at once more at once."""
+def reopen(tmp_path, monkeypatch):
+    """Provide a function that closes and reopens the dataset. Recovery is retried without a delay."""
     monkeypatch.setattr(maintenance, "_WRITE_RECOVERY_RETRY_S", 0.0)
     monkeypatch.setattr(maintenance, "_COOLDOWN_FACTOR", 0)
-    found = []
+    datasets = []
 
-    def again(engine="memory"):
-        for one in found:
-            one.close()
-        found.append(
+    def close_and_open(engine="memory"):
+        for dataset in datasets:
+            dataset.close()
+        datasets.append(
             open_dataset(StoreConfig(data=str(tmp_path), engine=engine), JournalConfig(fsync="always"))
         )
-        return found[-1]
+        return datasets[-1]
 
-    yield again
-    for one in found:
-        one.close()
+    yield close_and_open
+    for dataset in datasets:
+        dataset.close()
 
 
-def failing(monkeypatch, name):
-    """The system's function fails until the monkeypatch is undone."""
+def break_system_call(monkeypatch, name):
+    """Make a function of `os` fail with an I/O error until the monkeypatch is undone."""
 
     def fail(*_):
         raise OSError(errno.EIO, "Input/output error")
@@ -45,21 +45,20 @@ def failing(monkeypatch, name):
 
 
 @pytest.mark.parametrize("engine", ["memory", "disk"])
-def test_a_sync_that_failed(opened, engine):
-    """Nobody is told that later ones went well; a snapshot has what may be lost, and the journal goes on behind it."""
-    dataset = opened(engine)
+def test_failed_sync_blocks_writes_until_a_snapshot_restarts_the_journal(reopen, engine):
+    dataset = reopen(engine)
     for number in (1, 2):
         dataset.write(replacement(number))
     with pytest.MonkeyPatch.context() as failure:
-        failing(failure, "fsync")
-        with pytest.raises(StoreError, match="can't be made safe"):
+        break_system_call(failure, "fsync")
+        with pytest.raises(StoreError, match="Input/output error"):
             dataset.sync()
-        assert "can't be made safe" in dataset.problems()["updates"]
+        assert "Input/output error" in dataset.problems()["updates"]
         dataset.keep()
         assert "updates" in dataset.problems()
-    with pytest.raises(StoreError, match="can't be made safe"):
+    with pytest.raises(StoreError, match="Input/output error"):
         dataset.sync()
-    with pytest.raises(StoreError, match="can't be made safe"):
+    with pytest.raises(StoreError, match="Input/output error"):
         dataset.write(replacement(3))
     assert dataset.is_keep_due()
     dataset.keep()
@@ -67,16 +66,15 @@ def test_a_sync_that_failed(opened, engine):
     dataset.write(replacement(3))
     dataset.sync()
     assert frozenset(dataset.store) == replacement(3).inserted
-    # Whatever the disk has lost of the segment before, it is not needed
+    # The old segment is no longer needed, whatever the disk has lost of it.
     first = min((dataset.kept.directory / "journal").iterdir())
     first.write_bytes(first.read_bytes()[:60])
-    dataset = opened(engine)
+    dataset = reopen(engine)
     assert frozenset(dataset.store) == replacement(3).inserted
 
 
-def test_a_record_that_could_not_be_taken_back(opened):
-    """The journal has a change that the store refused: it is cut off before anything else is written."""
-    dataset = opened()
+def test_record_that_could_not_be_undone_is_cut_off_before_the_next_write(reopen):
+    dataset = reopen()
     dataset.write(replacement(1))
 
     def refuse(store, delta):
@@ -84,7 +82,7 @@ def test_a_record_that_could_not_be_taken_back(opened):
 
     with pytest.MonkeyPatch.context() as failure:
         failure.setattr(current_store, "write_delta", refuse)
-        failing(failure, "ftruncate")
+        break_system_call(failure, "ftruncate")
         with pytest.raises(StoreError):
             dataset.write(replacement(2))
         dataset.keep()
@@ -93,24 +91,23 @@ def test_a_record_that_could_not_be_taken_back(opened):
     assert not dataset.problems()
     dataset.write(replacement(2))
     assert [record.sequence for record in dataset.kept.journal.read()] == [1, 2]
-    assert frozenset(opened().store) == replacement(2).inserted
+    assert frozenset(reopen().store) == replacement(2).inserted
 
 
-def test_what_was_left_half_done_is_taken_away(opened, tmp_path):
-    """By whoever was killed; and nothing else."""
-    opened().write(replacement(1))
-    opened().close()
+def test_opening_deletes_the_temporary_files_of_a_killed_process(reopen, tmp_path):
+    reopen().write(replacement(1))
+    reopen().close()
     for name in ("snapshots/00000000000000000001.draft/part-00000.nq.gz", "store.json.draft", "loading/LOCK"):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
-    assert frozenset(opened().store) == replacement(1).inserted
+    assert frozenset(reopen().store) == replacement(1).inserted
     assert not [*tmp_path.rglob("*.draft"), *tmp_path.glob("loading")]
 
 
-def test_the_disk_engine_is_opened_again_behind_a_short_journal(tmp_path, monkeypatch):
-    """What a snapshot lets the journal forget, its files have by then."""
-    short = JournalConfig(segment_bytes=1000, keep_bytes=0, snapshots_kept=1)
-    dataset = open_dataset(StoreConfig(data=str(tmp_path), engine="disk"), short)
+def test_disk_store_reopens_although_the_journal_was_pruned(tmp_path, monkeypatch):
+    """A snapshot flushes the store before the journal deletes records."""
+    short_journal = JournalConfig(segment_bytes=1000, keep_bytes=0, snapshots_kept=1)
+    dataset = open_dataset(StoreConfig(data=str(tmp_path), engine="disk"), short_journal)
     for number in range(1, 100):
         dataset.write(replacement(number))
         if number % 30 == 0:
@@ -127,8 +124,8 @@ def test_the_disk_engine_is_opened_again_behind_a_short_journal(tmp_path, monkey
     dataset.close()
 
 
-def test_an_old_state_is_not_read(tmp_path, monkeypatch):
-    """As when the disk is full again while the store is brought up to where the journal is."""
+def test_partly_replayed_disk_store_is_not_served(tmp_path, monkeypatch):
+    """This happens if the disk fills up again while the store catches up with the journal."""
     dataset = open_dataset(StoreConfig(data=str(tmp_path), engine="disk"), JournalConfig())
     for number in range(1, 6):
         dataset.write(replacement(number))
@@ -136,18 +133,18 @@ def test_an_old_state_is_not_read(tmp_path, monkeypatch):
     def refuse(*_):
         raise StoreError("full")
 
-    def begun(store, records):
+    def replay_one_then_fail(store, records):
         write_delta(store, next(iter(records)).delta())
         raise StoreError("full")
 
     with monkeypatch.context() as failure:
         failure.setattr(current_store.CurrentStore, "apply_delta", refuse)
-        failure.setattr(disk, "catch_up", begun)
+        failure.setattr(disk, "catch_up", replay_one_then_fail)
         with pytest.raises(StoreError, match="full"):
             dataset.write(replacement(6))
         with pytest.raises(StoreError, match="not open"):
             _ = dataset.store
-    dataset._persistence.disk_engine._next_reopen_at = 0.0  # it waits for a moment before it tries again
+    dataset._persistence.disk_engine._next_reopen_at = 0.0  # skips the delay before the next attempt
     dataset.recover()
     assert frozenset(dataset.store) == replacement(5).inserted
     dataset.close()

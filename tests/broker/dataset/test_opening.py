@@ -1,4 +1,4 @@
-"""The dataset is what it was when the last process ended, with either engine, and after a change of engines."""
+"""Opening a data directory restores the dataset, with either engine and after a change of engines."""
 
 from __future__ import annotations
 
@@ -24,19 +24,19 @@ from triplewire.broker.journal.snapshot import snapshot_sequences
 from triplewire.broker.model import QuadDelta
 
 G = NamedNode("urn:g")
-BLANK = Quad(BlankNode("kept"), NamedNode("urn:p"), NamedNode("urn:o"), G)
+BLANK_NODE_QUAD = Quad(BlankNode("kept"), NamedNode("urn:p"), NamedNode("urn:o"), G)
 
 
-def opened(directory, engine="memory", **journal):
+def open_directory(directory, engine="memory", **journal):
     return open_dataset(StoreConfig(data=str(directory), engine=engine), JournalConfig(**journal))
 
 
-def write(dataset, numbers):
+def write_values(dataset, numbers):
     for number in numbers:
         dataset.write(replacement(number))
 
 
-def content(dataset):
+def read_content(dataset):
     return frozenset(dataset.store), frozenset(dataset.store.named_graphs())
 
 
@@ -45,152 +45,145 @@ def engine(request):
     return request.param
 
 
-def test_a_new_directory_is_empty(tmp_path, engine):
-    """And is there afterwards."""
-    dataset = opened(tmp_path / "a" / "b", engine)
-    assert content(dataset) == (frozenset(), frozenset())
+def test_new_directory_is_created_and_empty(tmp_path, engine):
+    dataset = open_directory(tmp_path / "a" / "b", engine)
+    assert read_content(dataset) == (frozenset(), frozenset())
     dataset.close()
     assert (tmp_path / "a" / "b" / "journal").is_dir()
 
 
-def test_everything_comes_back(tmp_path, engine):
-    """Quads, blank nodes by their labels, graphs without a quad, and the count of quads."""
-    dataset = opened(tmp_path, engine)
-    write(dataset, range(1, 40))
-    dataset.write(QuadDelta(frozenset({BLANK}), frozenset(), frozenset({NamedNode("urn:empty")})))
-    before = content(dataset)
+def test_reopening_restores_quads_blank_nodes_and_empty_graphs(tmp_path, engine):
+    dataset = open_directory(tmp_path, engine)
+    write_values(dataset, range(1, 40))
+    dataset.write(QuadDelta(frozenset({BLANK_NODE_QUAD}), frozenset(), frozenset({NamedNode("urn:empty")})))
+    before = read_content(dataset)
     dataset.close()
-    again = opened(tmp_path, engine)
-    assert content(again) == before
-    assert BLANK in again.store
-    assert again.churn.live == len(before[0])
-    again.close()
+    reopened = open_directory(tmp_path, engine)
+    assert read_content(reopened) == before
+    assert BLANK_NODE_QUAD in reopened.store
+    assert reopened.churn.live == len(before[0])
+    reopened.close()
 
 
-DYING = """
+CRASH_SCRIPT = """
 import os, sys
 sys.path += {paths!r}
-from test_opening import BLANK, opened, write
-dataset = opened({directory!r}, {engine!r})
-write(dataset, range(1, 40))
+from test_opening import BLANK_NODE_QUAD, open_directory, write_values
+dataset = open_directory({directory!r}, {engine!r})
+write_values(dataset, range(1, 40))
 {last}
 os._exit(3)
 """
 
 
-def die(directory, engine, last=""):
-    """A process that writes 39 changes, does one more thing, and ends without a word."""
+def write_and_crash(directory, engine, last=""):
+    """Run a process that writes 39 deltas, executes the statement `last`, and exits without cleaning up."""
     paths = [str(Path(__file__).parent), str(Path(__file__).parents[2])]
-    code = DYING.format(paths=paths, directory=str(directory), engine=engine, last=last)
+    code = CRASH_SCRIPT.format(paths=paths, directory=str(directory), engine=engine, last=last)
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 3
 
 
-def test_a_process_that_died_loses_nothing(tmp_path, engine):
-    """Nothing was closed or flushed."""
-    die(tmp_path, engine)
-    again = opened(tmp_path, engine)
-    assert frozenset(again.store) == replacement(39).inserted
-    again.close()
+def test_crashed_process_loses_no_write(tmp_path, engine):
+    write_and_crash(tmp_path, engine)
+    reopened = open_directory(tmp_path, engine)
+    assert frozenset(reopened.store) == replacement(39).inserted
+    reopened.close()
 
 
 @pytest.mark.parametrize(("first", "second"), [("memory", "disk"), ("disk", "memory")])
-def test_the_engine_may_change(tmp_path, first, second):
-    """There and back: the journal has all of it."""
+def test_data_survives_switching_between_engines(tmp_path, first, second):
     numbers = iter(range(1, 1000))
     before = None
     for engine in (first, second, first, second):
-        dataset = opened(tmp_path, engine)
+        dataset = open_directory(tmp_path, engine)
         if before is not None:
-            assert content(dataset) == before
-        write(dataset, [next(numbers) for _ in range(5)])
+            assert read_content(dataset) == before
+        write_values(dataset, [next(numbers) for _ in range(5)])
         dataset.flush()
-        before = content(dataset)
+        before = read_content(dataset)
         dataset.close()
 
 
-def test_files_of_before_there_was_a_journal_are_believed(tmp_path, engine):
-    """A snapshot is made of them first."""
+def test_store_files_without_a_journal_are_adopted_with_a_snapshot(tmp_path, engine):
     store = pyoxigraph.Store(str(tmp_path / "store"))
-    store.add(BLANK)
+    store.add(BLANK_NODE_QUAD)
     store.flush()
     del store
     gc.collect()
-    dataset = opened(tmp_path, engine)
-    assert BLANK in dataset.store
-    write(dataset, [1])
-    before = content(dataset)
+    dataset = open_directory(tmp_path, engine)
+    assert BLANK_NODE_QUAD in dataset.store
+    write_values(dataset, [1])
+    before = read_content(dataset)
     dataset.close()
     assert snapshot_sequences(tmp_path) == [0]
-    again = opened(tmp_path, engine)
-    assert content(again) == before
-    again.close()
+    reopened = open_directory(tmp_path, engine)
+    assert read_content(reopened) == before
+    reopened.close()
 
 
-def test_a_half_made_store_is_made_anew(tmp_path, caplog):
-    """Its position is written when it is whole."""
-    dataset = opened(tmp_path, "disk")
-    write(dataset, range(1, 10))
-    before = content(dataset)
+def test_disk_store_without_a_position_file_is_rebuilt(tmp_path, caplog):
+    dataset = open_directory(tmp_path, "disk")
+    write_values(dataset, range(1, 10))
+    before = read_content(dataset)
     dataset.close()
     disk.remove_position(tmp_path)
-    again = opened(tmp_path, "disk")
-    assert content(again) == before
-    again.close()
+    reopened = open_directory(tmp_path, "disk")
+    assert read_content(reopened) == before
+    reopened.close()
     assert disk.read_position(tmp_path).sequence == 9
 
 
-def test_a_store_that_is_too_old_is_made_anew(tmp_path):
-    """The journal does not reach back to it."""
-    dataset = opened(tmp_path, "disk", segment_bytes=500, keep_bytes=0, snapshots_kept=1)
-    write(dataset, range(1, 30))
+def test_disk_store_older_than_the_journal_is_rebuilt(tmp_path):
+    dataset = open_directory(tmp_path, "disk", segment_bytes=500, keep_bytes=0, snapshots_kept=1)
+    write_values(dataset, range(1, 30))
     dataset.flush()
-    old = (tmp_path / "store.json").read_bytes().replace(b'"sequence": 29', b'"sequence": 2')
+    outdated_position = (tmp_path / "store.json").read_bytes().replace(b'"sequence": 29', b'"sequence": 2')
     dataset.snapshot()
-    before = content(dataset)
+    before = read_content(dataset)
     dataset.close()
     assert first_sequences(tmp_path)[0] > 3
-    (tmp_path / "store.json").write_bytes(old)
-    again = opened(tmp_path, "disk")
-    assert content(again) == before
-    again.close()
+    (tmp_path / "store.json").write_bytes(outdated_position)
+    reopened = open_directory(tmp_path, "disk")
+    assert read_content(reopened) == before
+    reopened.close()
 
 
-def test_a_store_that_outlived_its_journal_has_the_word(tmp_path):
-    """The journal's end was lost; a new one begins behind a snapshot, and numbers go on."""
-    dataset = opened(tmp_path, "disk")
-    write(dataset, range(1, 10))
+def test_disk_store_ahead_of_the_journal_starts_a_new_journal(tmp_path):
+    dataset = open_directory(tmp_path, "disk")
+    write_values(dataset, range(1, 10))
     dataset.close()
     before = frozenset(replacement(9).inserted)
     shutil.rmtree(tmp_path / "journal")
     for _ in range(2):
-        dataset = opened(tmp_path, "disk")
+        dataset = open_directory(tmp_path, "disk")
         assert frozenset(dataset.store) == before
         dataset.close()
-    dataset = opened(tmp_path, "disk")
-    write(dataset, [10])
+    dataset = open_directory(tmp_path, "disk")
+    write_values(dataset, [10])
     assert dataset.kept.journal.last_sequence == 10
     dataset.close()
-    dataset = opened(tmp_path)  # the journal alone tells the same
+    dataset = open_directory(tmp_path)  # the journal alone has the same content
     assert frozenset(dataset.store) == replacement(10).inserted
     dataset.close()
 
 
-def test_after_a_loss_of_power_the_store_has_the_word(tmp_path, monkeypatch):
-    """It may have what the journal has lost: a snapshot says what there is."""
-    die(tmp_path, "disk", "dataset.flush(); dataset.store.add(BLANK); dataset.store.flush()")
+def test_disk_store_prevails_after_a_power_loss(tmp_path, monkeypatch):
+    """The store may have what the journal lost, so a snapshot records its content."""
+    write_and_crash(
+        tmp_path, "disk", "dataset.flush(); dataset.store.add(BLANK_NODE_QUAD); dataset.store.flush()"
+    )
     monkeypatch.setattr(disk, "this_boot", lambda: "another")
-    again = opened(tmp_path, "disk")
-    assert BLANK in again.store
-    again.close()
-    in_memory = opened(tmp_path)
-    assert BLANK in in_memory.store
+    reopened = open_directory(tmp_path, "disk")
+    assert BLANK_NODE_QUAD in reopened.store
+    reopened.close()
+    in_memory = open_directory(tmp_path)
+    assert BLANK_NODE_QUAD in in_memory.store
     in_memory.close()
 
 
-def test_damage_stops_the_start_and_is_repaired(tmp_path, engine):
-    """The place is told; what was before it comes back, what came after it is set aside."""
-    dataset = opened(tmp_path, engine, segment_bytes=1500)
-    write(dataset, range(1, 30))
+def test_damaged_journal_stops_the_start_and_repair_keeps_earlier_records(tmp_path, engine):
+    dataset = open_directory(tmp_path, engine, segment_bytes=1500)
+    write_values(dataset, range(1, 30))
     dataset.close()
     segments = first_sequences(tmp_path)
     damaged = segment_path(tmp_path, segments[1])
@@ -198,60 +191,55 @@ def test_damage_stops_the_start_and_is_repaired(tmp_path, engine):
     data[len(data) // 2] ^= 1
     damaged.write_bytes(data)
     if engine == "disk":
-        (tmp_path / "store.json").unlink()  # the store is of no use, and must be made anew
+        (tmp_path / "store.json").unlink()  # forces the store to be rebuilt
     with pytest.raises(JournalDamaged, match=damaged.name):
-        opened(tmp_path, engine)
-    done = repair(tmp_path)
-    last = int(done.findings[-1].rsplit(" ", 1)[1])
+        open_directory(tmp_path, engine)
+    report = repair(tmp_path)
+    last = int(report.findings[-1].rsplit(" ", 1)[1])
     assert segments[1] <= last + 1 <= segments[2]
-    assert damaged.name in done.findings[0]
+    assert damaged.name in report.findings[0]
     assert [path for path in (tmp_path / "journal").iterdir() if path.suffix == ".aside"]
     assert not verify(tmp_path).problems
-    dataset = opened(tmp_path, engine)
+    dataset = open_directory(tmp_path, engine)
     assert frozenset(dataset.store) == replacement(last).inserted
-    write(dataset, [last + 1])
+    write_values(dataset, [last + 1])
     dataset.close()
     assert [record.sequence for record in dump(tmp_path)] == list(range(1, last + 2))
     assert repair(tmp_path).findings == ()
 
 
-def test_repair_goes_back_to_an_older_snapshot(tmp_path):
-    """Where the newest is damaged, and the journal in front of it is not."""
-    dataset = opened(tmp_path)
-    write(dataset, range(1, 10))
+def test_repair_falls_back_to_an_older_snapshot_if_the_newest_is_damaged(tmp_path):
+    dataset = open_directory(tmp_path)
+    write_values(dataset, range(1, 10))
     dataset.snapshot()
-    write(dataset, range(10, 20))
+    write_values(dataset, range(10, 20))
     dataset.snapshot()
-    before = content(dataset)
+    before = read_content(dataset)
     dataset.close()
     part = next((tmp_path / "snapshots" / f"{19:020}").glob("part*"))
     part.write_bytes(part.read_bytes()[:-1])
-    found = repair(tmp_path)
-    assert found.findings == (
-        "snapshot 00000000000000000019.0.aside is damaged, or can't be used without what is",
-    )
-    dataset = opened(tmp_path)
-    assert content(dataset) == before
+    (finding,) = repair(tmp_path).findings
+    assert "00000000000000000019.0.aside" in finding
+    dataset = open_directory(tmp_path)
+    assert read_content(dataset) == before
     dataset.close()
 
 
-def test_nothing_whole_can_not_be_repaired(tmp_path):
-    """And nothing is touched."""
-    dataset = opened(tmp_path, segment_bytes=500, keep_bytes=0, snapshots_kept=1)
-    write(dataset, range(1, 30))
+def test_repair_without_an_intact_snapshot_fails_and_changes_nothing(tmp_path):
+    dataset = open_directory(tmp_path, segment_bytes=500, keep_bytes=0, snapshots_kept=1)
+    write_values(dataset, range(1, 30))
     dataset.snapshot()
     dataset.close()
     shutil.rmtree(tmp_path / "snapshots")
     before = sorted(path.name for path in tmp_path.rglob("*"))
-    with pytest.raises(JournalDamaged, match="a whole snapshot"):
+    with pytest.raises(JournalDamaged, match="snapshot"):
         repair(tmp_path)
     assert sorted(path.name for path in tmp_path.rglob("*")) == before
 
 
-def test_two_at_a_time_are_refused(tmp_path, engine):
-    """And the first goes on."""
-    dataset = opened(tmp_path, engine)
-    with pytest.raises(StoreError, match="in use by another broker"):
-        opened(tmp_path, engine)
-    write(dataset, [1])
+def test_second_opening_is_rejected_and_the_first_continues(tmp_path, engine):
+    dataset = open_directory(tmp_path, engine)
+    with pytest.raises(StoreError, match="in use"):
+        open_directory(tmp_path, engine)
+    write_values(dataset, [1])
     dataset.close()

@@ -1,4 +1,4 @@
-"""Changes on their way into a journal elsewhere: nobody hears that all went well whose change is taken back."""
+"""Writes to a shared journal: no client is told of a success whose delta is then undone."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from triplewire.broker.model import QuadDelta
 G = NamedNode("urn:g")
 
 
-def inserting(text, graph=G):
+def make_insertion(text, graph=G):
     quad = Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(text), graph)
     return QuadDelta(frozenset([quad]), frozenset())
 
@@ -27,28 +27,26 @@ def dataset():
     return Dataset(Store(), Churn(0), outgoing=Outgoing())
 
 
-def test_only_while_it_is_open_something_is_written(dataset):
-    """Else nothing changes."""
+def test_writes_are_rejected_unless_this_broker_is_the_writer(dataset):
     with pytest.raises(NotTheWriter):
-        dataset.write(inserting("a"))
+        dataset.write(make_insertion("a"))
     assert not len(dataset.store)
     dataset.outgoing.open(0)
-    dataset.write(inserting("a"), "me:1")
+    dataset.write(make_insertion("a"), "me:1")
     assert (len(dataset.store), dataset.sequence) == (1, 1)
 
 
-def test_sync_returns_when_the_journal_has_it(dataset):
-    """In the journal's own form; where there is nothing, nobody is asked."""
-    outgoing, sent = dataset.outgoing, []
+def test_sync_sends_each_queued_record_to_the_journal_once(dataset):
+    queue, sent = dataset.outgoing, []
 
     def send():
-        sent.extend(outgoing.take())
-        outgoing.confirm()
+        sent.extend(queue.take())
+        queue.confirm()
 
-    outgoing.send = send
-    outgoing.open(2**42)
+    queue.send = send
+    queue.open(2**42)
     for text in "ab":
-        dataset.write(inserting(text), f"me:{text}")
+        dataset.write(make_insertion(text), f"me:{text}")
     dataset.sync()
     dataset.sync()
     records = [decode(frame) for change in sent for frame in FeedParser(10**6).feed(change.data)]
@@ -56,35 +54,33 @@ def test_sync_returns_when_the_journal_has_it(dataset):
         (1, "me:a", 2**42),
         (2, "me:b", 2**42),
     ]
-    assert records[1].delta() == inserting("b")
+    assert records[1].delta() == make_insertion("b")
 
 
-def test_what_is_lost_is_taken_back_whole(dataset):
-    """Its graph, too; until that is settled, `sync` tells everybody that it may have failed."""
-    outgoing = dataset.outgoing
-    outgoing.open(0)
-    dataset.write(inserting("a"))
-    dataset.write(inserting("b"))
+def test_losing_the_writer_role_undoes_writes_and_fails_sync_meanwhile(dataset):
+    queue = dataset.outgoing
+    queue.open(0)
+    dataset.write(make_insertion("a"))
+    dataset.write(make_insertion("b"))
     changes = dataset.take_back()
     assert [change.sequence for change in changes] == [2, 1]
     with pytest.raises(NotTheWriter):
-        dataset.write(inserting("c"))
+        dataset.write(make_insertion("c"))
     for change in changes:
         dataset.replay(change.delta.undone(), change.sequence - 1, leap=True)
-        outgoing.undone()
+        queue.undone()
         with pytest.raises(OutcomeUnknown):
             dataset.sync()
     assert not len(dataset.store)
     assert not list(dataset.store.named_graphs())
-    outgoing.settle()
+    queue.settle()
     dataset.sync()
     assert dataset.sequence == 0
 
 
-def test_what_no_message_can_have_is_refused(dataset, monkeypatch):
-    """And nothing has changed."""
+def test_record_over_the_size_limit_is_rejected_and_changes_nothing(dataset, monkeypatch):
     monkeypatch.setattr(module, "MOST_BYTES", 100)
     dataset.outgoing.open(0)
-    with pytest.raises(RequestTooLarge, match="make it in parts"):
-        dataset.write(inserting("a" * 200))
+    with pytest.raises(RequestTooLarge, match="in parts"):
+        dataset.write(make_insertion("a" * 200))
     assert (len(dataset.store), dataset.sequence) == (0, 0)

@@ -1,4 +1,4 @@
-"""Stores of each kind with reader processes; none may leave one behind."""
+"""Fixtures for stores with reader processes. Each checks that no process is left behind."""
 
 from __future__ import annotations
 
@@ -18,43 +18,43 @@ def _wait_for_killed_processes(monkeypatch):
 
 @pytest.fixture(params=["memory", "disk"])
 def kind(request):
-    """Of both."""
+    """Run the test with each engine."""
     return request.param
 
 
 @pytest.fixture
 def make(kind, tmp_path):
-    """Makes worlds, and sees to it that none leaves a process behind."""
-    made = []
+    """Provide a factory of stores with reader pools, and check afterward that no process is left."""
+    worlds = []
 
-    def world(quads=DATA, **options):
-        made.append(World(tmp_path / f"store{len(made)}" if kind == "disk" else None, quads, **options))
-        return made[-1]
+    def make_world(quads=DATA, **options):
+        worlds.append(World(tmp_path / f"store{len(worlds)}" if kind == "disk" else None, quads, **options))
+        return worlds[-1]
 
     before = children()
-    yield world
-    for one in made:
-        one.pool.close()
+    yield make_world
+    for created in worlds:
+        created.pool.close()
     assert children() == before
 
 
 @pytest.fixture
 def world(make):
-    """One of each kind, with a few quads."""
+    """Provide a store of the current engine, with a few quads and a reader pool."""
     return make()
 
 
 @pytest.fixture
 def memory():
-    """Worlds in memory only."""
-    made = []
+    """Provide a factory of in-memory stores with reader pools."""
+    worlds = []
 
-    def world(quads=DATA, **options):
-        made.append(World(None, quads, **options))
-        return made[-1]
+    def make_world(quads=DATA, **options):
+        worlds.append(World(None, quads, **options))
+        return worlds[-1]
 
     before = children()
-    yield world
-    for one in made:
-        one.pool.close()
+    yield make_world
+    for created in worlds:
+        created.pool.close()
     assert children() == before

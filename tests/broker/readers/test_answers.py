@@ -1,4 +1,4 @@
-"""A process answers as this one would."""
+"""A reader process returns the same results and errors as Oxigraph in the broker's process."""
 
 from __future__ import annotations
 
@@ -35,29 +35,27 @@ def kind(request):
     return request.param
 
 
-def here(world, text, format_, **options):
-    """What Oxigraph says in this process."""
-    asked = question(text, **options)
+def evaluate_locally(world, text, format_, **options):
+    """Return the serialized results that Oxigraph computes in this process."""
+    query = question(text, **options)
     sink = File()
-    world.store.query(asked.text, **asked.options()).serialize(sink, format_.writer)
+    world.store.query(query.text, **query.options()).serialize(sink, format_.writer)
     return sink.getvalue()
 
 
 @pytest.mark.parametrize("format_", RESULTS, ids=lambda format_: format_.media_type)
-def test_solutions_and_booleans(world, format_):
-    """In each format, byte for byte."""
+def test_select_and_ask_results_are_identical_in_every_format(world, format_):
     for text in SELECTS + ASKS:
-        assert world.answer(text, format_) == here(world, text, format_), text
+        assert world.answer(text, format_) == evaluate_locally(world, text, format_), text
     assert world.pool.statistics().forks == 1
 
 
 @pytest.mark.parametrize("format_", GRAPHS, ids=lambda format_: format_.media_type)
-def test_graphs(world, format_):
-    """In each format; a graph has no order."""
+def test_graph_results_have_the_same_triples_in_every_format(world, format_):
     for text in CONSTRUCTS:
-        found = pyoxigraph.parse(world.answer(text, format_), format=format_.writer)
-        expected = pyoxigraph.parse(here(world, text, format_), format=format_.writer)
-        assert sorted(map(str, found)) == sorted(map(str, expected)), text
+        triples = pyoxigraph.parse(world.answer(text, format_), format=format_.writer)
+        expected = pyoxigraph.parse(evaluate_locally(world, text, format_), format=format_.writer)
+        assert sorted(map(str, triples)) == sorted(map(str, expected)), text
 
 
 @pytest.mark.parametrize(
@@ -70,19 +68,16 @@ def test_graphs(world, format_):
         {"default_graphs": (), "named_graphs": (), "union_default_graph": True},
     ],
 )
-def test_datasets(world, options):
-    """The graphs that a request names, and the union."""
+def test_reader_honors_requested_graphs_and_the_union_default_graph(world, options):
     for text in SELECTS[:3]:
-        assert world.answer(text, **options) == here(world, text, JSON, **options)
+        assert world.answer(text, **options) == evaluate_locally(world, text, JSON, **options)
 
 
-def test_blank_nodes_keep_their_labels(world):
-    """So that answers can be compared."""
+def test_reader_preserves_blank_node_labels(world):
     assert world.values("SELECT ?s ?o { ?s :p ?o FILTER ISBLANK(?s) }") == ["_:x,_:y"]
 
 
-def test_the_sink_is_told_the_form(world):
-    """Once, before the first byte; a word in the prologue or in a comment does not mislead."""
+def test_sink_receives_the_query_form_despite_misleading_words(world):
     for text, form in [
         ("SELECT * {}", QueryForm.SELECT),
         ("ASK {}", QueryForm.ASK),
@@ -106,20 +101,18 @@ def test_the_sink_is_told_the_form(world):
         "SELECT \N{GREEK SMALL LETTER ALPHA} {}",
     ],
 )
-def test_errors_are_the_same(world, text):
-    """The class and the message that Oxigraph raises here; the process can go on."""
+def test_reader_raises_the_same_errors_as_oxigraph_and_survives(world, text):
     with pytest.raises((SyntaxError, ValueError, RuntimeError, OSError)) as expected:
-        here(world, text, JSON)
-    with pytest.raises((SyntaxError, ValueError, RuntimeError, OSError)) as found:
+        evaluate_locally(world, text, JSON)
+    with pytest.raises((SyntaxError, ValueError, RuntimeError, OSError)) as actual:
         world.answer(text, JSON)
-    assert type(found.value).__name__ in {kind.__name__ for kind in type(expected.value).__mro__[:2]}
-    assert str(found.value) == str(expected.value)
+    assert type(actual.value).__name__ in {kind.__name__ for kind in type(expected.value).__mro__[:2]}
+    assert str(actual.value) == str(expected.value)
     assert world.answer("ASK {}", CSV) == b"true"
     assert world.pool.statistics().forks == 1
 
 
-def test_an_error_in_the_middle(make):
-    """What was written before it came is written; then it is raised, and the process goes on."""
+def test_error_during_serialization_is_raised_and_the_reader_survives(make):
     world = make([])
     text = (
         "SELECT * { VALUES ?x { 1 2 3 4 5 6 7 8 } VALUES ?y { 1 2 3 4 5 6 7 8 } VALUES ?z { 1 2 3 4 5 6 7 8 }"
@@ -131,16 +124,14 @@ def test_an_error_in_the_middle(make):
     assert world.answer("ASK {}", CSV) == b"true"
 
 
-def test_a_format_that_does_not_suit(world):
-    """A writer for graphs and an answer of rows: `choose` must not, and it is no sender's failure."""
+def test_graph_format_for_rows_is_an_internal_error(world):
     with pytest.raises(EngineError, match="TypeError"):
         world.answer("SELECT * {}", TURTLE)
     assert world.answer("ASK {}", CSV) == b"true"
 
 
 @pytest.mark.parametrize("text", ["SELECT * { ?s ?p ?o }", "ASK {}", "CONSTRUCT WHERE { ?s ?p ?o }"])
-def test_nothing_suits(world, text):
-    """What `choose` raises is raised, the process is told to forget, and kept."""
+def test_format_negotiation_error_propagates_and_the_reader_is_reused(world, text):
 
     def choose(form):
         raise NotAcceptable(form.value)
@@ -152,8 +143,7 @@ def test_nothing_suits(world, text):
     assert world.pool.statistics().forks == 1
 
 
-def test_a_syntax_error_comes_first(world):
-    """Where the text is wrong and nothing suits, the text is what is told of."""
+def test_syntax_error_takes_precedence_over_an_unacceptable_format(world):
 
     def choose(form):
         raise NotAcceptable(form.value)
@@ -162,8 +152,7 @@ def test_a_syntax_error_comes_first(world):
         world.pool.answer(question("SELECT"), choose, File(), wanted)
 
 
-def test_a_yes_or_no(world):
-    """As a bool; anything else is refused."""
+def test_ask_query_returns_a_bool_and_other_forms_are_rejected(world):
     assert world.pool.ask(question(ASKS[0]), wanted) is True
     assert world.pool.ask(question(ASKS[1]), wanted) is False
     with pytest.raises(ValueError, match="not an ASK but a SELECT"):
@@ -171,8 +160,7 @@ def test_a_yes_or_no(world):
     assert world.pool.statistics().forks == 1
 
 
-def test_a_large_answer(make):
-    """Comes in pieces, whole."""
+def test_large_results_arrive_complete_in_large_chunks(make):
     world = make([])
     numbers = " ".join(map(str, range(200)))
     text = f"SELECT * {{ VALUES ?x {{ {numbers} }} VALUES ?y {{ {numbers} }} BIND('{'x' * 50}' AS ?z) }}"
@@ -185,30 +173,30 @@ def test_a_large_answer(make):
 
     sink = Sink()
     world.pool.answer(question(text), lambda _: CSV, sink, wanted)
-    assert sink.getvalue() == here(world, text, CSV)
+    assert sink.getvalue() == evaluate_locally(world, text, CSV)
     assert len(sizes) > 10 and min(sizes[:-1]) >= 64 * 1024
 
 
-def test_no_two_processes_give_the_same_uuid(make):
-    """Nor the broker itself: a copy has its generator, too."""
+def test_forks_generate_different_uuids_and_random_numbers(make):
+    """A fork inherits the state of the broker's random generator."""
     world = make(count=3)
     text = "SELECT (STRUUID() AS ?a) (STR(RAND()) AS ?b) {}"
-    BlankNode()  # the generator has been used
+    BlankNode()  # initializes the generator
     with world.quiet:
-        copies = [world.pool.reserve() for _ in range(3)]
-    found = [value for row in world.store.query(text) for value in row]
-    for copy in copies:
+        frozen_readers = [world.pool.reserve() for _ in range(3)]
+    values = [value for row in world.store.query(text) for value in row]
+    for reader in frozen_readers:
         sink = File()
-        copy.answer(question(text), lambda _: JSON, sink, wanted)
+        reader.answer(question(text), lambda _: JSON, sink, wanted)
         (row,) = parse_query_results(sink.getvalue(), format=QueryResultsFormat.JSON)
-        found += row
-        copy.close()
-    assert len(set(found)) == 8
+        values += row
+        reader.close()
+    assert len(set(values)) == 8
 
 
 @pytest.mark.parametrize("late_s", [0, pytest.param(1, marks=pytest.mark.slow)])
-def test_processor_time_is_bounded_where_the_question_says_so(make, late_s):
-    """A busy machine takes none of it, and may be late in telling why the process has ended."""
+def test_query_over_its_cpu_limit_raises_over_budget(make, late_s):
+    """On a busy machine, the exit status may be reported late."""
     world = make()
     assert world.answer("ASK {}")
     (reader,) = world.pool._living

@@ -1,4 +1,4 @@
-"""Many changes as one."""
+"""Collecting and merging the deltas that a reader process has missed."""
 
 from __future__ import annotations
 
@@ -15,8 +15,7 @@ from triplewire.broker.readers.backlog import Backlog, encode_change, write_chan
 
 @examples(100)
 @given(histories())
-def test_one_change_is_all_of_them(history):
-    """From any of the datasets between to the last, and again where they had been seen already."""
+def test_merged_deltas_give_the_final_state_even_if_applied_twice(history):
     for start in range(len(history.deltas)):
         store = pyoxigraph.Store()
         store.extend(history.worlds[start].quads)
@@ -28,8 +27,7 @@ def test_one_change_is_all_of_them(history):
             assert World.of(store) == history.worlds[-1]
 
 
-def test_what_is_kept():
-    """All deltas up to the bound, in order; or one, where it only counts that there was any."""
+def test_backlog_keeps_deltas_in_order_up_to_its_limit():
     deltas = [QuadDelta(frozenset([quad("a", str(n))]), frozenset()) for n in range(4)]
     backlog = Backlog(6)
     assert [backlog.add(delta) for delta in deltas] == [True, True, True, False]
@@ -37,13 +35,12 @@ def test_what_is_kept():
     assert backlog.add(deltas[0]) and backlog.add(deltas[1])
     assert backlog.take() == deltas[:2]
     assert backlog.take() == []
-    last = Backlog(None)
-    assert all(last.add(delta) for delta in deltas)
-    assert len(last.take()) == 1
-    assert last.take() == []
+    unlimited_backlog = Backlog(None)
+    assert all(unlimited_backlog.add(delta) for delta in deltas)
+    assert len(unlimited_backlog.take()) == 1
+    assert unlimited_backlog.take() == []
 
 
-def test_a_term_that_no_text_can_name():
-    """Is refused: no other quad is made of it."""
+def test_delta_with_an_invalid_iri_cannot_be_encoded():
     with pytest.raises(MalformedRequest):
         encode_change([QuadDelta(frozenset([quad("a", odd_iri())]), frozenset())])

@@ -1,4 +1,4 @@
-"""What a process does with files that go away; the rest is tested from outside."""
+"""A reader process retries when the store's files change. The other tests cover the rest of its loop from outside."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from triplewire.broker.readers.memory import MemoryLimit
 from triplewire.broker.readers.wire import DATA, END, ERROR, FORM, FORMAT, LIKELY, QUESTION, Channel
 from triplewire.broker.wire.media import CSV
 
-GONE = RuntimeError("Corruption: IO error: No such file or directory: 000009.sst")
+STALE_FILE_ERROR = RuntimeError("Corruption: IO error: No such file or directory: 000009.sst")
 
 
-class Failing:
+class FailingStore:
     """A store whose first queries fail."""
 
     def __init__(self, *errors):
@@ -34,48 +34,48 @@ class Failing:
 
 @pytest.fixture
 def frames(monkeypatch):
-    """What the broker gets for a question."""
+    """Provide a function that runs one query, and returns the frames sent to the broker and how often the store was opened."""
     monkeypatch.setattr(child, "_PAUSE_S", 0)
 
     def ask(store, likely, *, attempts=3):
-        ours, its = socket.socketpair()
-        with ours, its:
+        broker_socket, reader_socket = socket.socketpair()
+        with broker_socket, reader_socket:
             openings = []
 
             def open_store():
                 openings.append(store)
                 return store
 
-            here = Channel(ours)
-            asked = pickle.dumps(("SELECT ?o { ?s ?p ?o }", {}, likely, format_name(CSV.writer)))
+            channel = Channel(broker_socket)
+            request = pickle.dumps(("SELECT ?o { ?s ?p ?o }", {}, likely, format_name(CSV.writer)))
             if likely != "SELECT":
-                here.send((FORMAT, format_name(CSV.writer)))
-            Child(Channel(its), open_store, MemoryLimit(0), attempts)._take(QUESTION, asked)
-            its.close()
-            found = [here.receive()]
-            while found[-1][0] not in {END, ERROR}:
-                found.append(here.receive())
-            return found, len(openings)
+                channel.send((FORMAT, format_name(CSV.writer)))
+            Child(Channel(reader_socket), open_store, MemoryLimit(0), attempts)._take(QUESTION, request)
+            reader_socket.close()
+            received = [channel.receive()]
+            while received[-1][0] not in {END, ERROR}:
+                received.append(channel.receive())
+            return received, len(openings)
 
     return ask
 
 
 @pytest.mark.parametrize(("likely", "first"), [("SELECT", (LIKELY, b"")), ("ASK", (FORM, b"SELECT"))])
-def test_files_that_are_gone_are_opened_anew(frames, likely, first):
-    """And the broker does not notice."""
-    answer = [first, (DATA, b"o\r\n1\r\n"), (END, b"")]
-    assert frames(Failing(), likely) == (answer, 1)
-    assert frames(Failing(GONE, FileNotFoundError("No such file or directory")), likely) == (answer, 3)
+def test_stale_files_are_reopened_without_the_broker_noticing(frames, likely, first):
+    expected_frames = [first, (DATA, b"o\r\n1\r\n"), (END, b"")]
+    assert frames(FailingStore(), likely) == (expected_frames, 1)
+    assert frames(FailingStore(STALE_FILE_ERROR, FileNotFoundError("No such file or directory")), likely) == (
+        expected_frames,
+        3,
+    )
 
 
-def test_not_for_ever(frames):
-    """Then it is told."""
-    found, openings = frames(Failing(GONE, GONE, GONE), "SELECT")
-    assert found == [(ERROR, f"RuntimeError\n{GONE}".encode())]
+def test_stale_file_error_is_reported_after_the_last_attempt(frames):
+    received, openings = frames(FailingStore(STALE_FILE_ERROR, STALE_FILE_ERROR, STALE_FILE_ERROR), "SELECT")
+    assert received == [(ERROR, f"RuntimeError\n{STALE_FILE_ERROR}".encode())]
     assert openings == 3
 
 
-def test_other_failures_are_told_at_once(frames):
-    """As the query would fail again."""
-    assert frames(Failing(OSError("no route")), "SELECT") == ([(ERROR, b"OSError\nno route")], 1)
-    assert frames(Failing(GONE), "SELECT", attempts=1)[0][0][0] == ERROR
+def test_other_errors_are_reported_without_a_retry(frames):
+    assert frames(FailingStore(OSError("no route")), "SELECT") == ([(ERROR, b"OSError\nno route")], 1)
+    assert frames(FailingStore(STALE_FILE_ERROR), "SELECT", attempts=1)[0][0][0] == ERROR

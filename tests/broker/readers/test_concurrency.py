@@ -1,4 +1,4 @@
-"""Many threads ask while another one writes."""
+"""Many threads query the reader processes while another thread writes."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ pytestmark = pytest.mark.slow
 THREADS = 4
 
 
-def run(functions, is_done):
+def run_concurrently(functions, is_done):
     """Call each function repeatedly on its own thread until `is_done()`, and raise the first error.
 
-    No thread ends before the others are done: the system would end the processes that it made, which they may be asking.
+    No thread ends before the others are done, because the kernel would kill the processes that it started.
     """
     check_for_hang = deadline(100)
     errors = []
     done = threading.Barrier(len(functions))
 
-    def again(function):
+    def repeat(function):
         try:
             while not is_done() and not errors:
                 check_for_hang()
@@ -35,7 +35,7 @@ def run(functions, is_done):
             errors.append(error)
         done.wait(200)
 
-    threads = [threading.Thread(target=again, args=(function,)) for function in functions]
+    threads = [threading.Thread(target=repeat, args=(function,)) for function in functions]
     for thread in threads:
         thread.start()
     for thread in threads:
@@ -45,11 +45,10 @@ def run(functions, is_done):
         raise errors[0]
 
 
-def test_each_answer_has_whole_writes_and_all_that_were_acknowledged(make, kind):
-    """Two values that are always written together are the same in every answer, and not older than the question."""
+def test_queries_see_complete_writes_and_every_acknowledged_write(make, kind):
     world = make([quad("a", "0"), quad("b", "0")], count=THREADS)
     acknowledged = 0
-    answers = []
+    observed_values = []
 
     def write():
         nonlocal acknowledged
@@ -60,22 +59,21 @@ def test_each_answer_has_whole_writes_and_all_that_were_acknowledged(make, kind)
         time.sleep(0.0005 if kind == "memory" else 0.005)
 
     def ask():
-        least = acknowledged
+        min_value = acknowledged
         (row,) = world.values("SELECT ?x ?y { :a :p ?x . :b :p ?y }")
         x, _, y = row.partition(",")
         assert x == y
-        assert least <= int(x) <= acknowledged + 1
-        answers.append(int(x))
+        assert min_value <= int(x) <= acknowledged + 1
+        observed_values.append(int(x))
 
-    run(
+    run_concurrently(
         [write] + [ask] * THREADS,
-        lambda: acknowledged > 100 and len(answers) > 200 and len(set(answers)) > 20,
+        lambda: acknowledged > 100 and len(observed_values) > 200 and len(set(observed_values)) > 20,
     )
     assert world.pool.statistics().deaths == world.pool.statistics().killed == 0
 
 
-def test_a_writer_that_never_rests_starves_nobody(memory):
-    """Whoever needs a copy gets the lock."""
+def test_continuous_writer_does_not_starve_forks(memory):
     world = memory()
     number = 0
 
@@ -90,11 +88,10 @@ def test_a_writer_that_never_rests_starves_nobody(memory):
         world.pool.renewed()
         answers.append(world.answer("ASK {}", check=deadline(60)))
 
-    run([write, ask], lambda: len(answers) >= 10)
+    run_concurrently([write, ask], lambda: len(answers) >= 10)
 
 
-def test_hundreds_of_copies(memory):
-    """None hangs, whatever other threads do when it is made."""
+def test_a_hundred_forks_succeed_while_other_threads_are_busy(memory):
     world = memory([quad(f"n{n}", str(n)) for n in range(1000)], count=THREADS)
     number = 0
 
@@ -108,7 +105,7 @@ def test_hundreds_of_copies(memory):
         world.pool.renewed()
         assert world.answer("ASK { :n7 :p '7' }", CSV, check=deadline(60)) == b"true"
 
-    def busy():
+    def use_other_store():
         other = pyoxigraph.Store()
         other.load(b'<http://x/a> <http://x/b> "c" .', format=pyoxigraph.RdfFormat.N_TRIPLES)
         assert len(list(other.query("SELECT * { ?s ?p ?o }"))) == 1
@@ -121,5 +118,7 @@ def test_hundreds_of_copies(memory):
             b"1000",
         }
 
-    run([write, busy, job] + [ask] * THREADS, lambda: world.pool.statistics().forks >= 100)
+    run_concurrently(
+        [write, use_other_store, job] + [ask] * THREADS, lambda: world.pool.statistics().forks >= 100
+    )
     assert world.pool.statistics().deaths == 0

@@ -1,4 +1,4 @@
-"""A process of its own that opens the files."""
+"""Reader processes for an on-disk store, which open its files."""
 
 from __future__ import annotations
 
@@ -12,8 +12,7 @@ from triplewire.broker.readers import disk_reader
 from triplewire.broker.readers.sources import OpenedStore
 
 
-def test_the_store_as_it_is(tmp_path):
-    """With what was written before, while the writer has it open."""
+def test_shared_store_shows_the_writes_committed_before_opening(tmp_path):
     path = tmp_path / "s"
     store = pyoxigraph.Store(str(path))
     store.add(quad("a", "1"))
@@ -23,13 +22,12 @@ def test_the_store_as_it_is(tmp_path):
     assert len(disk_reader.open_store(path)) == 2
 
 
-def test_tables_that_change_meanwhile(tmp_path, monkeypatch):
-    """What is read then may lack something: it is opened again, but not for ever."""
+def test_opening_is_retried_a_limited_number_of_times_if_tables_change(tmp_path, monkeypatch):
     path = tmp_path / "s"
     store = pyoxigraph.Store(str(path))
     openings = []
 
-    class Writing:
+    class ChangingStore:
         times = 2
 
         @classmethod
@@ -40,17 +38,16 @@ def test_tables_that_change_meanwhile(tmp_path, monkeypatch):
                 store.flush()
             return "the store"
 
-    monkeypatch.setattr(disk_reader.pyoxigraph, "Store", Writing)
+    monkeypatch.setattr(disk_reader.pyoxigraph, "Store", ChangingStore)
     assert disk_reader.open_store(path) == "the store"
     assert len(openings) == 3
-    Writing.times = 100
+    ChangingStore.times = 100
     with pytest.raises(OSError, match="change too often"):
         disk_reader.open_store(path)
     assert len(openings) == 3 + disk_reader._ATTEMPTS
 
 
-def test_a_table_that_goes_meanwhile(tmp_path):
-    """The writer moves everything to other files, again and again: each answer has all that was written."""
+def test_reader_sees_every_write_despite_flushes_and_compactions(tmp_path):
     world = World(tmp_path / "s", [])
     for number in range(60):
         world.write([quad("a", str(number))])
@@ -63,8 +60,7 @@ def test_a_table_that_goes_meanwhile(tmp_path):
     assert world.pool.statistics().forks == 1
 
 
-def test_files_of_its_own(tmp_path):
-    """A process is told of changes, as one in memory is; its files go with it, and where there is no room it reads the store's."""
+def test_reader_uses_private_files_or_else_the_shared_files(tmp_path):
     world = World(tmp_path / "s", [quad("a", "0")])
     for number in range(1, 20):
         world.write([quad("a", str(number))], [quad("a", str(number - 1))])
@@ -75,23 +71,22 @@ def test_files_of_its_own(tmp_path):
     assert not folder.exists()
     shutil.rmtree(tmp_path / "readers")
     (tmp_path / "readers").touch()
-    without = World(tmp_path / "t", [quad("a", "0")])
-    assert without.values("SELECT ?o { ?s ?p ?o }") == ["0"]
-    without.write([quad("a", "1")])
-    assert without.values("SELECT ?o { ?s ?p ?o }") == ["0", "1"]
-    without.pool.close()
+    world_without_backup = World(tmp_path / "t", [quad("a", "0")])
+    assert world_without_backup.values("SELECT ?o { ?s ?p ?o }") == ["0"]
+    world_without_backup.write([quad("a", "1")])
+    assert world_without_backup.values("SELECT ?o { ?s ?p ?o }") == ["0", "1"]
+    world_without_backup.pool.close()
 
 
-def test_files_of_its_own_that_can_not_be_opened(tmp_path, monkeypatch):
-    """It reads the store's; after a change, which it can't write into those, the next process answers."""
+def test_reader_with_unusable_private_files_is_replaced_after_a_write(tmp_path, monkeypatch):
 
-    def broken(_, folder):
+    def create_unusable_backup(_, folder):
         (folder / "LOCK").mkdir(parents=True)
         return True
 
-    monkeypatch.setattr(OpenedStore, "_back_up", broken)
+    monkeypatch.setattr(OpenedStore, "_back_up", create_unusable_backup)
     world = World(tmp_path / "s", [quad("a", "0")])
     for number in range(1, 4):
-        assert world.values("SELECT ?o { ?s ?p ?o }") == [str(each) for each in range(number)]
+        assert world.values("SELECT ?o { ?s ?p ?o }") == [str(value) for value in range(number)]
         world.write([quad("a", str(number))])
     world.pool.close()

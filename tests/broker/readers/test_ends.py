@@ -1,4 +1,4 @@
-"""A process can be ended whatever it does, and its end is not the broker's."""
+"""A reader process can be killed at any time, and its death does not affect the broker."""
 
 from __future__ import annotations
 
@@ -15,8 +15,7 @@ from triplewire.broker.wire.media import CSV
 
 @pytest.mark.parametrize("name", WORST)
 @pytest.mark.slow
-def test_no_query_outlives_its_time(make, name):
-    """Nor does its process; the caller is free, and the next query is answered."""
+def test_canceled_query_kills_its_process_and_the_next_query_works(make, name):
     world = make(ring())
     world.answer("ASK {}")
     (pid,) = world.processes()
@@ -36,25 +35,23 @@ def test_no_query_outlives_its_time(make, name):
 
 
 @pytest.mark.slow
-def test_too_much_memory(make):
-    """Only the process ends; the sender is told the limit."""
+def test_query_over_the_memory_limit_kills_only_its_process(make):
     world = make(ring(), memory_bytes=48 << 20)
-    long = f"CONCAT(STR(?o0), STR(?o1), '{'x' * 1000}')"  # so that a busy machine gets there in time, too
-    text = f"SELECT (GROUP_CONCAT({long}) AS ?x) {{ ?s0 :p ?o0 . ?s1 ?q ?o1 . ?s2 :r ?o2 }}"
+    long_value = f"CONCAT(STR(?o0), STR(?o1), '{'x' * 1000}')"  # long values reach the limit quickly even on a busy machine
+    text = f"SELECT (GROUP_CONCAT({long_value}) AS ?x) {{ ?s0 :p ?o0 . ?s1 ?q ?o1 . ?s2 :r ?o2 }}"
     for _ in range(2):
-        with pytest.raises(RequestError, match=r"more than 50331648 bytes.*limits.query_bytes") as found:
+        with pytest.raises(RequestError, match=r"more than 50331648 bytes.*limits.query_bytes") as caught:
             world.answer(text, check=deadline(100))
-        assert found.value.code == "query_failed"
+        assert caught.value.code == "query_failed"
         assert world.answer("ASK {}", CSV) == b"true"
     assert world.pool.statistics().deaths == 2
     numbers = " ".join(map(str, range(40)))
-    some = f"SELECT DISTINCT ?x ?y ?z {{ VALUES ?x {{ {numbers} }} VALUES ?y {{ {numbers} }} VALUES ?z {{ {numbers} }} }}"
-    assert len(world.values(some)) == 40**3  # what fits is not refused
+    smaller_query = f"SELECT DISTINCT ?x ?y ?z {{ VALUES ?x {{ {numbers} }} VALUES ?y {{ {numbers} }} VALUES ?z {{ {numbers} }} }}"
+    assert len(world.values(smaller_query)) == 40**3  # a query that fits succeeds
     assert world.pool.statistics().deaths == 2
 
 
-def test_a_stack_that_overflows(make, capfd):
-    """The process dies by a signal, and says nothing on our stderr."""
+def test_stack_overflow_kills_only_the_reader_and_prints_nothing(make, capfd):
     world = make()
     deep = "SELECT * { " + "{" * 100_000 + "}" * 100_000 + " }"
     with pytest.raises(RequestError, match=r"SIGSEGV|SIGABRT"):
@@ -66,8 +63,7 @@ def test_a_stack_that_overflows(make, capfd):
 
 @pytest.mark.parametrize("number", [signal.SIGSEGV, signal.SIGKILL, signal.SIGABRT])
 @pytest.mark.slow
-def test_a_process_that_dies_at_work(make, number):
-    """Is told of by the signal's name."""
+def test_reader_killed_during_a_query_reports_the_signal_name(make, number):
     world = make(ring())
     world.answer("ASK {}")
     (pid,) = world.processes()
@@ -84,8 +80,7 @@ def test_a_process_that_dies_at_work(make, number):
     assert (world.pool.statistics().deaths, world.pool.statistics().killed) == (1, 0)
 
 
-def test_a_process_that_dies_at_rest(make):
-    """Is nobody's failure: another takes its place."""
+def test_reader_that_dies_while_idle_is_replaced_silently(make):
     world = make()
     world.answer("ASK {}")
     (pid,) = world.processes()
@@ -97,8 +92,8 @@ def test_a_process_that_dies_at_rest(make):
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_what_the_group_is_told(make, number):
-    """Ctrl-C and a service manager's stop reach the whole group: a process finishes its answer all the same."""
+def test_reader_ignores_signals_sent_to_the_process_group(make, number):
+    """Ctrl-C and a service manager's stop reach the whole group."""
     world = make()
     world.answer("ASK {}")
     (pid,) = world.processes()
@@ -108,17 +103,16 @@ def test_what_the_group_is_told(make, number):
 
 
 class Abandoned(Exception):
-    """Nobody wants the rest."""
+    """Raised by a sink that does not want the remaining results."""
 
 
-def rows(size):
-    """A query with so many rows squared."""
+def cross_product_query(size):
+    """Return a query with `size` cubed rows."""
     numbers = " ".join(map(str, range(size)))
     return f"SELECT * {{ VALUES ?x {{ {numbers} }} VALUES ?y {{ {numbers} }} VALUES ?z {{ {numbers} }} }}"
 
 
-def test_abandoned_in_the_middle(world):
-    """What the sink raises is raised, and the process is gone."""
+def test_sink_error_propagates_and_kills_the_reader(world):
 
     class Sink(File):
         def write(self, data):
@@ -127,37 +121,35 @@ def test_abandoned_in_the_middle(world):
             return len(data)
 
     with pytest.raises(Abandoned):
-        world.pool.answer(question(rows(1000)), lambda _: CSV, Sink(), wanted)
+        world.pool.answer(question(cross_product_query(1000)), lambda _: CSV, Sink(), wanted)
     world.pool.tend(time.monotonic())
     assert not world.processes()
     assert world.pool.statistics().killed == 1
     assert world.answer("ASK {}", CSV) == b"true"
 
 
-def test_a_slow_sink(make):
-    """Holds the process up by its socket, and no memory fills; its time goes on."""
+def test_slow_sink_applies_backpressure_and_can_be_canceled(make):
     world = make(count=1)
-    taken = []
+    chunk_sizes = []
 
     class Sink(File):
         def write(self, data):
-            taken.append(len(data))
+            chunk_sizes.append(len(data))
             time.sleep(0.05)
             return len(data)
 
     def check():
-        if len(taken) >= 5:
+        if len(chunk_sizes) >= 5:
             raise DeadlineExceeded("too late")
 
     with pytest.raises(DeadlineExceeded):
-        world.pool.answer(question(rows(1000)), lambda _: CSV, Sink(), check)
-    assert sum(taken) < 2_000_000
+        world.pool.answer(question(cross_product_query(1000)), lambda _: CSV, Sink(), check)
+    assert sum(chunk_sizes) < 2_000_000
     world.pool.tend(time.monotonic())
     assert not world.processes()
 
 
-def test_a_deadline_while_the_lock_is_held(memory):
-    """Whoever waits for a copy is free when its time is up, and nothing is left."""
+def test_deadline_ends_the_wait_for_the_store_lock(memory):
     world = memory()
     with world.quiet, pytest.raises(DeadlineExceeded):
         world.answer("ASK {}", check=deadline(0.1))
@@ -165,8 +157,7 @@ def test_a_deadline_while_the_lock_is_held(memory):
     assert world.answer("ASK {}", CSV) == b"true"
 
 
-def test_a_deadline_while_the_files_are_opened(tmp_path):
-    """The same for the other kind: here its interpreter starts."""
+def test_deadline_kills_a_disk_reader_that_is_still_starting(tmp_path):
     before = children()
     world = World(tmp_path / "store", [])
     with pytest.raises(DeadlineExceeded):
@@ -177,8 +168,7 @@ def test_a_deadline_while_the_files_are_opened(tmp_path):
     assert children() == before
 
 
-def test_files_that_are_not_there(tmp_path):
-    """An error of the system, and told at once; when they are there, they are opened."""
+def test_missing_store_files_raise_and_are_opened_once_they_exist(tmp_path):
     import pyoxigraph
 
     world = World(tmp_path / "store", [])
@@ -192,8 +182,7 @@ def test_files_that_are_not_there(tmp_path):
     del store
 
 
-def test_a_panic(memory, monkeypatch):
-    """What no query may raise is ours, and the process is replaced."""
+def test_panic_in_a_reader_is_an_engine_error_and_the_reader_is_replaced(memory, monkeypatch):
     from triplewire.broker.errors import EngineError
     from triplewire.broker.readers import child
 

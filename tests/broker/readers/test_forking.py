@@ -1,4 +1,4 @@
-"""A copy of this process has nothing of its maker's but a socket."""
+"""A fork of the broker is isolated from its parent, except for one socket."""
 
 from __future__ import annotations
 
@@ -24,19 +24,18 @@ from triplewire.broker.readers.forking import how, run_forked
 
 
 @pytest.fixture(autouse=True)
-def nothing_left():
-    """No test leaves a process."""
+def _assert_no_process_is_left():
+    """Fail a test that leaves a child process behind."""
     before = children()
     yield
     assert children() == before
 
 
-def copy(job, check=wanted):
+def run_in_fork(job, check=wanted):
     return run_forked(threading.Lock(), job, check)
 
 
-def test_work_in_a_copy():
-    """Sees what is here, changes nothing here, and gives back its bytes."""
+def test_forked_job_returns_its_result_without_changing_the_parent():
     store = pyoxigraph.Store()
     store.add(quad("a", "1"))
 
@@ -44,74 +43,68 @@ def test_work_in_a_copy():
         store.clear()
         return f"{len(store)} {os.getpid()}".encode()
 
-    length, pid = copy(job).split()
+    length, pid = run_in_fork(job).split()
     assert (length, len(store)) == (b"0", 1)
     assert int(pid) != os.getpid()
 
 
-def test_a_large_result():
-    """More than a socket holds."""
-    assert copy(lambda: b"x" * 10_000_000) == b"x" * 10_000_000
+def test_forked_job_can_return_more_than_the_socket_buffer():
+    assert run_in_fork(lambda: b"x" * 10_000_000) == b"x" * 10_000_000
 
 
-def test_work_that_fails():
-    """Its message is told."""
+def test_exception_in_a_forked_job_becomes_a_store_error():
 
     def job():
         raise ValueError("no luck")
 
     with pytest.raises(StoreError, match="ValueError: no luck"):
-        copy(job)
+        run_in_fork(job)
     with pytest.raises(StoreError, match="SystemExit: 3"):
-        copy(lambda: sys.exit(3))
+        run_in_fork(lambda: sys.exit(3))
 
 
-def test_work_that_dies():
-    """By a signal or by itself."""
+def test_death_of_a_forked_job_reports_its_signal_or_status():
     with pytest.raises(StoreError, match="SIGKILL"):
-        copy(lambda: os.kill(os.getpid(), signal.SIGKILL))
+        run_in_fork(lambda: os.kill(os.getpid(), signal.SIGKILL))
     with pytest.raises(StoreError, match="exit status 7"):
-        copy(lambda: os._exit(7))
+        run_in_fork(lambda: os._exit(7))
 
 
-def test_work_that_is_given_up():
-    """Is ended; so is waiting for the lock."""
+def test_deadline_cancels_a_forked_job_and_the_wait_for_the_lock():
     with pytest.raises(DeadlineExceeded):
-        copy(lambda: time.sleep(1000), deadline(0.2))
-    quiet = threading.Lock()
-    with quiet, pytest.raises(DeadlineExceeded):
-        run_forked(quiet, lambda: b"", deadline(0.1))
+        run_in_fork(lambda: time.sleep(1000), deadline(0.2))
+    store_lock = threading.Lock()
+    with store_lock, pytest.raises(DeadlineExceeded):
+        run_forked(store_lock, lambda: b"", deadline(0.1))
 
 
-def test_a_snapshot_by_a_copy(tmp_path):
-    """What it is for."""
+def test_forked_job_can_write_a_snapshot(tmp_path):
     store = pyoxigraph.Store()
     store.extend([quad(f"n{n}", str(n)) for n in range(1000)])
-    copy(lambda: str(write_draft(tmp_path, store, 5).path).encode())
+    run_in_fork(lambda: str(write_draft(tmp_path, store, 5).path).encode())
     assert list(tmp_path.rglob("*.gz"))
 
 
-def test_a_copy_collects_no_garbage():
-    """Not in Python's own first steps there either: to close a store on disk would wait for threads that are not there."""
-    collecting = set()
+def test_fork_never_collects_garbage():
+    """Finalizing an on-disk store there would wait for threads that do not exist, even in Python's fork hooks."""
+    collecting_pids = set()
 
-    def note(_phase, _info):
-        collecting.add(os.getpid())
+    def record_pid(_phase, _info):
+        collecting_pids.add(os.getpid())
 
     before = gc.get_threshold()
-    gc.callbacks.append(note)
-    gc.set_threshold(1, 0)  # without Python's lock, only the 0 has it collect whatever the size of the heap
+    gc.callbacks.append(record_pid)
+    gc.set_threshold(1, 0)  # free-threaded Python needs the 0 to collect regardless of the heap's size
     try:
         assert [[] for _ in range(1000)]
-        assert copy(lambda: b"%d" % (os.getpid() in collecting)) == b"0"
+        assert run_in_fork(lambda: b"%d" % (os.getpid() in collecting_pids)) == b"0"
     finally:
         gc.set_threshold(*before)
-        gc.callbacks.remove(note)
-    assert collecting == {os.getpid()} and gc.isenabled()
+        gc.callbacks.remove(record_pid)
+    assert collecting_pids == {os.getpid()} and gc.isenabled()
 
 
-def test_descriptors():
-    """None of the sockets and files that are open here, and nothing to read or to say."""
+def test_fork_inherits_no_descriptor_except_its_socket():
     ours, other = socket.socketpair()
     with ours, other, Path(__file__).open("rb"):
         os.set_inheritable(ours.fileno(), True)
@@ -120,14 +113,13 @@ def test_descriptors():
             links = {int(link.name): link for link in Path("/proc/self/fd").iterdir()}
             return repr((sorted(links), {fd: str(links[fd].readlink()) for fd in range(4)})).encode()
 
-        fds, names = eval(copy(job))
-    assert fds[:4] == [0, 1, 2, 3] and len(fds) == 5  # the last is the folder that is read
+        fds, names = eval(run_in_fork(job))
+    assert fds[:4] == [0, 1, 2, 3] and len(fds) == 5  # the last one is the folder that is being listed
     assert [names[fd] for fd in range(3)] == ["/dev/null"] * 3
     assert names[3].startswith("socket:")
 
 
-def test_a_reader_has_one_socket(make):
-    """Of either kind, the second too: it does not hold the first one's."""
+def test_second_reader_does_not_inherit_the_socket_of_the_first(make):
     world = make()
     busy = [Answering(world), Answering(world)]
     for pid in world.processes():
@@ -137,12 +129,11 @@ def test_a_reader_has_one_socket(make):
                 links.append(str(link.readlink()))
         assert sum(link.startswith("socket:") for link in links) == 1
         assert not any(link.startswith("pipe:") for link in links)
-    for one in busy:
-        one.join()
+    for query in busy:
+        query.join()
 
 
-def test_signals():
-    """Handlers of ours are gone, what tells the group is ignored, nothing is blocked, no core is dumped."""
+def test_fork_resets_signal_handlers_and_disables_core_dumps():
     import resource
 
     previous = signal.signal(signal.SIGUSR1, lambda *_: None)
@@ -155,7 +146,7 @@ def test_signals():
                 (list(map(int, handlers)), len(mask), resource.getrlimit(resource.RLIMIT_CORE)[0])
             ).encode()
 
-        handlers, blocked, core = eval(copy(job))
+        handlers, blocked, core = eval(run_in_fork(job))
     finally:
         signal.signal(signal.SIGUSR1, previous)
     assert handlers == [signal.SIG_DFL, signal.SIG_IGN, signal.SIG_IGN]
@@ -163,7 +154,7 @@ def test_signals():
     assert core <= 1
 
 
-SCRIPT = """
+BROKER_SCRIPT = """
 import pathlib, sys, threading, time
 sys.path.insert(0, {tests!r})
 from support.readers import WORST, World, ring
@@ -177,10 +168,9 @@ time.sleep(600)
 """
 
 
-def test_a_broker_that_is_killed_leaves_nothing(kind, tmp_path):
-    """Its processes end with it, in the middle of a query too."""
+def test_readers_die_with_a_killed_broker_even_during_a_query(kind, tmp_path):
     path = f"pathlib.Path({str(tmp_path / 'store')!r})" if kind == "disk" else "None"
-    script = SCRIPT.format(tests=str(Path(__file__).parents[2]), path=path)
+    script = BROKER_SCRIPT.format(tests=str(Path(__file__).parents[2]), path=path)
     with subprocess.Popen([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True) as broker:
         (pid,) = map(int, broker.stdout.readline().split())
         try:
@@ -197,8 +187,7 @@ def is_running(pid):
         return False
 
 
-def test_how_in_words():
-    """A signal by its name, a status by its number."""
+def test_exit_status_is_described_by_signal_name_or_number():
     assert how(-9) == "SIGKILL"
     assert how(-200) == "signal 200"
     assert how(1) == "exit status 1"

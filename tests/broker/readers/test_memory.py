@@ -1,6 +1,7 @@
-"""A limit on what a process may use more; each in a fresh interpreter, which has no memory that it does not use.
+"""The limit on a process's address space. Each test runs in a fresh interpreter, which has no unused memory.
 
-Memory is asked of the C library, as Oxigraph does: free-threaded Python has its own from address space that it took before.
+Memory is allocated with `malloc`, as Oxigraph does, because free-threaded Python reserves its own address
+space in advance.
 """
 
 from __future__ import annotations
@@ -23,15 +24,14 @@ def take(megabytes):
 """
 
 
-def said(script):
-    """What a script prints."""
+def run_script(script):
+    """Run a script in a new interpreter, and return the words that it prints."""
     command = [sys.executable, "-c", PROLOGUE + dedent(script)]
     return subprocess.run(command, check=True, capture_output=True, text=True).stdout.split()
 
 
-def test_more_than_is_allowed():
-    """Is refused by the system; less is not."""
-    assert said("""
+def test_allocation_beyond_the_limit_fails_and_a_smaller_one_succeeds():
+    assert run_script("""
         with MemoryLimit(64 * MB).lifted():
             pass
         print(take(32))
@@ -42,9 +42,8 @@ def test_more_than_is_allowed():
     """) == ["32", "refused"]
 
 
-def test_what_comes_while_it_is_lifted_is_not_counted():
-    """Before the first question and between two; what a question left behind is."""
-    assert said("""
+def test_memory_allocated_while_the_limit_is_suspended_is_not_counted():
+    assert run_script("""
         limit = MemoryLimit(64 * MB)
         kept = []
         for _ in range(3):
@@ -58,9 +57,8 @@ def test_what_comes_while_it_is_lifted_is_not_counted():
     """) == ["refused", "6"]
 
 
-def test_no_limit():
-    """0 is none."""
-    assert said("""
+def test_limit_of_zero_allows_any_allocation():
+    assert run_script("""
         with MemoryLimit(0).lifted():
             pass
         print(take(200))

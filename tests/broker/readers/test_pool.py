@@ -1,4 +1,4 @@
-"""Processes are made when they are needed, kept up to date, and let go."""
+"""The pool starts reader processes on demand, keeps them up to date, and retires them."""
 
 from __future__ import annotations
 
@@ -21,69 +21,65 @@ from triplewire.broker.model import QuadDelta
 from triplewire.broker.readers import forking
 from triplewire.broker.wire.media import CSV
 
-ALL = "SELECT ?s ?o { ?s :p ?o }"
+ALL_VALUES_QUERY = "SELECT ?s ?o { ?s :p ?o }"
 
 
-def test_a_write_is_seen(world):
-    """By the process that answered before it, blank nodes by their labels."""
-    world.values(ALL)
+def test_existing_reader_sees_later_writes_with_their_blank_nodes(world):
+    world.values(ALL_VALUES_QUERY)
     pids = world.processes()
     world.write(
         [quad("_:x", "new"), quad("_:new", BlankNode("x"))], [quad("a", "0"), quad("_:x", BlankNode("y"))]
     )
-    assert [row for row in world.values(ALL) if "_:" in row] == ["_:new,_:x", "_:x,new"]
+    assert [row for row in world.values(ALL_VALUES_QUERY) if "_:" in row] == ["_:new,_:x", "_:x,new"]
     assert world.processes() == pids
     world.write(deleted=[quad("_:x", "new")])
-    assert [row for row in world.values(ALL) if "_:" in row] == ["_:new,_:x"]
+    assert [row for row in world.values(ALL_VALUES_QUERY) if "_:" in row] == ["_:new,_:x"]
     assert world.pool.statistics().forks == 1
 
 
-def test_graphs_come_and_go(world):
-    """Empty ones too, and those whose only quad was there for a moment."""
+def test_reader_sees_created_emptied_and_dropped_graphs(world):
     graphs = "SELECT ?g { GRAPH ?g {} }"
     names = world.values(graphs)
-    new, moment = NamedNode(f"{EX}new"), NamedNode(f"{EX}moment")
+    new, emptied = NamedNode(f"{EX}new"), NamedNode(f"{EX}moment")
     world.write(created=[new])
     assert world.values(graphs) == sorted([*names, new.value])
-    world.write([quad("a", "1", moment)])
-    world.write(deleted=[quad("a", "1", moment)])
-    assert world.values(graphs) == sorted([*names, new.value, moment.value])
-    world.write(dropped=[new, moment])
+    world.write([quad("a", "1", emptied)])
+    world.write(deleted=[quad("a", "1", emptied)])
+    assert world.values(graphs) == sorted([*names, new.value, emptied.value])
+    world.write(dropped=[new, emptied])
     world.write([quad("a", "2", new)])
     assert world.values(graphs) == sorted([*names, new.value])
 
 
-def test_one_that_is_far_behind_is_replaced(memory):
-    """By a new copy, as that is faster; one that is a little behind is told."""
+def test_reader_far_behind_is_replaced_and_one_slightly_behind_catches_up(memory):
     world = memory()
-    world.values(ALL)
+    world.values(ALL_VALUES_QUERY)
     for number in range(5):
         world.write([quad("s", str(number))])
-    assert len(world.values(ALL)) == 8
+    assert len(world.values(ALL_VALUES_QUERY)) == 8
     assert world.pool.statistics().forks == 1
-    world.source._fork_s = 0.003  # whatever it is on this machine
+    world.source._fork_s = 0.003  # independent of this machine's speed
     for number in range(2000):
         world.write([quad("s", str(number))], [quad("s", str(number - 1))])
-    assert len(world.values(ALL)) == 4
+    assert len(world.values(ALL_VALUES_QUERY)) == 4
     assert world.pool.statistics().forks == 2
     world.pool.tend(time.monotonic())
     assert world.pool.statistics().children == 1
 
 
-def test_one_that_lacks_a_long_literal_is_replaced(memory):
-    """To write it down for the process would hold up everybody."""
+def test_reader_that_missed_a_long_literal_is_replaced(memory):
+    """Serializing the literal would hold the GIL for too long."""
     world = memory()
-    world.values(ALL)
-    world.source._fork_s = 0.003  # whatever it is on this machine
+    world.values(ALL_VALUES_QUERY)
+    world.source._fork_s = 0.003  # independent of this machine's speed
     world.write([quad("s", pyoxigraph.Literal("x" * 1_000_000), predicate="long")])
     assert world.values("SELECT (STRLEN(?o) AS ?n) { ?s :long ?o }") == ["1000000"]
     assert world.pool.statistics().forks == 2
 
 
-def test_too_much_is_pending(memory):
-    """Then the process is let go, at once where it is idle; and nothing is kept for it."""
+def test_idle_reader_is_retired_when_its_backlog_overflows(memory):
     world = memory(pending_quads=10)
-    world.values(ALL)
+    world.values(ALL_VALUES_QUERY)
     (process,) = world.pool._living
     for number in range(4):
         world.write([quad("s", str(number))])
@@ -92,22 +88,20 @@ def test_too_much_is_pending(memory):
     assert process.backlog._deltas == []
     assert world.pool.statistics().children == 0
     world.write([quad("u", "1")])
-    assert len(world.values(ALL)) == 3 + 4 + 4 + 1
+    assert len(world.values(ALL_VALUES_QUERY)) == 3 + 4 + 4 + 1
     assert world.pool.statistics() == type(world.pool.statistics())(children=1, forks=2, killed=0, deaths=0)
 
 
-def test_changes_without_quads_are_bounded_too(memory):
-    """Graphs that come and go fill no memory."""
+def test_deltas_without_quads_count_toward_the_backlog_limit(memory):
     world = memory(pending_quads=10)
-    world.values(ALL)
+    world.values(ALL_VALUES_QUERY)
     for _ in range(6):
         world.write(created=[NamedNode(f"{EX}new")])
         world.write(dropped=[NamedNode(f"{EX}new")])
     assert world.pool.statistics().children == 0
 
 
-def test_the_store_is_another_object(make, kind):
-    """Then all processes go, busy ones after their answer; new ones see the new store."""
+def test_replacing_the_store_retires_all_readers_after_their_queries(make, kind):
     world = make()
     world.answer("ASK {}")
     busy = Answering(world)
@@ -119,7 +113,7 @@ def test_the_store_is_another_object(make, kind):
     else:
         world.pool.renewed()
     assert world.pool.statistics().children == 1
-    assert len(world.values(ALL)) == (1 if kind == "memory" else 3)
+    assert len(world.values(ALL_VALUES_QUERY)) == (1 if kind == "memory" else 3)
     busy.finish()
     assert busy.error is None
     statistics = world.pool.statistics()
@@ -127,8 +121,7 @@ def test_the_store_is_another_object(make, kind):
     assert (statistics.children, statistics.killed, statistics.deaths) == (1, 0, 0)
 
 
-def test_there_are_no_more_than_so_many(make):
-    """A further caller waits for one of them, as long as its check lets it."""
+def test_query_waits_for_a_reader_when_the_pool_is_full(make):
     world = make(count=2)
     first, second = Answering(world), Answering(world)
     assert world.pool.statistics().children == 2
@@ -144,8 +137,7 @@ def test_there_are_no_more_than_so_many(make):
     assert world.pool.statistics().forks == 2
 
 
-def test_idle_ones_are_let_go(make):
-    """After their time, when somebody looks."""
+def test_idle_reader_is_retired_after_the_idle_timeout(make):
     world = make(idle_s=500.0)
     world.answer("ASK {}")
     now = time.monotonic()
@@ -156,8 +148,7 @@ def test_idle_ones_are_let_go(make):
     assert world.answer("ASK {}", CSV) == b"true"
 
 
-def test_closing(make):
-    """Ends busy and idle ones; whoever waits is told why, and so is whoever comes later."""
+def test_close_kills_all_readers_and_fails_running_and_later_queries(make):
     world = make(ring(), count=3)
     busy = Answering(world)
     blocked = world.processes()
@@ -166,7 +157,7 @@ def test_closing(make):
     def ask():
         try:
             world.answer(WORST["count"], check=deadline(100))
-        except Exception as error:  # noqa: BLE001 - looked at below
+        except Exception as error:  # noqa: BLE001 - checked below
             errors.append(error)
 
     heavy = threading.Thread(target=ask)
@@ -187,15 +178,13 @@ def test_closing(make):
     world.pool.close()
 
 
-def test_told_without_processes_is_nothing(memory):
-    """Nobody to tell, nothing kept."""
+def test_write_without_readers_starts_no_process(memory):
     world = memory()
     world.write([quad("s", "1")])
     assert world.pool._living == set()
 
 
-def test_no_room_for_a_copy(memory, monkeypatch):
-    """An error that the sender is told; no place is lost by it."""
+def test_failed_fork_raises_store_error_and_frees_its_pool_slot(memory, monkeypatch):
     world = memory(count=1)
 
     def fork():
@@ -210,8 +199,7 @@ def test_no_room_for_a_copy(memory, monkeypatch):
     assert world.answer("ASK {}", CSV) == b"true"
 
 
-def test_a_term_that_no_text_can_name(memory):
-    """A lenient reader let it in: a new copy is made, which has it."""
+def test_reader_is_replaced_if_a_delta_cannot_be_serialized(memory):
     world = memory()
     world.answer("ASK {}")
     world.write([quad("s", odd_iri(), predicate="odd")])
@@ -221,65 +209,64 @@ def test_a_term_that_no_text_can_name(memory):
 
 @settings(max_examples=examples(40), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(histories(max_size=10), st.lists(st.booleans(), min_size=10, max_size=10))
-def test_any_changes(history, asked):
-    """With questions at any time between: the process has what the store has, empty graphs too."""
+def test_reader_matches_the_store_after_any_sequence_of_deltas(history, asked):
     world = World(None, [])
     try:
-        everything(world)
+        content_in_reader(world)
         for delta, ask in zip(history.deltas, asked, strict=False):
             world.write_delta(delta)
             if ask:
-                assert everything(world) == of_store(world.store)
-        assert everything(world) == of_store(world.store)
+                assert content_in_reader(world) == content_in_store(world.store)
+        assert content_in_reader(world) == content_in_store(world.store)
         assert world.pool.statistics().forks == 1
     finally:
         world.pool.close()
 
 
-def everything(world):
-    """The quads and graphs, as a process sees them."""
+def content_in_reader(world):
+    """Return the quads and graphs that a reader process sees."""
     quads = world.answer("SELECT ?s ?p ?o ?g { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }")
     graphs = world.answer("SELECT ?g { GRAPH ?g {} }")
-    return rows_of(quads), rows_of(graphs)
+    return parse_rows(quads), parse_rows(graphs)
 
 
-def of_store(store):
+def content_in_store(store):
     quads = store.query("SELECT ?s ?p ?o ?g { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }")
     graphs = store.query("SELECT ?g { GRAPH ?g {} }")
     json = pyoxigraph.QueryResultsFormat.JSON
-    return rows_of(quads.serialize(format=json)), rows_of(graphs.serialize(format=json))
+    return parse_rows(quads.serialize(format=json)), parse_rows(graphs.serialize(format=json))
 
 
-def rows_of(data):
-    found = pyoxigraph.parse_query_results(data, format=pyoxigraph.QueryResultsFormat.JSON)
-    return {tuple(row) for row in found}
+def parse_rows(data):
+    solutions = pyoxigraph.parse_query_results(data, format=pyoxigraph.QueryResultsFormat.JSON)
+    return {tuple(row) for row in solutions}
 
 
-def test_many_random_changes(make, kind):
-    """Hundreds, with a question now and then."""
+def test_reader_matches_the_store_during_hundreds_of_random_writes(make, kind):
     rng = random.Random(7)
     world = make([])
     subjects = [f"n{n}" for n in range(10)] + [f"_:b{n}" for n in range(10)]
-    there = set()
+    stored_quads = set()
     for step in range(600 if kind == "memory" else 150):
         new = {
             quad(rng.choice(subjects), str(rng.randrange(5)), rng.choice([None, GRAPH, BlankNode("graph")]))
             for _ in range(rng.randrange(4))
         }
-        old = set(rng.sample(sorted(there, key=str), min(len(there), rng.randrange(3))))
-        delta = QuadDelta(frozenset(new - there), frozenset(old - new))
-        there = (there - delta.deleted) | delta.inserted
+        old = set(rng.sample(sorted(stored_quads, key=str), min(len(stored_quads), rng.randrange(3))))
+        delta = QuadDelta(frozenset(new - stored_quads), frozenset(old - new))
+        stored_quads = (stored_quads - delta.deleted) | delta.inserted
         world.write_delta(delta)
         if rng.random() < 0.2 or not step:
-            assert everything(world) == of_store(world.store)
-    assert {str(one) for one in there} == {str(one) for one in world.store}
+            assert content_in_reader(world) == content_in_store(world.store)
+    assert {str(stored_quad) for stored_quad in stored_quads} == {
+        str(stored_quad) for stored_quad in world.store
+    }
 
 
-def test_a_process_that_cannot_look_back_is_given_back(memory):
-    """It answers the next question; none is left reserved for nobody."""
+def test_reader_returns_to_the_pool_if_it_cannot_undo_a_delta(memory):
     world = memory()
     undo = QuadDelta(frozenset([quad("s", odd_iri())]), frozenset())
-    with world.quiet, pytest.raises(StoreError, match="can't look back"):
+    with world.quiet, pytest.raises(StoreError, match="undo"):
         world.pool.reserve(undo)
-    assert world.values(ALL)
+    assert world.values(ALL_VALUES_QUERY)
     assert world.pool.statistics().forks == 1

@@ -1,4 +1,4 @@
-"""What Oxigraph is asked."""
+"""The options and the expected form of a query for Oxigraph."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ from triplewire.broker.model import QueryForm
 from triplewire.broker.readers.question import Question
 
 
-def test_options():
-    """The store's dataset, the union, or the graphs that are named, which come first."""
+def test_explicit_graphs_override_the_union_default_graph_option():
     assert Question("x").options() == {"base_iri": None, "prefixes": {}}
     assert Question("x", union_default_graph=True).options()["use_default_graph_as_union"] is True
     named = Question("x", default_graphs=(GRAPH,), union_default_graph=True).options()
@@ -28,6 +27,5 @@ def test_options():
         ("", QueryForm.SELECT),
     ],
 )
-def test_the_likely_form(text, form):
-    """By the first of the words."""
+def test_query_form_is_guessed_from_the_first_keyword(text, form):
     assert Question(text).likely_form() is form

@@ -1,4 +1,4 @@
-"""Frames over a socket."""
+"""Sending and receiving frames over a socket."""
 
 from __future__ import annotations
 
@@ -14,50 +14,46 @@ from triplewire.broker.readers.wire import DATA, END, Channel, ChannelClosed
 
 @pytest.fixture
 def pair():
-    """Two ends."""
-    one, other = socket.socketpair()
-    one.settimeout(0.01)
-    channels = Channel(one), Channel(other)
-    yield (*channels, one, other)
+    """Provide two connected channels and their raw sockets."""
+    first_socket, second_socket = socket.socketpair()
+    first_socket.settimeout(0.01)
+    channels = Channel(first_socket), Channel(second_socket)
+    yield (*channels, first_socket, second_socket)
     for channel in channels:
         channel.close()
 
 
-def test_frames_come_as_they_were_sent(pair):
-    """Empty and large ones, several in one go."""
-    here, there, *_ = pair
+def test_empty_and_large_frames_arrive_unchanged_and_in_order(pair):
+    local, remote, *_ = pair
     frames = [(DATA, b"x" * 1_000_000), (DATA, b""), (END, b"y")]
-    sender = threading.Thread(target=there.send, args=frames)
+    sender = threading.Thread(target=remote.send, args=frames)
     sender.start()
-    assert [here.receive() for _ in frames] == frames
+    assert [local.receive() for _ in frames] == frames
     sender.join()
 
 
-def test_bytes_one_by_one(pair):
-    """However they come."""
-    here, there, _, raw = pair
+def test_frame_is_reassembled_from_single_bytes(pair):
+    local, remote, _, raw = pair
     frames = [(DATA, b"abc"), (END, b"")]
     for byte in b"\x0c\x03\x00\x00\x00abc":
         raw.send(bytes([byte + (DATA - 12) if byte == 12 else byte]))
-    there.send((END, b""))
-    assert [here.receive() for _ in frames] == frames
+    remote.send((END, b""))
+    assert [local.receive() for _ in frames] == frames
 
 
-def test_the_other_end_is_gone(pair):
-    """Told to whoever sends or receives, in the middle of a frame too."""
-    here, _, _, raw = pair
+def test_closed_peer_raises_channel_closed_on_send_and_receive(pair):
+    local, _, _, raw = pair
     raw.send(b"\x0d\x03\x00\x00")
     raw.close()
     with pytest.raises(ChannelClosed):
-        here.receive()
+        local.receive()
     with pytest.raises(ChannelClosed):
-        here.send((END, b""))
+        local.send((END, b""))
 
 
-def test_waiting_is_checked(pair):
-    """For bytes, and for room."""
-    here, *_ = pair
+def test_blocked_send_and_receive_can_be_canceled(pair):
+    local, *_ = pair
     with pytest.raises(DeadlineExceeded):
-        here.receive(deadline(0.03))
+        local.receive(deadline(0.03))
     with pytest.raises(DeadlineExceeded):
-        here.send((DATA, b"x" * 10_000_000), check=deadline(0.03))
+        local.send((DATA, b"x" * 10_000_000), check=deadline(0.03))

@@ -1,4 +1,4 @@
-"""Answers that are not whole are errors, and others are read by the type that they have."""
+"""Truncated responses of an endpoint are errors, and complete ones are parsed by their content type."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from triplewire.broker.wire.media import CSV, JSON, N_TRIPLES, TSV, TURTLE, XML
 SELECT = Query("SELECT ?x { ?s ?p ?x }")
 ASK = Query("ASK {}")
 CONSTRUCT = Query("CONSTRUCT WHERE { ?s ?p ?o }")
-RESULTS = "application/sparql-results+json"
+JSON_RESULTS_TYPE = "application/sparql-results+json"
 
 
 @pytest.mark.parametrize(
@@ -25,8 +25,8 @@ RESULTS = "application/sparql-results+json"
         (206, "X-SQL-State", "206, its time ran out"),
     ],
 )
-def test_a_part_of_the_results_is_not_taken_for_all_of_them(stub, stub_store, status, header, why):
-    """Virtuoso has two limits that shorten an answer: what is missing would be told as removed."""
+def test_partial_results_from_virtuoso_are_an_error(stub, stub_store, status, header, why):
+    """Subscribers would be told that the missing rows were removed."""
     stub.answer = (status, *stub.answer[1:])
     stub.headers = {header: "10000"}
     with pytest.raises(EndpointError, match=why):
@@ -35,23 +35,31 @@ def test_a_part_of_the_results_is_not_taken_for_all_of_them(stub, stub_store, st
         stub_store.answer(SELECT, lambda _: JSON, File())
 
 
-FUSEKI = "\n##  Query cancelled due to timeout during execution   ##\n##  ****          Incomplete results           ****   ##\n"
+FUSEKI_TIMEOUT_TRAILER = "\n##  Query cancelled due to timeout during execution   ##\n##  ****          Incomplete results           ****   ##\n"
 
 
 @pytest.mark.parametrize(
     ("kind", "text", "format_"),
     [
-        ("text/csv", f"x\r\n1\r\n{FUSEKI}", CSV),
-        ("text/tab-separated-values", f"?x\n1\n{FUSEKI}", TSV),
-        (RESULTS, '{"head":{"vars":["x"]},"results":{"bindings":[{"x":{"type":"literal","value":"1"', JSON),
-        (RESULTS, f'{{"head":{{"vars":["x"]}},"results":{{"bindings":[{{}}{FUSEKI}', JSON),
+        ("text/csv", f"x\r\n1\r\n{FUSEKI_TIMEOUT_TRAILER}", CSV),
+        ("text/tab-separated-values", f"?x\n1\n{FUSEKI_TIMEOUT_TRAILER}", TSV),
+        (
+            JSON_RESULTS_TYPE,
+            '{"head":{"vars":["x"]},"results":{"bindings":[{"x":{"type":"literal","value":"1"',
+            JSON,
+        ),
+        (
+            JSON_RESULTS_TYPE,
+            f'{{"head":{{"vars":["x"]}},"results":{{"bindings":[{{}}{FUSEKI_TIMEOUT_TRAILER}',
+            JSON,
+        ),
         ("application/sparql-results+xml", "<sparql><head/><results><result", XML),
-        ("application/n-triples", f"<urn:a> <urn:b> <urn:c> .{FUSEKI}", N_TRIPLES),
-        (RESULTS, '{"head":{"vars":["x"]},"results":{"bindings":[', CSV),
+        ("application/n-triples", f"<urn:a> <urn:b> <urn:c> .{FUSEKI_TIMEOUT_TRAILER}", N_TRIPLES),
+        (JSON_RESULTS_TYPE, '{"head":{"vars":["x"]},"results":{"bindings":[', CSV),
     ],
 )
-def test_an_answer_that_ends_in_the_middle_is_an_error(stub, stub_store, kind, text, format_):
-    """Fuseki says 200 before it knows, and writes at the end that it has given up."""
+def test_response_that_ends_midway_is_an_error(stub, stub_store, kind, text, format_):
+    """Fuseki sends status 200 first, and reports a timeout only at the end of the body."""
     stub.answer = (200, kind, text)
     query = CONSTRUCT if format_ is N_TRIPLES else SELECT
     with pytest.raises(EndpointError, match=r"broke off|can.t be read"):
@@ -60,17 +68,16 @@ def test_an_answer_that_ends_in_the_middle_is_an_error(stub, stub_store, kind, t
 
 @pytest.mark.parametrize("rows", [0, 1])
 @pytest.mark.parametrize("format_", [JSON, XML, CSV])
-def test_virtuosos_ask_is_an_ask(stub, stub_store, rows, format_):
-    """It answers with a SELECT's results: a row for yes, none for no."""
-    one = {
+def test_select_style_ask_result_of_virtuoso_becomes_a_boolean(stub, stub_store, rows, format_):
+    true_row = {
         "__ASK_RETVAL": {
             "type": "typed-literal",
             "datatype": "http://www.w3.org/2001/XMLSchema#integer",
             "value": "1",
         }
     }
-    found = {"head": {"link": [], "vars": ["__ASK_RETVAL"]}, "results": {"bindings": [one] * rows}}
-    stub.answer = (200, RESULTS, json.dumps(found))
+    document = {"head": {"link": [], "vars": ["__ASK_RETVAL"]}, "results": {"bindings": [true_row] * rows}}
+    stub.answer = (200, JSON_RESULTS_TYPE, json.dumps(document))
     assert stub_store.evaluate(ASK).rows == ((Literal(bool(rows)),),)
     assert stub_store.has_graph("http://x/g") is bool(rows)
     sink = File()
@@ -78,8 +85,8 @@ def test_virtuosos_ask_is_an_ask(stub, stub_store, rows, format_):
     assert (b"true" if rows else b"false") in sink.getvalue()
 
 
-def test_triples_are_read_by_their_type(stub, stub_store):
-    """QLever sends Turtle, whatever is asked for."""
+def test_turtle_response_is_parsed_although_ntriples_was_requested(stub, stub_store):
+    """QLever always sends Turtle."""
     stub.answer = (200, "text/turtle", "@prefix x: <http://x/> . x:a x:b 1, 2 .")
     assert len(stub_store.evaluate(CONSTRUCT).rows) == 2
     sink = File()
@@ -90,8 +97,7 @@ def test_triples_are_read_by_their_type(stub, stub_store):
     assert sink.getvalue() == stub.answer[2].encode()
 
 
-def test_rows_are_read_by_their_type(stub, stub_store):
-    """An endpoint may know XML only."""
+def test_xml_results_are_parsed_although_json_was_requested(stub, stub_store):
     xml = (
         '<?xml version="1.0"?><sparql xmlns="http://www.w3.org/2005/sparql-results#"><head><variable name="x"/></head>'
         '<results><result><binding name="x"><literal>1</literal></binding></result></results></sparql>'

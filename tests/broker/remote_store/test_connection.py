@@ -1,4 +1,4 @@
-"""When an endpoint is asked again, and as whom."""
+"""Retries and authentication of the requests to an endpoint."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from triplewire.broker.model import Query, Update
 
 SELECT = Query("SELECT ?x { ?s ?p ?x }")
 INSERT = Update("INSERT DATA { <a> <b> 1 }")
-NEPTUNE = '{"code":"ConcurrentModificationException","detailedMessage":"try again"}'
+NEPTUNE_CONFLICT = '{"code":"ConcurrentModificationException","detailedMessage":"try again"}'
 
 
-def once(stub, status, text=""):
-    """The endpoint refuses once, then answers."""
-    answer = stub.answer
+def fail_next_request(stub, status, text=""):
+    """Make the endpoint fail the next request, and respond normally afterward."""
+    normal_response = stub.answer
 
-    def first(_):
-        stub.answer = answer
+    def fail_once(_):
+        stub.answer = normal_response
         return status, "text/plain", text
 
-    stub.answer = first
+    stub.answer = fail_once
 
 
 @pytest.mark.parametrize(
@@ -32,30 +32,29 @@ def once(stub, status, text=""):
     [
         (429, {"Retry-After": "0"}, "too many requests"),
         (503, {"Retry-After": "0"}, "busy"),
-        (500, {}, NEPTUNE),
+        (500, {}, NEPTUNE_CONFLICT),
         (500, {}, "Virtuoso 40001 Error SR172: Transaction deadlocked"),
     ],
 )
-def test_who_is_asked_to_come_back_comes_back(stub, stub_store, status, headers, text):
-    """Amazon Neptune and Virtuoso expect it after a conflict; nothing was carried out by then."""
+def test_request_is_retried_after_retry_after_or_a_conflict(stub, stub_store, status, headers, text):
+    """Amazon Neptune and Virtuoso expect a retry after a conflict, in which nothing was applied."""
     stub.headers = headers
-    once(stub, status, text)
+    fail_next_request(stub, status, text)
     assert len(stub_store.evaluate(SELECT).rows) == 1
-    once(stub, status, text)
+    fail_next_request(stub, status, text)
     stub_store.apply(INSERT)
     assert len(stub.asked) == 4
 
 
-def test_nobody_waits_long_for_the_endpoint(stub, stub_store):
-    """Others wait for the core meanwhile: who is to come back in a minute is told so."""
+def test_long_retry_after_fails_the_request_immediately(stub, stub_store):
+    """Other clients would wait for the core meanwhile."""
     stub.headers, stub.answer = {"Retry-After": "60"}, (503, "text/plain", "busy")
     with pytest.raises(EndpointAway, match="answered 503: busy"):
         stub_store.apply(INSERT)
     assert len(stub.asked) == 1
 
 
-def test_a_refusal_for_good_is_not_tried_again(stub, stub_store):
-    """A 403 says the same the next time."""
+def test_status_403_is_not_retried(stub, stub_store):
     stub.answer = (403, "text/plain", "no")
     with pytest.raises(EndpointError, match="answered 403: no"):
         stub_store.apply(INSERT)
@@ -65,70 +64,67 @@ def test_a_refusal_for_good_is_not_tried_again(stub, stub_store):
 # --- credentials ------------------------------------------------------------------------------------------------
 
 
-def asked_as(stub):
+def authorization_headers(stub):
     return [headers.get("Authorization") for _, _, headers, _ in stub.asked]
 
 
-def test_a_password_is_sent_when_it_is_asked_for(stub, tmp_path):
-    """By Basic: once it is known that the endpoint wants it, with each request."""
+def test_basic_password_is_sent_only_after_a_challenge(stub, tmp_path):
     (tmp_path / "secret").write_text("ann:pass:word\n")
     store = remote(stub.url, stub.url, endpoint_credentials=str(tmp_path / "secret"))
     stub.headers = {"WWW-Authenticate": 'Basic realm="store"'}
-    once(stub, 401)
+    fail_next_request(stub, 401)
     store.evaluate(SELECT)
     store.apply(INSERT)
     basic = "Basic " + base64.b64encode(b"ann:pass:word").decode()
-    assert asked_as(stub) == [None, basic, basic]
+    assert authorization_headers(stub) == [None, basic, basic]
     store.close()
 
 
-def test_digest(stub, tmp_path):
-    """Virtuoso's /sparql-auth: the password itself is never sent."""
+def test_digest_authentication_never_sends_the_password(stub, tmp_path):
     (tmp_path / "secret").write_text("ann:password")
     store = remote(stub.url, stub.url, endpoint_credentials=str(tmp_path / "secret"))
     stub.headers = {"WWW-Authenticate": 'Digest realm="SPARQL", nonce="1", qop="auth", algorithm="MD5"'}
     answer = stub.answer
     stub.answer = lambda _: (
-        answer if (asked_as(stub)[-1] or "").startswith("Digest ") else (401, "text/plain", "")
+        answer if (authorization_headers(stub)[-1] or "").startswith("Digest ") else (401, "text/plain", "")
     )
     assert len(store.evaluate(SELECT).rows) == 1
     store.apply(INSERT)
-    assert 'username="ann"' in asked_as(stub)[-1]
+    assert 'username="ann"' in authorization_headers(stub)[-1]
     assert "password" not in str(stub.asked)
     store.close()
 
 
-def test_a_token_that_was_renewed(stub, tmp_path):
-    """The file is read again when the endpoint refuses what was in it."""
+def test_token_file_is_read_again_after_status_401(stub, tmp_path):
     secret = tmp_path / "secret"
     secret.write_text("Bearer old")
     store = remote(stub.url, stub.url, endpoint_credentials=str(secret))
     answer = stub.answer
-    stub.answer = lambda _: answer if asked_as(stub)[-1] == "Bearer new" else (401, "text/plain", "expired")
+    stub.answer = lambda _: (
+        answer if authorization_headers(stub)[-1] == "Bearer new" else (401, "text/plain", "expired")
+    )
     with pytest.raises(EndpointError, match="answered 401: expired"):
         store.evaluate(SELECT)
     secret.write_text("Bearer new")
     assert len(store.evaluate(SELECT).rows) == 1
-    assert asked_as(stub) == ["Bearer old", "Bearer old", "Bearer new"]
+    assert authorization_headers(stub) == ["Bearer old", "Bearer old", "Bearer new"]
     store.close()
 
 
-def test_a_name_in_the_url_is_not_in_the_log(stub, caplog):
-    """It works as ever, and stays between the broker and the endpoint."""
+def test_password_in_the_url_is_used_but_never_logged(stub, caplog):
     caplog.set_level(logging.DEBUG)
     url = stub.url.replace("//", "//ann:password@")
     store = remote(f"{url}/q", f"{url}/u", query_method="GET")
     store.evaluate(SELECT)
     store.apply(INSERT)
     basic = "Basic " + base64.b64encode(b"ann:password").decode()
-    assert asked_as(stub) == [basic, basic]
+    assert authorization_headers(stub) == [basic, basic]
     assert "password" not in caplog.text
     store.close()
 
 
 @pytest.mark.parametrize("text", [None, "", "password"])
-def test_credentials_that_are_none(tmp_path, text):
-    """The start says so, and not what is in the file."""
+def test_invalid_credentials_file_fails_the_start_without_leaking_it(tmp_path, text):
     if text is not None:
         (tmp_path / "secret").write_text(text)
     with pytest.raises(StoreError, match=r"name:password|can.t be read") as caught:

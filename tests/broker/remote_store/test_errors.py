@@ -1,4 +1,4 @@
-"""A remote SPARQL endpoint that is down, refuses, breaks off or talks nonsense."""
+"""A remote endpoint that is down, returns errors, breaks off, or sends invalid responses."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ CONSTRUCT = Query("CONSTRUCT WHERE { ?s ?p ?o }")
 INSERT = Update("INSERT DATA { <a> <b> 1 }")
 
 
-WAYS = {
+OPERATIONS = {
     "evaluate": lambda store: store.evaluate(SELECT),
     "answer": lambda store: store.answer(SELECT, lambda _: JSON, File()),
     "apply": lambda store: store.apply(INSERT),
@@ -25,38 +25,34 @@ WAYS = {
 }
 
 
-def test_an_address_that_is_none():
-    """The start says so."""
-    with pytest.raises(StoreError, match="no URL of an endpoint"):
+def test_invalid_endpoint_url_fails_the_start():
+    with pytest.raises(StoreError, match="endpoint URL"):
         remote("http://[::1/query", "http://127.0.0.1:9/u")
 
 
-@pytest.mark.parametrize("way", WAYS)
-def test_an_endpoint_that_is_down(way):
-    """502, and the sentence says that it can't be reached."""
+@pytest.mark.parametrize("operation", OPERATIONS)
+def test_unreachable_endpoint_gives_status_502(operation):
     store = remote("http://127.0.0.1:9/q", "http://127.0.0.1:9/u")
     with pytest.raises(EndpointError, match="can't be reached") as caught:
-        WAYS[way](store)
+        OPERATIONS[operation](store)
     assert (caught.value.status, caught.value.code) == (502, "sparql11_endpoint")
     store.close()
 
 
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("operation", OPERATIONS)
 @pytest.mark.parametrize("status", [302, 401, 404, 408, 500, 503])
-def test_an_endpoint_that_refuses(stub, stub_store, way, status):
-    """502 with its status and its words, cut."""
+def test_endpoint_error_is_reported_with_its_status_and_a_shortened_body(stub, stub_store, operation, status):
     stub.answer = (status, "text/plain", "no, because " + "x" * 10_000)
     with pytest.raises(EndpointError, match=f"answered {status}: no, because") as caught:
-        WAYS[way](stub_store)
+        OPERATIONS[operation](stub_store)
     assert len(caught.value.description) < 600
 
 
-@pytest.mark.parametrize("way", WAYS)
-def test_an_endpoint_that_finds_the_text_malformed(stub, stub_store, way):
-    """The sender's doing, with the endpoint's words."""
+@pytest.mark.parametrize("operation", OPERATIONS)
+def test_endpoint_status_400_becomes_a_parsing_error_for_the_client(stub, stub_store, operation):
     stub.answer = (400, "text/plain", "error at 1:2")
     with pytest.raises(RequestError, match="Parsing failed: error at 1:2") as caught:
-        WAYS[way](stub_store)
+        OPERATIONS[operation](stub_store)
     assert (caught.value.status, caught.value.code) == (400, "parsing failed")
 
 
@@ -74,8 +70,7 @@ GARBAGE = [
 
 @pytest.mark.parametrize("text", GARBAGE)
 @pytest.mark.parametrize("kind", ["application/sparql-results+json", "text/html"])
-def test_rows_that_can_not_be_read(stub, stub_store, kind, text):
-    """Whatever the endpoint calls them."""
+def test_unparsable_rows_raise_endpoint_error(stub, stub_store, kind, text):
     stub.answer = (200, kind, text)
     with pytest.raises(EndpointError, match="can't be read"):
         stub_store.evaluate(SELECT)
@@ -84,47 +79,41 @@ def test_rows_that_can_not_be_read(stub, stub_store, kind, text):
 
 
 @pytest.mark.parametrize("text", ["garbage", "<a> <b>", b"\xff\xfe"])
-def test_triples_that_can_not_be_read(stub, stub_store, text):
-    """On their way into another format."""
+def test_unparsable_triples_raise_endpoint_error_on_conversion(stub, stub_store, text):
     stub.answer = (200, "application/n-triples", text)
     with pytest.raises(EndpointError, match="can't be read"):
         stub_store.answer(CONSTRUCT, lambda _: TURTLE, File())
 
 
-def test_triples_that_can_not_be_evaluated(stub, stub_store):
-    """A subscription to a CONSTRUCT ends with a sentence, not with an internal error."""
+def test_html_response_to_construct_raises_endpoint_error(stub, stub_store):
     stub.answer = (200, "text/html", "<html>")
     with pytest.raises(EndpointError):
         stub_store.evaluate(CONSTRUCT)
 
 
-@pytest.mark.parametrize("way", ["evaluate", "apply"])
-def test_lone_surrogates_are_refused(stub_store, way):
-    """As the embedded store does."""
+@pytest.mark.parametrize("operation", ["evaluate", "apply"])
+def test_lone_surrogates_are_rejected_before_sending(stub_store, operation):
     with pytest.raises(RequestError):
-        stub_store.evaluate(Query("ASK { ?s ?p '\ud800' }")) if way == "evaluate" else stub_store.apply(
+        stub_store.evaluate(Query("ASK { ?s ?p '\ud800' }")) if operation == "evaluate" else stub_store.apply(
             Update("INSERT DATA { <a> <b> '\ud800' }")
         )
 
 
 @pytest.mark.parametrize("format_", [JSON, CSV])
-def test_an_answer_that_breaks_off(stub, stub_store, format_):
-    """Is an error, whether it is passed on or converted."""
+def test_streamed_response_that_breaks_off_raises_endpoint_error(stub, stub_store, format_):
     stub.missing = 100
     with pytest.raises(EndpointError, match="broke off"):
         stub_store.answer(SELECT, lambda _: format_, File())
 
 
-@pytest.mark.parametrize("way", ["evaluate", "has_graph"])
-def test_a_short_answer_that_breaks_off(stub, stub_store, way):
-    """Is an error too."""
+@pytest.mark.parametrize("operation", ["evaluate", "has_graph"])
+def test_buffered_response_that_breaks_off_raises_endpoint_error(stub, stub_store, operation):
     stub.missing = 100
     with pytest.raises(EndpointError):
-        WAYS[way](stub_store)
+        OPERATIONS[operation](stub_store)
 
 
-def test_an_endpoint_that_never_answers(stub):
-    """Is given up after store.endpoint_timeout_s."""
+def test_silent_endpoint_times_out_after_the_configured_time(stub):
     release = threading.Event()
     stub.server.RequestHandlerClass.handle_any = lambda _: release.wait(60)
     stub.server.RequestHandlerClass.do_POST = stub.server.RequestHandlerClass.handle_any

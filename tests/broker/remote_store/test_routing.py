@@ -1,4 +1,4 @@
-"""A remote store with many standing queries: which are evaluated again, and that those are enough."""
+"""With a remote store, an update reevaluates only the subscriptions that it can affect, and misses none."""
 
 from __future__ import annotations
 
@@ -27,71 +27,77 @@ from triplewire.broker.model import GraphEdit, GraphWrite, Query, Subscribe, Upd
 from triplewire.spu.units.construct import StableConstruct
 
 pytestmark = pytest.mark.slow
-WRITES = st.builds(
+GRAPH_WRITES = st.builds(
     GraphWrite,
     st.sampled_from(GraphEdit),
     st.sampled_from([None, *(f"{EX}{graph[1:]}" for graph in GRAPHS)]),
     st.sampled_from(["", f"<{EX}a> <{EX}p> _:x .", f'_:x <{EX}p> "1" .']),
 )
-# Updates that change what is there, and queries that see it: the others are too often about nothing.
-CHANGING = st.one_of(
+# Updates that change existing data, and queries that match it. Fully random ones rarely do.
+EFFECTIVE_UPDATES = st.one_of(
     st.builds("DELETE {{ {0} }} WHERE {{ {0} }}".format, update_templates),
     st.builds("{}DELETE {{ ?s ?p ?o }} WHERE {{ ?s ?p ?o . {} }}".format, withs, triples),
     st.builds("{}DELETE {{ ?s :p ?o }} INSERT {{ ?o :q ?s }} WHERE {{ ?s :p ?o }}".format, withs),
     st.builds("INSERT {{ {} }} WHERE {{ ?s ?p ?o BIND(:c AS ?x) }}".format, update_templates),
     st.builds("DELETE DATA {{ {} }}".format, data_blocks(blanks=False)),
 ).map(PROLOGUE.__add__)
-CHANGES = st.lists(
-    st.one_of(CHANGING.map(Update), CHANGING.map(Update), updates.map(Update), WRITES), min_size=3, max_size=8
+REQUEST_LISTS = st.lists(
+    st.one_of(
+        EFFECTIVE_UPDATES.map(Update), EFFECTIVE_UPDATES.map(Update), updates.map(Update), GRAPH_WRITES
+    ),
+    min_size=3,
+    max_size=8,
 )
-SEEING = st.builds(
+MATCHING_QUERIES = st.builds(
     "{}SELECT * {{ {} {{ {} }} }}".format,
     st.just(PROLOGUE),
     st.sampled_from(["", "GRAPH :g", "GRAPH ?g"]),
     triples,
 )
-QUERIES = st.lists(st.one_of(SEEING, SEEING, queries), min_size=6, max_size=12)
-RELAXED = settings(max_examples=examples(30), deadline=None, suppress_health_check=list(HealthCheck))
+QUERIES = st.lists(st.one_of(MATCHING_QUERIES, MATCHING_QUERIES, queries), min_size=6, max_size=12)
+HYPOTHESIS_SETTINGS = settings(
+    max_examples=examples(30), deadline=None, suppress_health_check=list(HealthCheck)
+)
 
 
 @pytest.fixture(scope="module")
 def connect(oxigraph):
-    """Makes cores over the endpoint, which is empty then."""
-    made = []
+    """Provide a factory that empties the endpoint and returns a store and a core for it."""
+    stores = []
 
     def core(**config):
         store, core = remote_core(oxigraph.query, oxigraph.update, **config)
-        made.append(store)
+        stores.append(store)
         store.apply(Update("DROP ALL"))
         return store, core
 
     yield core
-    for store in made:
+    for store in stores:
         store.close()
 
 
-def counted(store):
-    """The queries that the endpoint gets from now on."""
-    asked = []
+def record_queries(store):
+    """Return a list that collects the queries that the store evaluates from now on."""
+    sent_queries = []
     evaluate = store.evaluate
 
-    def evaluated(query, given=None):
-        asked.append(query.sparql)
+    def record_and_evaluate(query, given=None):
+        sent_queries.append(query.sparql)
         return evaluate(query, given)
 
-    store.evaluate = evaluated
-    return asked
+    store.evaluate = record_and_evaluate
+    return sent_queries
 
 
-def held(core, text, subscriber=1):
-    ((_, told),) = core.handle(Subscribe(Query(text), subscriber)).messages
-    return told
+def subscribe(core, text, subscriber=1):
+    ((_, notification),) = core.handle(Subscribe(Query(text), subscriber)).messages
+    return notification
 
 
-# --- the law ----------------------------------------------------------------------------------------------------
+# --- correctness ---
 
 
-def fresh(store, query):
+def evaluate_fresh(store, query):
     construct = StableConstruct.of(query)
     return (store.evaluate(query) if construct is None else construct.evaluate(store)).bag()
 
@@ -105,12 +111,11 @@ def fresh(store, query):
         {"endpoint_graphs_apart": True, "endpoint_evaluations": 0, "endpoint_solutions": 2},
     ],
 )
-def test_first_results_and_changes_add_up_to_a_fresh_answer(connect, config):
-    """Whatever the data, the queries and the updates; by the texts alone, and by solutions wherever they can be had."""
+def test_initial_results_plus_notifications_equal_a_fresh_evaluation(connect, config):
     store, core = connect(**config)
 
-    @RELAXED
-    @given(st.lists(data_blocks(), min_size=2, max_size=6), QUERIES, CHANGES)
+    @HYPOTHESIS_SETTINGS
+    @given(st.lists(data_blocks(), min_size=2, max_size=6), QUERIES, REQUEST_LISTS)
     def run(data, texts, changes):
         core.handle(Update("DROP ALL"))
         for block in data:
@@ -118,26 +123,26 @@ def test_first_results_and_changes_add_up_to_a_fresh_answer(connect, config):
         bags = {}
         for text in texts:
             try:
-                told = held(core, text)
+                notification = subscribe(core, text)
             except BrokerError:
-                continue  # a random text that Oxigraph refuses
-            bags[told.spuid] = (Query(text), Counter(told.delta.added))
+                continue  # a random text that Oxigraph rejects
+            bags[notification.spuid] = (Query(text), Counter(notification.delta.added))
         for change in changes:
             try:
                 messages = core.handle(change).messages
             except BrokerError:
                 messages = ()
-            for _, told in messages:
-                query, bag = bags[told.spuid]
-                bags[told.spuid] = query, told.delta.apply(bag)
+            for _, notification in messages:
+                query, bag = bags[notification.spuid]
+                bags[notification.spuid] = query, notification.delta.apply(bag)
             for query, bag in bags.values():
-                assert bag == fresh(store, query), query.sparql
+                assert bag == evaluate_fresh(store, query), query.sparql
         core._subscriptions.leave(1)
 
     run()
 
 
-# --- how many are evaluated -------------------------------------------------------------------------------------
+# --- number of evaluations ---
 
 SENSORS = 1000
 UPDATES = {
@@ -149,81 +154,83 @@ UPDATES = {
 }
 
 
-def with_sensors(connect, **config):
+def subscribe_to_sensors(connect, **config):
     store, core = connect(endpoint_graphs_apart=True, **config)
     names = " . ".join(f"<urn:s{number}> <urn:name> 'sensor {number}'" for number in range(SENSORS))
     core.handle(Update(f"INSERT DATA {{ {names} }}"))
-    told = [held(core, f"SELECT ?o {{ <urn:s{number}> <urn:value> ?o }}") for number in range(SENSORS)]
-    return core, [one.spuid for one in told], counted(store)
+    notifications = [
+        subscribe(core, f"SELECT ?o {{ <urn:s{number}> <urn:value> ?o }}") for number in range(SENSORS)
+    ]
+    return core, [notification.spuid for notification in notifications], record_queries(store)
 
 
-def test_an_update_evaluates_those_that_it_touches(connect):
-    """One of a thousand; where its text leads to all of them, it is asked whom it is about: two questions in all."""
-    core, spuids, asked = with_sensors(connect)
+def test_update_reevaluates_only_the_affected_subscription(connect):
+    """If the text matches all thousand subscriptions, one more query finds the affected sensor."""
+    core, spuids, sent_queries = subscribe_to_sensors(connect)
     for number, (kind, text) in enumerate(UPDATES.items(), 1):
         sensor = 7 * number
         outcome = core.handle(Update(text.format(sensor=sensor, number=number)))
-        assert [told.spuid for _, told in outcome.messages] == [spuids[sensor]]
+        assert [notification.spuid for _, notification in outcome.messages] == [spuids[sensor]]
         assert outcome.reply.delta is None, "the exact change is not known"
         assert outcome.reply.notified == 1
-        assert len(asked) == (2 if kind == "by name" else 1)
-        asked.clear()
+        assert len(sent_queries) == (2 if kind == "by name" else 1)
+        sent_queries.clear()
     core.handle(Update("INSERT DATA { <urn:s1> <urn:other> 1 }"))
-    assert asked == []
+    assert sent_queries == []
 
 
-def test_too_many_solutions_are_not_looked_at(connect):
-    """Then all that the text leads to are evaluated; without routing, all of them always."""
-    core, _, asked = with_sensors(connect, endpoint_solutions=10)
+def test_all_candidates_are_reevaluated_if_solutions_exceed_the_limit(connect):
+    core, _, sent_queries = subscribe_to_sensors(connect, endpoint_solutions=10)
     everywhere = "INSERT { ?s <urn:value> 0 } WHERE { ?s <urn:name> ?n }"
     assert len(core.handle(Update(everywhere)).messages) == SENSORS
-    assert len(asked) == SENSORS + 1
-    core, _, asked = with_sensors(connect, endpoint_routing=False)
+    assert len(sent_queries) == SENSORS + 1
+    core, _, sent_queries = subscribe_to_sensors(connect, endpoint_routing=False)
     core.handle(Update("INSERT DATA { <urn:s1> <urn:other> 1 }"))
-    assert len(asked) in {SENSORS, SENSORS + 1}
+    assert len(sent_queries) in {SENSORS, SENSORS + 1}
 
 
-# --- what went wrong --------------------------------------------------------------------------------------------
+# --- failures ---
 
 
-def test_what_a_failed_update_may_have_changed_is_looked_at_with_the_next(stub):
-    """It may have been carried out after all; beyond the limit everything is looked at."""
+def test_possible_changes_of_a_failed_update_are_checked_with_the_next(stub):
+    """The update may have been applied after all. Beyond the limit, every subscription is checked."""
     store, core = remote_core(f"{stub.url}/q", f"{stub.url}/u", endpoint_unsettled=2)
     for name in "abc":
-        held(core, f"SELECT ?x {{ <urn:{name}> <urn:p> ?x }}")
-    rows, asked = stub.answer, counted(store)
+        subscribe(core, f"SELECT ?x {{ <urn:{name}> <urn:p> ?x }}")
+    normal_response, sent_queries = stub.answer, record_queries(store)
 
-    def fails(text):
+    def send_failing_update(text):
         stub.answer = (500, "text/plain", "no")
         with pytest.raises(EndpointError):
             core.handle(Update(text))
-        stub.answer = rows
-        asked.clear()
+        stub.answer = normal_response
+        sent_queries.clear()
 
-    fails("INSERT DATA { <urn:a> <urn:p> 1 }")
+    send_failing_update("INSERT DATA { <urn:a> <urn:p> 1 }")
     core.handle(Update("INSERT DATA { <urn:b> <urn:p> 1 }"))
-    assert [text[13:18] for text in asked] == ["urn:a", "urn:b"]
-    asked.clear()
+    assert [text[13:18] for text in sent_queries] == ["urn:a", "urn:b"]
+    sent_queries.clear()
     core.handle(Update("INSERT DATA { <urn:b> <urn:p> 1 }"))
-    assert len(asked) == 1, "once is enough"
-    fails("INSERT DATA { <urn:a> <urn:p> 1, 2, 3 }")
+    assert len(sent_queries) == 1, "once is enough"
+    send_failing_update("INSERT DATA { <urn:a> <urn:p> 1, 2, 3 }")
     core.handle(Update("INSERT DATA { <urn:x> <urn:p> 1 }"))
-    assert len(asked) == 3
+    assert len(sent_queries) == 3
     store.close()
 
 
-def test_a_question_that_fails_leaves_what_the_text_tells(stub):
-    """The update itself will tell what is wrong."""
+def test_failed_solutions_query_falls_back_to_the_prediction_from_the_text(stub):
     store, core = remote_core(f"{stub.url}/q", f"{stub.url}/u", endpoint_evaluations=0)
-    held(core, "SELECT ?x { <urn:a> <urn:p> ?x }")
-    first = json.loads(stub.answer[2])
-    asked = counted(store)
+    subscribe(core, "SELECT ?x { <urn:a> <urn:p> ?x }")
+    initial_results = json.loads(stub.answer[2])
+    sent_queries = record_queries(store)
     stub.answer = (200, "application/sparql-results+json", "this is no answer")
     with pytest.raises(BrokerError):
         store.evaluate(Query("SELECT ?x { ?s ?p ?x }"))
-    asked.clear()
+    sent_queries.clear()
     outcome = core.handle(Update("DELETE { ?s <urn:p> ?o } WHERE { ?s <urn:p> ?o }"))
-    assert ["DISTINCT" in text for text in asked] == [True, False]
-    assert first["results"]["bindings"], "the subscription had an answer, and has ended with an error"
+    assert ["DISTINCT" in text for text in sent_queries] == [True, False]
+    assert initial_results["results"]["bindings"], (
+        "the subscription had an answer, and has ended with an error"
+    )
     assert outcome.reply.notified == 1
     store.close()

@@ -1,4 +1,4 @@
-"""A remote SPARQL 1.1 endpoint as the store: how it is asked, and the formats that are made of its answers."""
+"""The requests that a remote store sends to its endpoint, and the conversion of the responses."""
 
 from __future__ import annotations
 
@@ -18,15 +18,14 @@ from triplewire.broker.wire.media import CSV, JSON, N_TRIPLES, RDF_XML, TSV, TUR
 SELECT = Query("SELECT ?x { ?s ?p ?x }")
 CONSTRUCT = Query("CONSTRUCT WHERE { ?s ?p ?o }")
 INSERT = Update("INSERT DATA { <a> <b> 1 }")
-NONE = {"head": {"vars": []}, "results": {"bindings": []}}
+EMPTY_RESULTS = {"head": {"vars": []}, "results": {"bindings": []}}
 
 
-# --- how it is asked --------------------------------------------------------------------------------------------
+# --- requests ---
 
 
 @pytest.mark.parametrize("method", ["GET", "POST", "URL_ENCODED_POST"])
-def test_a_query_is_sent_by_each_method(stub, method):
-    """The text with its declarations, the dataset, what is acceptable; the endpoint's own parameters stay."""
+def test_query_is_sent_with_declarations_and_dataset_by_each_method(stub, method):
     store = remote(f"{stub.url}/q?key=1", f"{stub.url}/u", query_method=method)
     text = "SELECT ?x { ?s ?p 'é&=+%20' }"
     store.evaluate(Query(text, ("http://x/g", "http://x/g?a=1&b"), ("http://x/h",)))
@@ -53,8 +52,7 @@ def test_a_query_is_sent_by_each_method(stub, method):
 
 
 @pytest.mark.parametrize("method", ["GET", "POST"])
-def test_the_endpoints_own_parameters_stay(stub, method):
-    """Its URL may carry a key or the name of a dataset."""
+def test_query_parameters_of_the_endpoint_url_are_preserved(stub, method):
     store = remote(f"{stub.url}/q?key=1", f"{stub.url}/u", query_method=method)
     store.evaluate(SELECT)
     store.close()
@@ -62,8 +60,7 @@ def test_the_endpoints_own_parameters_stay(stub, method):
 
 
 @pytest.mark.parametrize("method", ["POST", "URL_ENCODED_POST"])
-def test_an_update_is_sent_by_each_method(stub, method):
-    """With its dataset."""
+def test_update_is_sent_with_its_dataset_by_each_method(stub, method):
     store = remote(f"{stub.url}/q", f"{stub.url}/u", update_method=method)
     assert store.apply(Update("DELETE WHERE { ?s ?p 'ü&' }", ("http://x/g",), ("http://x/h",))) is None
     store.close()
@@ -80,8 +77,7 @@ def test_an_update_is_sent_by_each_method(stub, method):
 
 @pytest.mark.parametrize("query_method", ["GET", "POST", "URL_ENCODED_POST"])
 @pytest.mark.parametrize("update_method", ["POST", "URL_ENCODED_POST"])
-def test_a_real_endpoint_takes_each_method(oxigraph, query_method, update_method):
-    """`oxigraph serve` answers the same to all."""
+def test_oxigraph_server_accepts_every_request_method(oxigraph, query_method, update_method):
     store = fill(
         remote(oxigraph.query, oxigraph.update, query_method=query_method, update_method=update_method)
     )
@@ -91,8 +87,7 @@ def test_a_real_endpoint_takes_each_method(oxigraph, query_method, update_method
     store.close()
 
 
-def test_what_is_asked_of_the_endpoint_only_when_it_may_be_answered(stub, stub_store):
-    """No update on the query path, no text that the guards refuse."""
+def test_invalid_requests_never_reach_the_endpoint(stub, stub_store):
     with pytest.raises(MalformedRequest, match="a query is expected here; this is an update"):
         stub_store.evaluate(Query(INSERT.sparql))
     with pytest.raises(MalformedRequest, match="an update is expected here"):
@@ -107,8 +102,7 @@ def test_what_is_asked_of_the_endpoint_only_when_it_may_be_answered(stub, stub_s
 
 
 @pytest.mark.parametrize("format_", [JSON, XML, CSV, TSV])
-def test_an_endpoint_that_knows_only_json_serves_all_formats(stub, stub_store, format_):
-    """It is asked for the format wanted and, less, for JSON; what comes is converted."""
+def test_json_results_are_converted_to_every_requested_format(stub, stub_store, format_):
     sink = File()
     stub_store.answer(SELECT, lambda _: format_, sink)
     assert stub.asked[0][2]["Accept"] == f"{format_.media_type}, application/sparql-results+json;q=0.5"
@@ -116,13 +110,12 @@ def test_an_endpoint_that_knows_only_json_serves_all_formats(stub, stub_store, f
     if format_ is CSV:
         assert sink.getvalue().split() == [b"x", b"1"]
     else:
-        read = pyoxigraph.parse_query_results(sink.getvalue(), format=format_.writer)
-        assert [row["x"] for row in read] == [Literal("1")]
+        solutions = pyoxigraph.parse_query_results(sink.getvalue(), format=format_.writer)
+        assert [row["x"] for row in solutions] == [Literal("1")]
 
 
 @pytest.mark.parametrize("format_", [N_TRIPLES, TURTLE, RDF_XML])
-def test_an_endpoint_that_knows_only_n_triples_serves_all_formats(stub, stub_store, format_):
-    """The same for graphs."""
+def test_ntriples_results_are_converted_to_every_requested_format(stub, stub_store, format_):
     stub.answer = (200, "application/n-triples", "<urn:a> <http://x/b> _:c .\n" * 2)
     sink = written(stub_store, CONSTRUCT.sparql, format_)
     assert {quad.subject.value for quad in pyoxigraph.parse(sink.getvalue(), format=format_.writer)} == {
@@ -139,25 +132,22 @@ def test_an_endpoint_that_knows_only_n_triples_serves_all_formats(stub, stub_sto
         ("text/xml", "<x/>", XML),
     ],
 )
-def test_what_is_of_the_format_wanted_is_passed_on(stub, stub_store, kind, text, format_):
-    """Byte for byte, whichever of the format's names the endpoint uses."""
+def test_response_in_the_requested_format_is_forwarded_unchanged(stub, stub_store, kind, text, format_):
     stub.answer = (200, kind, text)
     assert written(stub_store, SELECT.sparql, format_).getvalue() == text.encode()
 
 
 @pytest.mark.parametrize(
     ("answer", "there"),
-    [({"head": {}, "boolean": True}, True), ({"head": {}, "boolean": False}, False), (NONE, False)],
+    [({"head": {}, "boolean": True}, True), ({"head": {}, "boolean": False}, False), (EMPTY_RESULTS, False)],
 )
-def test_whether_a_graph_is_there(stub, stub_store, answer, there):
-    """By an ASK that knows empty graphs too, where the endpoint does."""
+def test_has_graph_sends_an_ask_that_also_finds_empty_graphs(stub, stub_store, answer, there):
     stub.answer = (200, "application/sparql-results+json", json.dumps(answer))
     assert stub_store.has_graph("http://x/g") is there
     assert "GRAPH <http://x/g> {}" in stub.asked[0][3]
 
 
-def test_a_choice_that_fails_asks_nothing(stub, stub_store):
-    """NotAcceptable comes before the endpoint is troubled."""
+def test_unacceptable_format_fails_before_contacting_the_endpoint(stub, stub_store):
 
     def choose(_):
         raise BrokerError("none")
@@ -167,8 +157,7 @@ def test_a_choice_that_fails_asks_nothing(stub, stub_store):
     assert stub.asked == []
 
 
-def test_a_graph_write_is_an_update():
-    """An endpoint need not speak the Graph Store Protocol."""
+def test_graph_write_is_translated_into_a_sparql_update():
     write = GraphWrite(GraphEdit.REPLACE, "http://x/g", "<a> <b> <c> .")
     assert graph_update(write, there=True) == (
         "DROP SILENT GRAPH <http://x/g> ; CREATE SILENT GRAPH <http://x/g> ; "

@@ -1,4 +1,4 @@
-"""The dataset, over each kind of store: what is asked, what is written, and what is refused."""
+"""Queries, updates and their errors, on every kind of store."""
 
 from __future__ import annotations
 
@@ -48,8 +48,8 @@ from triplewire.broker.wire.results import parse_results
         ),
     ],
 )
-def test_the_answer_of_each_form(any_store, text, bindings):
-    """SELECT is a bag of rows, ASK one row, a graph each triple once."""
+def test_evaluate_returns_rows_for_every_query_form(any_store, text, bindings):
+    """SELECT gives a bag of rows, ASK one row, and a graph query each triple once."""
     assert any_store.evaluate(Query(PROLOGUE + text)) == bindings
 
 
@@ -58,8 +58,8 @@ def test_the_answer_of_each_form(any_store, text, bindings):
     [(["g"], []), (["g", "h"], []), ([], ["h"]), (["g"], ["h"]), (["g"], ["g", "h"]), (["x"], ["x"])],
 )
 @pytest.mark.parametrize("pattern", ["?s :p ?o", "GRAPH ?g { ?s :p ?o }", "?s :p ?o GRAPH ?g { ?s ?q ?x }"])
-def test_the_dataset_of_a_request_is_from(any_store, pattern, default, named):
-    """The same as FROM and FROM NAMED; and it wins over them (SPARQL 1.1 Protocol, 2.1.4)."""
+def test_protocol_dataset_acts_like_from_and_overrides_it(any_store, pattern, default, named):
+    """SPARQL 1.1 Protocol, 2.1.4."""
     clauses = " ".join([*(f"FROM :{name}" for name in default), *(f"FROM NAMED :{name}" for name in named)])
     graphs = {
         "default_graphs": tuple(EX + name for name in default),
@@ -70,16 +70,14 @@ def test_the_dataset_of_a_request_is_from(any_store, pattern, default, named):
     assert ask(any_store, f"SELECT ?s ?o ?g FROM :i FROM NAMED :i {{ {pattern} }}", **graphs) == expected
 
 
-def test_the_union_as_default_graph():
-    """A setting; FROM and the request's dataset go before it."""
+def test_union_default_graph_applies_unless_request_gives_a_dataset():
     store = embedded(union_default_graph=True)
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {DATA} }}"))
     assert ask(store, "SELECT ?o { :a :p ?o }") == ["0", "1", "2"]
     assert ask(store, "SELECT ?o { :a :p ?o }", default_graphs=(f"{EX}g",)) == ["1"]
 
 
-def test_relative_iris_and_prefixes(any_store):
-    """Against the settings' base, unless the text has its own; rdf, rdfs, owl and xsd are declared."""
+def test_default_base_iri_and_prefixes_apply_unless_text_declares_its_own(any_store):
     any_store.apply(Update('INSERT DATA { <r> a rdfs:Class ; rdfs:label "1"^^xsd:int }'))
     assert ask(any_store, "SELECT ?s { ?s a rdfs:Class }") == ["http://localhost/r"]
     assert ask(any_store, f"BASE <{EX}> SELECT ?o {{ <a> :p ?o }}") == ["0"]
@@ -88,8 +86,7 @@ def test_relative_iris_and_prefixes(any_store):
     assert ask(any_store, "SELECT ?o { :a :p ?o }") == []
 
 
-def test_the_columns_of_select_star(memory):
-    """In the order of the text."""
+def test_select_star_columns_follow_the_order_in_the_text(memory):
     assert memory.evaluate(Query("SELECT * { ?z ?y ?x }")).vars == ("z", "y", "x")
 
 
@@ -102,13 +99,12 @@ def test_the_columns_of_select_star(memory):
         ("ASK { ?s ?p ?o ", 1, 5),
     ],
 )
-def test_a_syntax_error_has_its_place(memory, text, line, column):
-    """Line and column of the sender's text, and what stands there."""
+def test_syntax_error_reports_line_and_column_in_the_client_text(memory, text, line, column):
     with pytest.raises(SparqlSyntaxError) as caught:
         memory.evaluate(Query(text))
     assert (caught.value.line, caught.value.column) == (line, column)
-    rest = text.split("\n")[line - 1][column - 1 :].strip()
-    assert (f"near {rest!r}" if rest else "at the end") in caught.value.description
+    remaining_text = text.split("\n")[line - 1][column - 1 :].strip()
+    assert (f"near {remaining_text!r}" if remaining_text else "at the end") in caught.value.description
     assert caught.value.code == "parsing failed"
     assert len(caught.value.description) < 500
 
@@ -116,8 +112,7 @@ def test_a_syntax_error_has_its_place(memory, text, line, column):
 @pytest.mark.parametrize(
     "text", ["INSERT DATA { :a :p }", "SELECT * { ?s ?p ?o }", "CLEAR", "DELETE WHERE { ?s ?p ?o"]
 )
-def test_what_is_no_update_is_refused(any_store, text):
-    """By every store, with SEPA's code, and nothing has changed."""
+def test_invalid_update_is_rejected_and_changes_nothing(any_store, text):
     before = ask(any_store, "SELECT * { ?s ?p ?o }")
     with pytest.raises(RequestError) as caught:
         any_store.apply(Update(PROLOGUE + text))
@@ -128,29 +123,27 @@ def test_what_is_no_update_is_refused(any_store, text):
 @pytest.mark.parametrize(
     "text", ["", "SELECT", "SELECT ?x { ?x", "INSERT DATA {}", "nonsense", "ASK { ?s ex:p ?o }"]
 )
-def test_what_is_no_query_is_refused(any_store, text):
-    """By both ways to an answer, before a byte is written."""
+def test_invalid_query_is_rejected_before_any_output(any_store, text):
     sink = File()
-    for way in (any_store.evaluate, lambda query: any_store.answer(query, lambda _: JSON, sink)):
+    for run_query in (any_store.evaluate, lambda query: any_store.answer(query, lambda _: JSON, sink)):
         with pytest.raises(RequestError) as caught:
-            way(Query(text))
+            run_query(Query(text))
         assert (caught.value.code, caught.value.status) == ("parsing failed", 400)
     assert sink.getvalue() == b""
 
 
-def test_a_text_on_the_wrong_path_is_told_so(memory):
-    """An update where a query is expected, and the other way round."""
-    with pytest.raises(SparqlSyntaxError, match="this is an update, where a query is expected"):
+def test_error_says_when_query_and_update_are_mixed_up(memory):
+    with pytest.raises(SparqlSyntaxError, match="is an update"):
         memory.evaluate(Query("INSERT DATA {}"))
-    with pytest.raises(SparqlSyntaxError, match="this is a query"):
+    with pytest.raises(SparqlSyntaxError, match="is a query"):
         memory.apply(Update("SELECT * {}"))
 
 
 @pytest.mark.parametrize(
     "graph", ["", "relative", "http://x/ y", "http://x/<", "\ud800", "http://x/\ud800", "http://[/"]
 )
-def test_a_graph_that_is_no_absolute_iri_is_refused(any_store, graph):
-    """Wherever a request names it; it must not break out of the text that it is put into."""
+def test_graph_name_that_is_not_an_absolute_iri_is_rejected(any_store, graph):
+    """Such a name could break out of the SPARQL text that it is inserted into."""
     requests = [
         lambda: any_store.evaluate(Query("ASK {}", (graph,))),
         lambda: any_store.evaluate(Query("ASK {}", (), (graph,))),
@@ -168,23 +161,20 @@ def test_a_graph_that_is_no_absolute_iri_is_refused(any_store, graph):
 # --- updates ----------------------------------------------------------------------------------------------------
 
 
-def test_an_update_is_all_or_nothing(any_store):
-    """Where a later operation fails, the earlier ones have not happened."""
+def test_failing_operation_rolls_back_the_whole_update(any_store):
     with pytest.raises(BrokerError):
         any_store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :new :p 1 }} ; CREATE GRAPH :g"))
     assert ask(any_store, "SELECT ?s { ?s :p ?o }") == [f"{EX}a"]
 
 
-def test_the_dataset_of_an_update(any_store):
-    """using-graph-uri and using-named-graph-uri are honored by every store."""
+def test_update_honors_using_graph_parameters(any_store):
     text = f"{PROLOGUE} INSERT {{ :new ?p ?o }} WHERE {{ ?s ?p ?o }} ; INSERT {{ ?g :has ?o }} WHERE {{ GRAPH ?g {{ ?s ?p ?o }} }}"
     any_store.apply(Update(text, (f"{EX}g",), (f"{EX}h",)))
     assert ask(any_store, "SELECT ?o { :new :p ?o }") == ["1"]
     assert ask(any_store, "SELECT ?s ?o { ?s :has ?o }") == [f"{EX}h 2"]
 
 
-def test_load_and_service_are_refused(any_store):
-    """No setting allows them; nothing is fetched."""
+def test_load_and_service_are_rejected_by_default(any_store):
     with pytest.raises(UnsupportedOperation, match="load_hosts"):
         any_store.apply(Update("LOAD <http://127.0.0.1:9/>"))
     with pytest.raises(UnsupportedOperation, match="service_hosts"):
@@ -194,8 +184,7 @@ def test_load_and_service_are_refused(any_store):
 # --- limits and failures ----------------------------------------------------------------------------------------
 
 
-def test_an_answer_in_memory_is_bounded():
-    """By limits.answer_rows; as bytes it is not."""
+def test_row_limit_applies_to_evaluate_but_not_to_serialized_results():
     store = embedded(limits=LimitsConfig(answer_rows=2))
     store.apply(Update("INSERT DATA { <a> <b> 1, 2, 3 }"))
     assert len(store.evaluate(Query("SELECT ?o { ?s ?p ?o } LIMIT 2")).rows) == 2
@@ -204,16 +193,14 @@ def test_an_answer_in_memory_is_bounded():
     assert len(parse_results(written(store, "SELECT ?o { ?s ?p ?o }", JSON).getvalue()).rows) == 3
 
 
-def test_a_graph_in_memory_is_bounded():
-    """As rows are."""
+def test_row_limit_applies_to_construct_results():
     store = embedded(limits=LimitsConfig(answer_rows=2))
     store.apply(Update("INSERT DATA { <a> <b> 1, 2, 3 }"))
     with pytest.raises(RequestTooLarge):
         store.evaluate(Query("CONSTRUCT WHERE { ?s ?p ?o }"))
 
 
-def test_a_query_that_fails_while_it_runs(memory):
-    """An unknown function is the sender's doing."""
+def test_unknown_function_fails_the_query_with_status_400(memory):
     with pytest.raises(RequestError, match="http://x/f") as caught:
         memory.evaluate(Query("SELECT (<http://x/f>(1) AS ?x) {}"))
     assert (caught.value.status, caught.value.code) == (400, "query_failed")
@@ -222,8 +209,7 @@ def test_a_query_that_fails_while_it_runs(memory):
 @pytest.mark.parametrize(
     "request_", [Query("ASK { ?s ?p '\ud800' }"), Update("INSERT DATA { <a> <b> '\ud800' }")]
 )
-def test_lone_surrogates_are_refused(memory, request_):
-    """They are no Unicode text."""
+def test_lone_surrogates_are_rejected(memory, request_):
     with pytest.raises(RequestError):
         (memory.evaluate if isinstance(request_, Query) else memory.apply)(request_)
 
@@ -232,8 +218,7 @@ def test_lone_surrogates_are_refused(memory, request_):
 
 
 @pytest.mark.parametrize("engine", ["memory", pytest.param("disk", marks=pytest.mark.slow)])
-def test_what_was_written_is_there_again(tmp_path, engine):
-    """After a close and without one; the folder is made; relative names need not be."""
+def test_data_survives_reopening_and_missing_directories_are_created(tmp_path, engine):
     folder = tmp_path / "deep" / "data"
     for number in range(3):
         store = embedded(data=str(folder), engine=engine)
@@ -243,10 +228,9 @@ def test_what_was_written_is_there_again(tmp_path, engine):
     assert embedded(data=str(folder), engine=engine).has_graph("http://x/") is False
 
 
-def test_a_folder_that_is_in_use_or_none_is_told(tmp_path):
-    """As an error of the store, which names the place."""
+def test_locked_or_invalid_data_directory_raises_store_error(tmp_path):
     first = embedded(data=str(tmp_path / "data"))
-    with pytest.raises(StoreError, match="in use by another broker"):
+    with pytest.raises(StoreError, match="in use"):
         embedded(data=str(tmp_path / "data"))
     first.close()
     (tmp_path / "file").write_text("")
@@ -254,33 +238,32 @@ def test_a_folder_that_is_in_use_or_none_is_told(tmp_path):
         embedded(data=str(tmp_path / "file"))
 
 
-def test_a_store_in_memory_needs_no_sync(memory):
-    """Nothing to make safe."""
+def test_sync_is_harmless_on_an_in_memory_store(memory):
     memory.apply(Update("INSERT DATA { <a> <b> 1 }"))
     memory.sync()
     assert memory.evaluate(Query("ASK { <a> <b> 1 }")).rows == ((Literal(True),),)
 
 
-def test_terms_are_given_as_values_where_there_is_a_place_for_them():
-    """So that joins are planned by them; a blank node can't be said so, and is substituted."""
+def test_variable_values_use_values_clause_except_blank_nodes():
+    """VALUES lets Oxigraph plan joins. It can't hold a blank node, which is substituted instead."""
     store = embedded()
     store.apply(Update(f"{PROLOGUE} INSERT DATA {{ :a :p 1, 'x' . :b :p 1 . _:n :p 1 }}"))
     text = f"{PROLOGUE}SELECT ?s ?o {{ ?s :p ?o }}"
-    everything = store.evaluate(Query(text)).rows
-    assert len(everything) == 4
+    all_rows = store.evaluate(Query(text)).rows
+    assert len(all_rows) == 4
     for name, column in (("s", 0), ("o", 1)):
-        for term in {row[column] for row in everything}:
-            expected = sorted(str(row) for row in everything if row[column] == term)
+        for term in {row[column] for row in all_rows}:
+            expected = sorted(str(row) for row in all_rows if row[column] == term)
             for as_values in (True, False):
-                found = store.evaluate(Query(text), [{Variable(name): term}], as_values)
-                assert sorted(map(str, found.rows)) == expected
-    asked = []
+                results = store.evaluate(Query(text), [{Variable(name): term}], as_values)
+                assert sorted(map(str, results.rows)) == expected
+    oxigraph_calls = []
     query = store.dataset.store.query
     store.dataset._current.store = SimpleNamespace(
-        query=lambda text, **options: asked.append((text, options)) or query(text)
+        query=lambda text, **options: oxigraph_calls.append((text, options)) or query(text)
     )
     for term in (NamedNode(f"{EX}a"), BlankNode("n")):
         store.evaluate(Query(text), [{Variable("s"): term}], as_values=True)
-    assert f"VALUES (?s) {{ (<{EX}a>) }}" in asked[0][0]
-    assert "substitutions" not in asked[0][1]
-    assert asked[1][1]["substitutions"] == {Variable("s"): BlankNode("n")}
+    assert f"VALUES (?s) {{ (<{EX}a>) }}" in oxigraph_calls[0][0]
+    assert "substitutions" not in oxigraph_calls[0][1]
+    assert oxigraph_calls[1][1]["substitutions"] == {Variable("s"): BlankNode("n")}

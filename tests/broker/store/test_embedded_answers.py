@@ -1,4 +1,4 @@
-"""Graphs written whole, and answers written as bytes, over each kind of store."""
+"""Graph Store writes and serialized query results, on every kind of store."""
 
 from __future__ import annotations
 
@@ -34,40 +34,38 @@ TRIPLES = f'_:x <{EX}p> "new" .\n_:x <{EX}q> _:x .\n'
         (GraphEdit.DROP, None, False, []),
     ],
 )
-def test_a_graph_is_written(any_store, edit, graph, created, values):
-    """Merged, replaced or dropped; whether it is new; the other graphs are not touched."""
+def test_graph_write_changes_only_its_graph_and_reports_creation(any_store, edit, graph, created, values):
     iri = graph and EX + graph
     assert any_store.write_graph(GraphWrite(edit, iri, TRIPLES)) is created
     pattern = "{ ?s :p ?o }"
-    found = ask(any_store, f"SELECT ?o {pattern if iri is None else f'{{ GRAPH <{iri}> {pattern} }}'}")
-    assert found == values
+    stored_values = ask(
+        any_store, f"SELECT ?o {pattern if iri is None else f'{{ GRAPH <{iri}> {pattern} }}'}"
+    )
+    assert stored_values == values
     assert ask(any_store, "SELECT ?o { GRAPH :h { ?s :p ?o } }") == ["2"]
     if iri:
         assert any_store.has_graph(iri) is (edit is not GraphEdit.DROP)
 
 
-def test_the_whole_dataset_is_written(any_store):
-    """Merged or replaced, in every kind of store."""
+def test_dataset_write_merges_or_replaces_all_graphs(any_store):
     quads = f'_:x <{EX}p> "new" .\n_:x <{EX}p> "in g" <{EX}g> .\n'
-    question = "SELECT ?o { { ?s :p ?o } UNION { GRAPH ?any { ?s :p ?o } } }"
-    before = ask(any_store, question)
+    query = "SELECT ?o { { ?s :p ?o } UNION { GRAPH ?any { ?s :p ?o } } }"
+    before = ask(any_store, query)
     assert any_store.write_graph(GraphWrite(GraphEdit.MERGE, None, quads, whole=True)) is False
-    assert ask(any_store, question) == sorted([*before, "in g", "new"])
+    assert ask(any_store, query) == sorted([*before, "in g", "new"])
     any_store.write_graph(GraphWrite(GraphEdit.REPLACE, None, quads, whole=True))
-    assert ask(any_store, question) == ["in g", "new"]
+    assert ask(any_store, query) == ["in g", "new"]
     assert ask(any_store, "ASK { ?s :p 'new' GRAPH :g { ?s :p 'in g' } }") == ["true"]
 
 
-def test_a_graph_that_is_not_there(any_store):
-    """Can't be dropped, and asking does not make it."""
+def test_dropping_a_missing_graph_fails_and_does_not_create_it(any_store):
     assert not any_store.has_graph(f"{EX}nowhere")
     with pytest.raises(GraphNotFound, match="nowhere"):
         any_store.write_graph(GraphWrite(GraphEdit.DROP, f"{EX}nowhere"))
     assert not any_store.has_graph(f"{EX}nowhere")
 
 
-def test_an_empty_graph_is_there(memory):
-    """PUT of no triples makes it, PUT of none over it keeps it, DELETE ends it."""
+def test_empty_put_creates_a_graph_and_delete_removes_it(memory):
     for created in (True, False):
         assert memory.write_graph(GraphWrite(GraphEdit.REPLACE, f"{EX}e")) is created
         assert memory.has_graph(f"{EX}e")
@@ -79,31 +77,29 @@ def test_an_empty_graph_is_there(memory):
 
 
 @pytest.mark.parametrize("format_", [*RESULTS, *GRAPHS], ids=lambda format_: format_.media_type)
-def test_answers_in_each_format(any_store, format_):
-    """Oxigraph's own readers find in it what was asked for."""
+def test_serialized_results_parse_back_in_every_format(any_store, format_):
     if format_ in RESULTS:
         sink = written(any_store, "SELECT ?s ?o { GRAPH :g { ?s :p ?o } }", format_)
         assert sink.form is QueryForm.SELECT
         assert sink.getvalue().count(f"{EX}b".encode()) == 1
         if format_.media_type != "text/csv":
-            read = pyoxigraph.parse_query_results(sink.getvalue(), format=format_.writer)
-            assert sorted(str(row["s"]) for row in read) == [f"<{EX}a>", f"<{EX}b>"]
+            parsed = pyoxigraph.parse_query_results(sink.getvalue(), format=format_.writer)
+            assert sorted(str(row["s"]) for row in parsed) == [f"<{EX}a>", f"<{EX}b>"]
     else:
         sink = written(any_store, "CONSTRUCT { ?s :p ?o } WHERE { GRAPH :g { ?s :p ?o } }", format_)
         assert sink.form.is_graph
-        read = {quad.triple for quad in pyoxigraph.parse(sink.getvalue(), format=format_.writer)}
-        assert {triple.subject.value for triple in read} == {f"{EX}a", f"{EX}b"}
+        parsed = {quad.triple for quad in pyoxigraph.parse(sink.getvalue(), format=format_.writer)}
+        assert {triple.subject.value for triple in parsed} == {f"{EX}a", f"{EX}b"}
     assert sink.format is format_
 
 
-def test_ask_is_written(any_store):
-    """As a boolean."""
+def test_ask_result_is_serialized_as_a_boolean(any_store):
     sink = written(any_store, "ASK { :a :p 0 }", JSON)
     assert (sink.form, json.loads(sink.getvalue())) == (QueryForm.ASK, {"head": {}, "boolean": True})
 
 
-def test_blank_nodes_keep_their_names(memory):
-    """From answer to answer, and in each form of an answer, so that a subscription can compare them."""
+def test_blank_node_labels_are_stable_across_queries(memory):
+    """Subscriptions compare rows by these labels."""
     memory.apply(Update("INSERT DATA { _:x <p> [] }"))
     query = Query("SELECT ?s ?o { ?s ?p ?o }")
     (first,) = memory.evaluate(query).rows
@@ -115,8 +111,8 @@ def test_blank_nodes_keep_their_names(memory):
 
 
 @pytest.mark.parametrize("text", ["SELECT * { ?s ?p ?o }", "CONSTRUCT WHERE { ?s ?p ?o }", "ASK {}"])
-def test_not_acceptable_leaves_nothing_behind(memory, capfd, text):
-    """An answer that no format suits dies on the thread that made it: Oxigraph's objects must."""
+def test_unacceptable_format_frees_the_iterator_on_its_own_thread(memory, capfd, text):
+    """Oxigraph's iterators must not be freed by another thread."""
     errors = []
 
     def read():
@@ -135,13 +131,12 @@ def test_not_acceptable_leaves_nothing_behind(memory, capfd, text):
 
 
 @pytest.mark.parametrize("text", ["SELECT * { ?s ?p ?o }", "CONSTRUCT WHERE { ?s ?p ?o }"])
-def test_a_sink_that_wants_no_more_ends_the_answer(memory, text):
-    """With its own error."""
+def test_sink_error_aborts_the_query_and_propagates(memory, text):
     memory.apply(Update(f"{PROLOGUE} INSERT DATA {{ {DATA} }}"))
 
-    class Full(File):
+    class FullSink(File):
         def write(self, _):
             raise RequestTooLarge("enough")
 
     with pytest.raises(RequestTooLarge, match="enough"):
-        memory.answer(Query(text), lambda form: TURTLE if form.is_graph else JSON, Full())
+        memory.answer(Query(text), lambda form: TURTLE if form.is_graph else JSON, FullSink())

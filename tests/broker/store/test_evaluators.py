@@ -1,4 +1,4 @@
-"""What is evaluated for the core, and within which limits."""
+"""Where the core's queries are evaluated, and which limits apply to them."""
 
 from __future__ import annotations
 
@@ -14,66 +14,64 @@ from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge
 from triplewire.broker.model import QuadDelta, Query, Replay, Update
 from triplewire.broker.server.app import open_store
 
-ROWS = f"SELECT ?x {{ VALUES ?x {{ {' '.join(map(str, range(100)))} }} }}"
+HUNDRED_ROWS_QUERY = f"SELECT ?x {{ VALUES ?x {{ {' '.join(map(str, range(100)))} }} }}"
 
 
 EX = "http://example.org/"
-JOIN = Query(f"SELECT ?a ?c {{ ?a <{EX}p> ?b . ?c <{EX}p> ?d }}")
+JOIN_QUERY = Query(f"SELECT ?a ?c {{ ?a <{EX}p> ?b . ?c <{EX}p> ?d }}")
 
 
 @pytest.fixture
 def store():
     config = Config()
-    # Whatever is asked is short
+    # With this budget, every query counts as short.
     config = replace(config, limits=replace(config.limits, answer_bytes=10_000))
-    found = open_store(replace(config, scheduler=replace(config.scheduler, evaluation_s=100.0)))
-    with found.quiet:
-        yield found
-    found.close()
+    embedded_store = open_store(replace(config, scheduler=replace(config.scheduler, evaluation_s=100.0)))
+    with embedded_store.quiet:
+        yield embedded_store
+    embedded_store.close()
 
 
-def test_the_patterns_of_an_update_share_its_time(store):
-    """A pattern with very many rows is solved in parts: they must not have the limit each."""
+def test_all_where_clauses_of_an_update_share_one_deadline(store):
+    """A huge VALUES block is solved in parts, which must not get the full limit each."""
     solve = store.evaluators.make_solver("form")
-    assert len(list(solve(ROWS, {}))) == 100
+    assert len(list(solve(HUNDRED_ROWS_QUERY, {}))) == 100
     later = time.perf_counter() + Config().limits.update_s + 1
     with patch.object(time, "perf_counter", lambda: later), pytest.raises(DeadlineExceeded, match="update_s"):
-        solve(ROWS, {})
+        solve(HUNDRED_ROWS_QUERY, {})
 
 
-def test_what_finds_nothing_yet_says_nothing_of_what_it_will_find(store):
-    """Before an insertion the answer for its subject is empty, and there at once; after it, it is a large join."""
+def test_cost_before_an_insertion_does_not_predict_the_cost_after_it(store):
+    """Before the insertion, the subject's results are empty and fast. Afterward they are a large join."""
     store.apply(Update(f"INSERT DATA {{ {' '.join(f'<{EX}{n}> <{EX}p> {n} .' for n in range(100))} }}"))
-    answer = store.evaluators.pool.answer
-    found = []
+    run_query = store.evaluators.pool.answer
+    observations = []
 
     def evaluate(_=None):
-        with patch.object(store.evaluators.pool, "answer", side_effect=answer) as asked:
-            rows = store.evaluate(JOIN, [{Variable("a"): NamedNode(f"{EX}new")}]).rows
-        found.append((len(rows), asked.called))
+        with patch.object(store.evaluators.pool, "answer", side_effect=run_query) as pool_call:
+            rows = store.evaluate(JOIN_QUERY, [{Variable("a"): NamedNode(f"{EX}new")}]).rows
+        observations.append((len(rows), pool_call.called))
 
     for number in range(2):
         store.apply(Update(f"INSERT DATA {{ <{EX}new> <{EX}p> {number} }}"), evaluate)
         evaluate()
         store.apply(Update(f"DELETE DATA {{ <{EX}new> <{EX}p> {number} }}"))
-    in_a_process, here = True, False
-    assert found == [(0, in_a_process), (101, in_a_process), (0, here), (101, here)]
+    in_reader, on_core = True, False
+    assert observations == [(0, in_reader), (101, in_reader), (0, on_core), (101, on_core)]
 
 
-def test_an_update_with_too_many_solutions_is_told_by_which_setting(store):
-    """Whoever sets another one would wonder."""
+def test_too_many_solutions_error_names_the_answer_bytes_setting(store):
     store.apply(Update(f"INSERT DATA {{ {' '.join(f'<{EX}{n}> <{EX}p> {n} .' for n in range(1000))} }}"))
     with pytest.raises(RequestTooLarge, match=r"limits\.answer_bytes"):
         store.apply(Update("DELETE { ?s ?p ?o } WHERE { ?s ?p ?o . ?s ?p ?q }"))
 
 
-def test_a_copy_looks_back_before_a_change_of_elsewhere(store):
-    """To where its graph was not there yet."""
+def test_frozen_view_can_undo_a_replayed_delta_and_its_new_graph(store):
     graph, term = NamedNode(f"{EX}graph"), NamedNode(EX)
     changes = []
     delta = QuadDelta(frozenset([Quad(term, term, term, graph)]), frozenset())
     store.replay(Replay(delta, store.dataset.sequence + 1), changes.append)
     for undo, graphs in ((changes[0], 0), (None, 1)):
-        copy = store.copy(lambda: None, undo)
-        assert len(copy.evaluate(Query("SELECT ?g { GRAPH ?g {} }")).rows) == graphs
-        copy.close()
+        view = store.copy(lambda: None, undo)
+        assert len(view.evaluate(Query("SELECT ?g { GRAPH ?g {} }")).rows) == graphs
+        view.close()

@@ -1,4 +1,4 @@
-"""What is worked out once for a form is what Oxigraph, and the longer way, make of each of its texts."""
+"""Prepared queries return the same results as Oxigraph, and decline what they can't evaluate cheaply."""
 
 from __future__ import annotations
 
@@ -43,28 +43,27 @@ triples = st.tuples(subjects, subjects, objects).map(" ".join)
 graphs = st.sampled_from(["{}", "{}", "GRAPH <urn:g> {{ {} }}", "graph<urn:none>{{{}}} ."])
 
 
-def store_of(quads):
+def make_store(quads):
     store = pyoxigraph.Store()
     store.extend(quads)
     return store
 
 
 @given(stores, st.lists(triples, min_size=1, max_size=3), st.booleans(), graphs)
-def test_a_query_is_answered_as_by_oxigraph(quads, patterns, all_of_them, in_graph):
-    """Whatever the patterns share, each solution as often as it is there."""
+def test_prepared_query_returns_the_same_rows_as_oxigraph(quads, patterns, all_of_them, in_graph):
     names = "*" if all_of_them else " ".join(name for name in VARIABLES if name in " ".join(patterns)) or "*"
     text = f"SELECT {names} {{ {in_graph.format(' . '.join(patterns))} }}"
-    store = store_of(quads)
-    found = PreparedQueries(SparqlConfig()).answer(text, store)
-    if found is not None:
+    store = make_store(quads)
+    results = PreparedQueries(SparqlConfig()).answer(text, store)
+    if results is not None:
         expected = store.query(translate_query(text, Prologue.shared("http://localhost/")).text())
-        assert found.vars == tuple(one.value for one in expected.variables)
-        assert Counter(found.rows) == Counter(map(tuple, expected))
+        assert results.vars == tuple(variable.value for variable in expected.variables)
+        assert Counter(results.rows) == Counter(map(tuple, expected))
 
 
-def test_the_usual_queries_are_prepared():
-    """Else the property above would say nothing."""
-    store = store_of(quad for quad in QUADS if isinstance(quad.subject, NamedNode))
+def test_typical_lookup_queries_are_prepared():
+    """Otherwise the comparison with Oxigraph would prove nothing."""
+    store = make_store(quad for quad in QUADS if isinstance(quad.subject, NamedNode))
     queries = PreparedQueries(SparqlConfig())
     for text in (
         "SELECT ?v { <urn:a> <urn:b> ?v }",
@@ -72,21 +71,20 @@ def test_the_usual_queries_are_prepared():
         "PREFIX : <urn:> SELECT ?p ?o WHERE { :a ?p ?o . }",
         "SELECT ?s ?v { ?s <urn:a> <urn:b> ; <urn:b> ?v } ORDER BY ?s",
     ):
-        found = queries.answer(text, store)
-        assert found is not None, text
-        assert Counter(found.rows) == Counter(map(tuple, store.query(text)))
+        results = queries.answer(text, store)
+        assert results is not None, text
+        assert Counter(results.rows) == Counter(map(tuple, store.query(text)))
 
 
-def test_rows_are_in_their_order():
-    """IRIs as Oxigraph sorts them; the order of values is Oxigraph's to know."""
-    store = store_of(
+def test_order_by_sorts_iris_like_oxigraph_and_declines_literals():
+    store = make_store(
         Quad(NamedNode(f"urn:{name}"), NamedNode("urn:p"), NamedNode("urn:o")) for name in "bäaZ\U0001f600z"
     )
     queries = PreparedQueries(SparqlConfig())
     text = "SELECT ?s { ?s <urn:p> <urn:o> } ORDER BY ?s"
     assert list(queries.answer(text, store).rows) == list(map(tuple, store.query(text)))
-    assert queries.answer("SELECT ?o { <urn:a> <urn:p> ?o } ORDER BY ?o", store_of(QUADS)) is not None
-    assert queries.answer("SELECT ?o { <urn:a> <urn:a> ?o } ORDER BY ?o", store_of(QUADS)) is None
+    assert queries.answer("SELECT ?o { <urn:a> <urn:p> ?o } ORDER BY ?o", make_store(QUADS)) is not None
+    assert queries.answer("SELECT ?o { <urn:a> <urn:a> ?o } ORDER BY ?o", make_store(QUADS)) is None
 
 
 @pytest.mark.parametrize(
@@ -108,26 +106,24 @@ def test_rows_are_in_their_order():
         "SELECT * {}",
     ],
 )
-def test_the_rest_is_not(text):
-    """It is for Oxigraph."""
-    assert PreparedQueries(SparqlConfig()).answer(text, store_of(QUADS)) is None
+def test_unsupported_query_is_left_to_the_general_path(text):
+    assert PreparedQueries(SparqlConfig()).answer(text, make_store(QUADS)) is None
 
 
-def test_what_is_much_is_not_tried_each_time():
-    """A thing with many neighbours is for who can be ended, and so are those asked for after it, for a while."""
+def test_shape_is_skipped_for_a_while_after_too_many_matches():
     hub = [Quad(NamedNode("urn:hub"), NamedNode("urn:p"), Literal(number)) for number in range(2000)]
-    store, queries = store_of([*hub, *QUADS]), PreparedQueries(SparqlConfig())
-    ask = "SELECT ?o {{ <urn:{}> <urn:p> ?o }}".format
-    assert queries.answer(ask("a"), store) is not None
-    assert queries.answer(ask("hub"), store) is None
-    assert queries.answer(ask("a"), store) is None
-    assert any(queries.answer(ask("a"), store) is not None for _ in range(100))
+    store, queries = make_store([*hub, *QUADS]), PreparedQueries(SparqlConfig())
+    query_for = "SELECT ?o {{ <urn:{}> <urn:p> ?o }}".format
+    assert queries.answer(query_for("a"), store) is not None
+    assert queries.answer(query_for("hub"), store) is None
+    assert queries.answer(query_for("a"), store) is None
+    assert any(queries.answer(query_for("a"), store) is not None for _ in range(100))
 
 
-def test_a_join_that_finds_nothing_has_a_bound_too():
-    """Eight steps among forty who all know each other would keep the event loop for years."""
+def test_join_without_results_is_bounded_too():
+    """Eight steps through forty people who all know each other would block the event loop for years."""
     people = [NamedNode(f"urn:{number}") for number in range(40)]
-    store = store_of(Quad(one, NamedNode("urn:knows"), other) for one in people for other in people)
+    store = make_store(Quad(person, NamedNode("urn:knows"), other) for person in people for other in people)
     steps = " ".join(f"?p{number} <urn:knows> ?p{number + 1} ." for number in range(8))
     text = f"SELECT ?mail {{ <urn:0> <urn:knows> ?p0 . {steps} ?p8 <urn:mail> ?mail }}"
     assert PreparedQueries(SparqlConfig()).answer(text, store) is None

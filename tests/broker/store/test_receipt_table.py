@@ -1,4 +1,4 @@
-"""How long and how many idempotency keys are remembered."""
+"""Expiry and eviction of the receipts for idempotency keys."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ from triplewire.broker.store import repeats
 SMALL_JOURNAL = JournalConfig(segment_bytes=500, keep_bytes=0, keep_s=0, snapshots_kept=1, fsync="never")
 
 
-def apply(store, key="", sender="", text="INSERT DATA { [] <urn:p> 1 }"):
+def try_update(store, key="", sender="", text="INSERT DATA { [] <urn:p> 1 }"):
     """Send an update, and return whether it was applied."""
     try:
         store.apply(Update(text, key=key, sender=sender, fingerprint="f" if key else ""))
@@ -28,7 +28,7 @@ def apply(store, key="", sender="", text="INSERT DATA { [] <urn:p> 1 }"):
     return True
 
 
-def kill(store):
+def simulate_kill(store):
     """Leave the directory as the death of the process would."""
     store.dataset.kept.journal.close()
     store.dataset._current.store = None  # releases the files of the disk engine
@@ -43,20 +43,20 @@ def open_store(request, tmp_path):
 @pytest.mark.parametrize("sender", ["", "urn:Ann B%20"])
 def test_key_is_known_after_a_kill(open_store, key, sender):
     store = open_store()
-    apply(store)
-    assert apply(store, key, sender)
-    kill(store)
+    try_update(store)
+    assert try_update(store, key, sender)
+    simulate_kill(store)
     store = open_store()
-    assert [apply(store, key, sender), apply(store, key, "Bob")] == [False, True]
+    assert [try_update(store, key, sender), try_update(store, key, "Bob")] == [False, True]
     store.close()
 
 
 def test_key_of_a_compressed_record_is_known_after_a_kill(open_store):
     store = open_store()
-    apply(store, "large", text=f"INSERT DATA {{ [] <urn:p> '{'x' * 10_000}' }}")
-    kill(store)
+    try_update(store, "large", text=f"INSERT DATA {{ [] <urn:p> '{'x' * 10_000}' }}")
+    simulate_kill(store)
     store = open_store()
-    assert not apply(store, "large")
+    assert not try_update(store, "large")
     store.close()
 
 
@@ -65,16 +65,16 @@ def test_keys_outlive_snapshots_and_retention(open_store, tmp_path, checkpoints)
     """The journal drops records only when the checkpoint has their receipts. A backup has both."""
     store = open_store(journal=SMALL_JOURNAL)
     for number in range(30):
-        apply(store, f"key-{number}")
+        try_update(store, f"key-{number}")
         if checkpoints and number == 20:
             store.keep()
     store.dataset.snapshot()
     assert (store.dataset.kept.journal.first_sequence > 1) is checkpoints
     back_up(tmp_path / "data", tmp_path / "backup")
-    kill(store)
+    simulate_kill(store)
     for name in ("data", "backup"):
         store = open_store(name)
-        assert not any(apply(store, f"key-{number}") for number in range(30))
+        assert not any(try_update(store, f"key-{number}") for number in range(30))
         store.close()
 
 
@@ -82,27 +82,27 @@ def test_damaged_checkpoint_is_rebuilt_from_the_journal(open_store, monkeypatch,
     monkeypatch.setattr(repeats, "CHECKPOINT_RECORDS", 10)
     store = open_store()
     for number in range(25):
-        apply(store, f"a:{number}")
+        try_update(store, f"a:{number}")
         store.keep()
-    kill(store)
+    simulate_kill(store)
     assert read_checkpoint_sequence(tmp_path / "data") == 20
     (tmp_path / "data" / "repeats.json").write_text("damaged")
     store = open_store()
-    assert [apply(store, "a:24"), apply(store, "a:25")] == [False, True]
+    assert [try_update(store, "a:24"), try_update(store, "a:25")] == [False, True]
     store.close()
 
 
 def test_damage_before_the_snapshot_does_not_stop_the_start(tmp_path):
     store = embedded(data=str(tmp_path), journal=SMALL_JOURNAL)
     for number in range(20):
-        apply(store, f"key-{number}")
+        try_update(store, f"key-{number}")
     store.dataset.snapshot()
-    apply(store, "recent")
+    try_update(store, "recent")
     store.close()
     segment = min((tmp_path / "journal").iterdir())
     segment.write_bytes(segment.read_bytes().replace(b"urn:p", b"urn:q"))
     store = embedded(data=str(tmp_path), journal=SMALL_JOURNAL)
-    assert not apply(store, "recent")
+    assert not try_update(store, "recent")
     store.close()
 
 
@@ -110,15 +110,15 @@ def test_receipt_of_a_lost_record_is_forgotten(monkeypatch, tmp_path):
     """The checkpoint is newer than the journal, as after a repair."""
     monkeypatch.setattr(repeats, "CHECKPOINT_RECORDS", 1)
     store = embedded(data=str(tmp_path / "data"))
-    apply(store, "kept")
+    try_update(store, "kept")
     back_up(tmp_path / "data", tmp_path / "short")
-    apply(store, "lost")
+    try_update(store, "lost")
     store.keep()
     store.close()
     shutil.copy(tmp_path / "data" / "repeats.json", tmp_path / "short")
     for expected in ([False, True], [False, False]):
         store = embedded(data=str(tmp_path / "short"))
-        assert [apply(store, "kept"), apply(store, "lost")] == expected
+        assert [try_update(store, "kept"), try_update(store, "lost")] == expected
         store.close()
 
 
@@ -129,8 +129,8 @@ def test_keys_of_an_earlier_version_are_known(open_store, tmp_path):
     store.close()
     (tmp_path / "data" / "repeats.json").write_text(json.dumps({"record": 0, "last": {"early": 5}}))
     store = open_store()
-    assert [apply(store, "early:5"), apply(store, "late:3", "Ann B")] == [False, False]
-    assert [apply(store, "early:6"), apply(store, "late:4", "Ann B")] == [True, True]
+    assert [try_update(store, "early:5"), try_update(store, "late:3", "Ann B")] == [False, False]
+    assert [try_update(store, "early:6"), try_update(store, "late:4", "Ann B")] == [True, True]
     assert [record.client for record in store.dataset.kept.journal.read(1)] == ["early:6", "Ann B late:4"]
     store.close()
 
@@ -140,13 +140,13 @@ def test_rolled_back_change_loses_its_receipt(key):
     store = embedded()
     nothing, origin = QuadDelta(frozenset(), frozenset()), encode_origin(Receipt("Ann", key, "f"))
     store.replay(Replay(nothing, 1, client=origin))
-    assert not apply(store, key, "Ann")
+    assert not try_update(store, key, "Ann")
     store.replay(Replay(nothing, 0, leap=True, client=origin, is_undone=True))
-    assert apply(store, key, "Ann")
+    assert try_update(store, key, "Ann")
 
 
-def test_without_keys_there_is_no_checkpoint(open_store, tmp_path):
+def test_no_checkpoint_is_written_without_idempotency_keys(open_store, tmp_path):
     store = open_store()
-    apply(store)
+    try_update(store)
     store.close()
     assert not (tmp_path / "data" / "repeats.json").exists()

@@ -1,4 +1,4 @@
-"""Canonical forms: what a store gives back is what we said it would hold."""
+"""The predicted canonical form of a literal equals the form that Oxigraph stores."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ numbers = st.builds(
     st.sampled_from(["", ".", ".0", ".5", ".05", ".50", ".1234567890123456789"]),
     st.sampled_from(["", "", "", "e0", "E-5"]),
 )
-moments = st.builds(
+timestamps = st.builds(
     "{:0>4}-{:0>2}-{:0>2}T{:0>2}:{:0>2}:{:0>2}{}{}".format,
     st.integers(0, 20_000) | st.just("-0044"),
     st.integers(0, 13),
@@ -46,57 +46,55 @@ datatypes = st.sampled_from(
 )
 literals = st.builds(
     lambda text, datatype: Literal(text, datatype=datatype),
-    numbers | moments | st.sampled_from(["true", "1", "TRUE", "INF", "P12M", "PT60M", "", " 1", "1\n"]),
+    numbers | timestamps | st.sampled_from(["true", "1", "TRUE", "INF", "P12M", "PT60M", "", " 1", "1\n"]),
     datatypes,
 )
 
 
-def of_value(value):
+def quad_with_object(value):
     return Quad(P, P, value)
 
 
-def stored(quads):
+def store_and_read_back(quads):
     store = pyoxigraph.Store()
     store.extend(quads)
     return set(store)
 
 
-@given(st.lists(literals.map(of_value) | deltas.quads, max_size=8))
+@given(st.lists(literals.map(quad_with_object) | deltas.quads, max_size=8))
 @examples(400)
-def test_it_is_what_the_store_gives_back(quads):
-    """Every kind of term, alone and together with others."""
-    assert set(canonical(quads)) == stored(quads)
+def test_canonical_quads_equal_those_that_the_store_returns(quads):
+    assert set(canonical(quads)) == store_and_read_back(quads)
 
 
 @pytest.mark.parametrize("name", _FORMS)
 @given(data=st.data())
 @examples(200)
-def test_what_looks_canonical_is(name, data):
-    """Alone, and in the text of quads."""
+def test_literal_matching_a_canonical_pattern_is_stored_unchanged(name, data):
     text = data.draw(st.from_regex(_FORMS[name], fullmatch=True))
-    quads = [of_value(Literal(text, datatype=NamedNode(f"{XSD}{name}")))]
-    assert set(quads) == stored(quads)
+    quads = [quad_with_object(Literal(text, datatype=NamedNode(f"{XSD}{name}")))]
+    assert set(quads) == store_and_read_back(quads)
     assert are_canonical(quads)
 
 
-tricks = st.lists(st.sampled_from(['"', "> ", "\\", "\n", "1", f'"^^<{XSD}integer>'])).map("".join)
+misleading_texts = st.lists(st.sampled_from(['"', "> ", "\\", "\n", "1", f'"^^<{XSD}integer>'])).map("".join)
 
 
 @given(
     st.lists(
-        (literals | st.builds(Literal, tricks, datatype=datatypes)).map(of_value) | deltas.quads, max_size=3
+        (literals | st.builds(Literal, misleading_texts, datatype=datatypes)).map(quad_with_object)
+        | deltas.quads,
+        max_size=3,
     )
 )
 @examples(400)
-def test_nothing_that_changes_is_overlooked_in_a_text(quads):
-    """Whatever stands in the literals around it."""
-    assert not are_canonical(quads) or set(quads) == stored(quads)
+def test_quick_check_never_accepts_a_noncanonical_literal(quads):
+    assert not are_canonical(quads) or set(quads) == store_and_read_back(quads)
 
 
-@given(st.lists(literals.map(of_value), max_size=8))
+@given(st.lists(literals.map(quad_with_object), max_size=8))
 @examples(100)
-def test_once_is_enough(quads):
-    """What is canonical stays as it is."""
+def test_canonicalization_is_idempotent(quads):
     once = canonical(quads)
     assert set(canonical(once)) == set(once)
 
@@ -118,14 +116,12 @@ def test_once_is_enough(quads):
         ("99999999999999999999", "integer", "99999999999999999999", "integer"),
     ],
 )
-def test_what_is_kept(text, name, kept, kept_name):
-    """Oxigraph keeps values, not their lexical forms; what has no value it keeps as it is."""
-    (quad,) = canonical([of_value(Literal(text, datatype=NamedNode(f"{XSD}{name}")))])
+def test_literal_is_stored_by_value_unless_it_is_ill_typed(text, name, kept, kept_name):
+    (quad,) = canonical([quad_with_object(Literal(text, datatype=NamedNode(f"{XSD}{name}")))])
     assert quad.object == Literal(kept, datatype=NamedNode(f"{XSD}{kept_name}"))
 
 
-def test_inside_triple_terms():
-    """And blank nodes keep their labels on the way."""
+def test_literals_in_triple_terms_are_canonicalized_and_blank_nodes_kept():
     node = BlankNode("n")
     (quad,) = canonical([Quad(node, P, Triple(node, P, Literal("01", datatype=NamedNode(f"{XSD}integer"))))])
     assert quad == Quad(node, P, Triple(node, P, Literal(1)))
@@ -134,22 +130,20 @@ def test_inside_triple_terms():
 @pytest.mark.parametrize(
     "value", [Literal("020.50"), Literal("X", language="en"), P, BlankNode("b"), Literal(5)]
 )
-def test_most_are_not_even_looked_at(value, monkeypatch):
-    """Texts, nodes and plain numbers cost no store."""
+def test_common_terms_need_no_scratch_store(value, monkeypatch):
     monkeypatch.setattr(pyoxigraph, "Store", None)
-    assert canonical([of_value(value)]) == [of_value(value)]
+    assert canonical([quad_with_object(value)]) == [quad_with_object(value)]
 
 
 @pytest.mark.parametrize(
     ("character", "written", "language"),
     [("x", 1, None), ('"', 2, None), ("\u20ac", 3, "en"), ("\x01", 6, None)],
 )
-def test_a_literal_is_as_long_as_it_is_written(character, written, language):
-    """In bytes, with its quotes and escapes."""
-    most = (TermTooLong.LIMIT - 3) // written
-    assert canonical([Quad(P, P, Literal(character * most, language=language))])
+def test_literal_length_counts_serialized_bytes_with_quotes_and_escapes(character, written, language):
+    max_characters = (TermTooLong.LIMIT - 3) // written
+    assert canonical([Quad(P, P, Literal(character * max_characters, language=language))])
     with pytest.raises(TermTooLong):
-        canonical([Quad(P, P, Literal(character * (most + 1), language=language))])
+        canonical([Quad(P, P, Literal(character * (max_characters + 1), language=language))])
 
 
 @pytest.mark.parametrize(
@@ -165,15 +159,17 @@ def test_a_literal_is_as_long_as_it_is_written(character, written, language):
         ("INSERT DATA { <urn:a> <urn:b> 1 } ;", "IRI(?long)", "process"),
     ],
 )
-def test_no_expression_stores_a_term_that_is_too_long(before, made, isolation):
-    """No copy of the dataset could be read again."""
-    long = f"BIND('urn:{'x' * 4200}' AS ?a) BIND(CONCAT({', '.join(['?a'] * 64)}) AS ?b)"
-    long += f" BIND(CONCAT({', '.join(['?b'] * 64)}) AS ?long)"
+def test_expression_cannot_store_a_term_that_is_too_long(before, made, isolation):
+    """No snapshot of the dataset could be read again."""
+    long_bindings = f"BIND('urn:{'x' * 4200}' AS ?a) BIND(CONCAT({', '.join(['?a'] * 64)}) AS ?b)"
+    long_bindings += f" BIND(CONCAT({', '.join(['?b'] * 64)}) AS ?long)"
     store = embedded(isolation=isolation)
     try:
         with pytest.raises(TermTooLong):
             store.apply(
-                Update(f"{before} INSERT {{ <urn:a> <urn:b> ?o }} WHERE {{ {long} BIND({made} AS ?o) }}")
+                Update(
+                    f"{before} INSERT {{ <urn:a> <urn:b> ?o }} WHERE {{ {long_bindings} BIND({made} AS ?o) }}"
+                )
             )
         assert not list(store.dataset.store)
     finally:

@@ -1,4 +1,4 @@
-"""Documents that LOAD names: read in any format, within limits, from where they were asked for."""
+"""Fetching documents for LOAD: formats, limits, redirects and errors."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def load(stub, path="/doc", limits=LIMITS):
     return load_document(f"{stub.url}{path}", limits)
 
 
-def refused(stub, *words, path="/doc", limits=LIMITS):
+def assert_load_fails(stub, *words, path="/doc", limits=LIMITS):
     with pytest.raises(RequestError) as caught:
         load(stub, path, limits)
     assert caught.value.code == "update_failed"
@@ -32,8 +32,7 @@ def refused(stub, *words, path="/doc", limits=LIMITS):
     assert len(str(caught.value)) < 600
 
 
-def test_its_triples(stub):
-    """Relative IRIs are of the document's place; blank nodes are new ones each time."""
+def test_load_resolves_relative_iris_and_creates_fresh_blank_nodes(stub):
     stub.answer = (200, "text/turtle", TURTLE)
     first, second = load(stub), load(stub)
     assert {quad.object for quad in first} >= {Literal("a"), NamedNode(f"{stub.url}/rel")}
@@ -43,8 +42,7 @@ def test_its_triples(stub):
     assert len(blanks[0] | blanks[1]) == 2
 
 
-def test_it_asks_for_rdf(stub):
-    """With an Accept that names every format that can be read."""
+def test_load_request_accepts_every_supported_rdf_format(stub):
     stub.answer = (200, "text/turtle", "")
     assert load(stub) == []
     ((method, path, headers, _),) = stub.asked
@@ -65,72 +63,65 @@ def test_it_asks_for_rdf(stub):
         ("nonsense", "/a.b/data.rdf", '<rdf:RDF xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#"/>'),
     ],
 )
-def test_the_format_is_told_by_the_server_or_by_the_name(stub, kind, path, text):
-    """The server's word comes first; a name is asked where it says nothing that we know."""
+def test_format_comes_from_content_type_or_else_file_extension(stub, kind, path, text):
     stub.answer = (200, kind, text)
     subjects = {quad.subject for quad in load(stub, path)}
     assert subjects >= ({NamedNode("http://x/s")} if "/s" in text or ":s" in text else set())
 
 
-def test_a_format_that_nobody_tells(stub):
-    """It is not guessed from the text."""
+def test_unknown_format_is_not_guessed_from_the_content(stub):
     stub.answer = (200, "text/html", TURTLE)
     with pytest.raises(RequestError):
         load(stub, "/doc")
 
 
 @pytest.mark.parametrize("status", [204, 301, 302, 307, 404, 500])
-def test_only_success_is_read(stub, status):
-    """A redirect is not followed: it could lead to a host that is not allowed."""
+def test_redirects_and_error_statuses_fail_the_load(stub, status):
+    """A redirect could lead to a host that is not allowed."""
     if status == 204:
         stub.answer = (204, "text/turtle", "")
         assert load(stub) == []
         return
     stub.answer = (status, "text/turtle", TURTLE)
-    refused(stub, f"answered by {status}")
+    assert_load_fails(stub, f"answered by {status}")
     assert len(stub.asked) == 1
 
 
-def test_its_size_is_bounded(stub):
-    """What is too long is not read to its end."""
+def test_document_over_the_body_limit_is_rejected(stub):
     stub.answer = (200, "text/turtle", TURTLE + " " * 1000)
     limits = LimitsConfig(body_bytes=1000)
-    refused(stub, "over 1000 bytes", "limits.body_bytes", limits=limits)
+    assert_load_fails(stub, "over 1000 bytes", "limits.body_bytes", limits=limits)
     stub.answer = (200, "text/turtle", TURTLE.ljust(1000))
     assert len(load(stub, limits=limits)) == 3
 
 
-def test_its_depth_is_bounded(stub):
-    """As that of a document that is sent to us."""
+def test_document_nested_too_deeply_is_rejected(stub):
     depth = LIMITS.nesting + 1
     stub.answer = (200, "application/ld+json", '{"http://x/p":' * depth + "{}" + "}" * depth)
     with pytest.raises(RequestError, match="nested"):
         load(stub)
 
 
-def test_what_is_no_rdf_is_refused(stub):
-    """In Oxigraph's words, cut short."""
+def test_invalid_rdf_fails_with_a_short_message(stub):
     stub.answer = (200, "text/turtle", "<a> <b> <" + "c" * 5000)
-    refused(stub, "LOAD", "failed")
+    assert_load_fails(stub, "LOAD", "failed")
 
 
-def test_an_answer_that_ends_early(stub):
-    """It is no document, though what has come may be well-formed."""
+def test_truncated_response_fails_even_if_it_parses(stub):
     stub.answer = (200, "text/turtle", TURTLE)
     stub.missing = 10
-    refused(stub, "failed")
+    assert_load_fails(stub, "failed")
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:1/doc", "http://[/", "nonsense:x", f"http://{'a' * 300}/"])
-def test_nobody_is_there(url):
-    """Or the IRI is no place on the Web."""
+def test_unreachable_or_invalid_url_fails_the_load(url):
     with pytest.raises(RequestError, match="LOAD") as caught:
         load_document(url, LIMITS)
     assert caught.value.code == "update_failed"
 
 
-def test_its_time_is_bounded(monkeypatch):
-    """Also where a byte comes now and then: a load holds up the updates behind it."""
+def test_slowly_dripping_response_times_out(monkeypatch):
+    """A LOAD blocks all later updates."""
     monkeypatch.setattr(loading, "time", SimpleNamespace(monotonic=count(step=5).__next__))
     server = socket.create_server(("127.0.0.1", 0))
 
@@ -144,7 +135,7 @@ def test_its_time_is_bounded(monkeypatch):
                     client.sendall(b" ")
                     time.sleep(0.05)
             except OSError:
-                pass  # the other side has left
+                pass  # the client has disconnected
 
     thread = threading.Thread(target=drip, daemon=True)
     thread.start()

@@ -1,4 +1,4 @@
-"""Updates taken apart: as many operations as Oxigraph carries out, and each what it is."""
+"""Parsing updates into operations, with and without the cache of shapes."""
 
 from __future__ import annotations
 
@@ -40,16 +40,16 @@ A, G, H = (NamedNode(f"{EX}{name}") for name in "agh")
 DEFAULT = DefaultGraph()
 
 
-def read(text):
+def parse_text(text):
     return read_operations(PROLOGUE + text, {}, BASE)
 
 
-def one(text):
-    (operation,) = read(text)
+def parse_single(text):
+    (operation,) = parse_text(text)
     return operation
 
 
-# --- what each is -----------------------------------------------------------------------------------------------
+# --- kinds of operations ---
 
 
 @pytest.mark.parametrize(
@@ -68,24 +68,21 @@ def one(text):
         ("LOAD SILENT <doc> INTO GRAPH :g", Load(NamedNode(f"{BASE}doc"), G, silent=True)),
     ],
 )
-def test_the_operations_on_graphs(text, operation):
-    """Names are resolved, keywords in any case and glued."""
-    assert one(text) == operation
+def test_graph_operations_parse_with_resolved_names_in_any_spelling(text, operation):
+    assert parse_single(text) == operation
 
 
 @pytest.mark.parametrize(("word", "insert"), [("INSERT", True), ("delete", False)])
-def test_data(word, insert):
-    """Its quads are in its template."""
-    operation = one(f"{word} DATA {{ :a :p 1 . GRAPH :g {{ :a :p 2 }} }}")
+def test_data_operation_holds_its_quads_in_a_template(word, insert):
+    operation = parse_single(f"{word} DATA {{ :a :p 1 . GRAPH :g {{ :a :p 2 }} }}")
     assert isinstance(operation, Data)
     assert operation.insert is insert
     p = NamedNode(f"{EX}p")
     assert set(operation.template.fill({}, DEFAULT)) == {Quad(A, p, Literal(1)), Quad(A, p, Literal(2), G)}
 
 
-def test_a_modification():
-    """The pattern is text in normal spelling, and the dataset consists of terms."""
-    operation = one(
+def test_modify_operation_has_normalized_where_clause_and_dataset():
+    operation = parse_single(
         "WITH :g DELETE { ?s :p ?o } INSERT { ?s :q ?x } USING :h USING NAMED <n> WHERE { ?s :p ?o # }\n , '}' }"
     )
     assert isinstance(operation, Modify)
@@ -98,16 +95,15 @@ def test_a_modification():
     )
 
 
-def test_delete_where_is_its_own_template():
-    """The pattern and what is deleted are one text."""
-    operation = one("DELETE WHERE { ?s :p ?o . GRAPH ?g { ?o ?q 1 } }")
+def test_delete_where_uses_its_pattern_as_the_delete_template():
+    operation = parse_single("DELETE WHERE { ?s :p ?o . GRAPH ?g { ?o ?q 1 } }")
     assert operation.insert is None
     assert operation.where == f"{{ ?s <{EX}p> ?o . GRAPH ?g {{ ?o ?q 1 }} }}"
     assert set(operation.variables) == {"s", "o", "g", "q"}
 
 
-def test_pattern_needs_no_declaration_but_the_base():
-    """Names are written in full, also between `<` and `>`. IRI() still needs the base."""
+def test_where_clause_needs_no_declaration_except_the_base():
+    """Prefixed names are expanded, also between `<` and `>`. IRI() still needs the base."""
     text = """BASE <http://b/> PREFIX a: <http://a/> PREFIX b: <b#> PREFIX c: <http://c/>
         DELETE { ?s a:p ?o } INSERT { ?s b:p ?o } WHERE { ?s b:q ?o FILTER(?o<c:a&&d:b>?s) }"""
     (operation,) = read_operations(text, {"d": "http://d/"}, BASE)
@@ -115,24 +111,23 @@ def test_pattern_needs_no_declaration_but_the_base():
     assert operation.where == "{ ?s <http://b/b#q> ?o FILTER ( ?o < <http://c/a> && <http://d/b> > ?s ) }"
 
 
-# --- how many there are -----------------------------------------------------------------------------------------
+# --- splitting into operations ---
 
 
 @given(updates)
 @examples(300)
-def test_as_many_as_there_are_between_semicolons(text):
-    """Random updates: outside of braces, a semicolon is between two operations and nowhere else."""
+def test_operations_are_split_at_semicolons_outside_braces(text):
     depth, count = 0, 1
     for token in tokens(text):
         depth += {"{": 1, "}": -1}.get(token.text, 0)
         count += depth == 0 and token.text == ";"
     try:
-        found = read_operations(text, {}, BASE)
-    except SparqlSyntaxError:  # two operations that have the label of a blank node in common
+        parsed = read_operations(text, {}, BASE)
+    except SparqlSyntaxError:  # two operations share a blank node label
         with pytest.raises(SyntaxError):
             Store().update(text, base_iri=BASE)
     else:
-        assert len(found) == count
+        assert len(parsed) == count
 
 
 @pytest.mark.parametrize(
@@ -145,9 +140,8 @@ def test_as_many_as_there_are_between_semicolons(text):
         ("INSERT {} WHERE {} ; DELETE {} WHERE {} ; INSERT DATA {} ; DELETE DATA {} ;", 4),
     ],
 )
-def test_how_many(text, count):
-    """A semicolon may stand at the end, in strings and between predicates."""
-    assert len(read(text)) == count
+def test_trailing_and_nested_semicolons_do_not_add_operations(text, count):
+    assert len(parse_text(text)) == count
 
 
 @pytest.mark.parametrize(
@@ -172,29 +166,27 @@ def test_how_many(text, count):
         *["INSERT DATA { _:x :p 1 } ; INSERT DATA { _:x :p 2 }", "LOAD 'x'", "INSERT DATA } {"],
     ],
 )
-def test_what_has_no_place_is_no_update(text):
-    """Oxigraph refuses each of these texts too."""
+def test_invalid_update_is_rejected_like_in_oxigraph(text):
     with pytest.raises(SyntaxError):
         Store().update(PROLOGUE + text, base_iri=BASE)
     with pytest.raises(SparqlSyntaxError):
-        read(text)
+        parse_text(text)
 
 
 @pytest.mark.parametrize(
     "prologue", ["PREFIX a: <http://[>", "PREFIX a b: <http://x/>", "BASE <http://[>", "PREFIX : 'x'"]
 )
-def test_declarations_that_nobody_uses_are_read(prologue):
-    """One that is wrong is refused, as Oxigraph does."""
+def test_invalid_declaration_is_rejected_even_if_unused(prologue):
     with pytest.raises(SyntaxError):
         Store().update(f"{prologue} CLEAR ALL")
     with pytest.raises(SparqlSyntaxError):
         read_operations(f"{prologue} CLEAR ALL", {}, BASE)
 
 
-# --- with other constants ---------------------------------------------------------------------------------------
+# --- the cache of shapes ---
 
 LITERAL = re.compile(r"'[xy]'|(?<=[ (])[12](?=[ ,);])")
-others = st.sampled_from(
+replacement_constants = st.sampled_from(
     [
         "<http://x/s>",
         "<relative>",
@@ -211,8 +203,8 @@ others = st.sampled_from(
 )
 
 
-def quads_of(template):
-    """Variables as IRIs, blank nodes without their labels: in which order Oxigraph's reader tells quads is open."""
+def normalize_template(template):
+    """Return a template's quads with variables as IRIs and canonical blank nodes, because Oxigraph's order is undefined."""
     if template is None:
         return None
     values = {name: NamedNode(f"urn:v:{name}") for name in template.variables}
@@ -222,59 +214,67 @@ def quads_of(template):
     return set(dataset)
 
 
-def comparable(found):
+def normalize_operations(parsed):
     """Reduce operations to values that can be compared."""
     parts = []
-    for operation in found:
+    for operation in parsed:
         if isinstance(operation, Data):
-            parts.append((operation.insert, quads_of(operation.template)))
+            parts.append((operation.insert, normalize_template(operation.template)))
         elif isinstance(operation, Modify):
             graphs = (operation.with_graph, operation.using, operation.using_named)
-            parts.append((quads_of(operation.delete), quads_of(operation.insert), operation.where, graphs))
+            parts.append(
+                (
+                    normalize_template(operation.delete),
+                    normalize_template(operation.insert),
+                    operation.where,
+                    graphs,
+                )
+            )
         else:
             parts.append(operation)
     return parts
 
 
-def expected(text):
+def parse_uncached(text):
     """Read the text without the cache of shapes."""
     try:
-        return comparable(read_operations(text, {"": EX}, BASE))
+        return normalize_operations(read_operations(text, {"": EX}, BASE))
     except (SparqlSyntaxError, SyntaxError):
         return None
 
 
-def got(reader, text):
+def parse_cached(reader, text):
     try:
-        return comparable(reader.read(text))
+        return normalize_operations(reader.read(text))
     except (SparqlSyntaxError, SyntaxError):
         return None
 
 
 @given(updates, st.data())
 @examples(400)
-def test_a_remembered_update_is_the_one_that_is_read(text, data):
-    """Whatever its constants are, and whatever they were when it was first seen."""
+def test_cached_shape_parses_like_the_text_for_any_constants(text, data):
     reader = OperationReader({"": EX}, BASE)
-    got(reader, LITERAL.sub("<http://x/first>", text))
-    got(reader, text)
+    parse_cached(reader, LITERAL.sub("<http://x/first>", text))
+    parse_cached(reader, text)
     for _ in range(3):
-        other = LITERAL.sub(lambda _: data.draw(others), text)
-        assert got(reader, other) == expected(other), other
+        other = LITERAL.sub(lambda _: data.draw(replacement_constants), text)
+        assert parse_cached(reader, other) == parse_uncached(other), other
 
 
-@given(st.lists(others, min_size=4, max_size=4), st.lists(others, min_size=4, max_size=4))
+@given(
+    st.lists(replacement_constants, min_size=4, max_size=4),
+    st.lists(replacement_constants, min_size=4, max_size=4),
+)
 @examples(200)
-def test_constants_in_all_places(first, second):
-    """Of templates, patterns and datasets; two kinds in one place are two shapes."""
+def test_cached_shape_binds_constants_in_templates_patterns_and_datasets(first, second):
     text = (
         "PREFIX : <http://x/> WITH {} DELETE {{ ?s :p {} , 5 }} INSERT {{ GRAPH {} {{ ?s :p {} }} }} "
         "USING {} WHERE {{ ?s :p {} FILTER(?s != {}) }} ; DELETE DATA {{ {} :p {} }}"
     )
     reader = OperationReader({"": EX}, BASE)
     for a, b, c, d in (first, second):
-        one = text.format(a, b, c, d, a, b, c, d, a)
-        assert got(reader, one) == expected(one), one
+        sparql = text.format(a, b, c, d, a, b, c, d, a)
+        assert parse_cached(reader, sparql) == parse_uncached(sparql), sparql
 
 
 @pytest.mark.parametrize(
@@ -296,16 +296,15 @@ def test_constants_in_all_places(first, second):
         "INSERT DATA {{ <s> <p> '{{ {0}",
     ],
 )
-def test_shapes_that_are_hard_to_tell(text):
-    """Declarations in between, comments with quotes, escapes, glued terms: all as if nothing were remembered."""
+def test_tricky_texts_parse_the_same_with_and_without_the_cache(text):
+    """They have declarations between operations, quotes in comments, escapes, or terms without spaces."""
     reader = OperationReader({"": EX}, BASE)
     for constant in ("1", "'x'", "<http://x/o>", "'y'", "2", '"}"', "<o>", "'''\n'''"):
-        one = text.format(constant)
-        assert got(reader, one) == expected(one), one
+        sparql = text.format(constant)
+        assert parse_cached(reader, sparql) == parse_uncached(sparql), sparql
 
 
-def test_a_shape_is_read_once(monkeypatch):
-    """And its constants are put in; a constant that only Oxigraph can read is read."""
+def test_shape_is_parsed_once_unless_a_constant_needs_oxigraph(monkeypatch):
     reader = OperationReader({"": EX}, BASE)
     text = "INSERT {{ ?o <http://x/p> {} }} WHERE {{ ?o <http://x/p> {} }}".format
     first = reader.read(text("'a'", "1"))
@@ -319,8 +318,7 @@ def test_a_shape_is_read_once(monkeypatch):
     assert [quad.object for quad in operation.insert.fill({"o": A}, DEFAULT)] == [Literal("A")]
 
 
-def test_what_is_remembered_has_an_end(monkeypatch):
-    """The shapes that were used last stay; long texts are not remembered."""
+def test_shape_cache_evicts_least_recently_used_and_skips_long_texts(monkeypatch):
     monkeypatch.setattr(operations, "_MAX_CACHED_SHAPES", 2)
     reader = OperationReader({"": EX}, BASE)
     texts = [f"INSERT {{ :s ?{name} 1 }} WHERE {{ :s ?{name} 1 }}" for name in "abc"]
@@ -334,9 +332,8 @@ def test_what_is_remembered_has_an_end(monkeypatch):
 
 @given(st.text("<>\"'#^+-.019 ,(){};?a:\\\n@_", max_size=30))
 @examples(300)
-def test_any_text_is_read_as_if_nothing_were_remembered(text):
-    """What is no update is none, and what is one is the same."""
-    whole = f"INSERT {{ ?s :p {text} }} WHERE {{ ?s :p {text} }}"
+def test_arbitrary_text_parses_the_same_with_and_without_the_cache(text):
+    sparql = f"INSERT {{ ?s :p {text} }} WHERE {{ ?s :p {text} }}"
     reader = OperationReader({"": EX}, BASE)
     for _ in range(2):
-        assert got(reader, whole) == expected(whole)
+        assert parse_cached(reader, sparql) == parse_uncached(sparql)

@@ -1,4 +1,4 @@
-"""The exact change of an update, worked out before it is written, against what Oxigraph does with the same text."""
+"""The planned delta of an update equals what Oxigraph does with the same text."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ from triplewire.broker.update.operations import OperationReader
 from triplewire.broker.update.plan import Solving, UpdatePlan
 
 BASE = "http://localhost/"
-# One for all tests: most texts have the shape of one before.
-READER = OperationReader({"xsd": "http://www.w3.org/2001/XMLSchema#"}, BASE)
+# Shared by all tests, so that most texts hit the cache of shapes.
+PARSER = OperationReader({"xsd": "http://www.w3.org/2001/XMLSchema#"}, BASE)
 DATA = """
     INSERT DATA { <a> <v> 1, 2, 3 . <b> <v> _:x . _:x <w> "020.5"^^<http://www.w3.org/2001/XMLSchema#decimal>
                   GRAPH <g> { <a> <v> 9 . _:x <q> <a> } } ; CREATE GRAPH <e>"""
 
 
-def planned(store: Store, text: str, solving: Solving | None = None):
+def plan_delta(store: Store, text: str, solving: Solving | None = None):
     """Return the delta of an update."""
-    return UpdatePlan(store, "", READER.read(text), BASE, solving=solving).delta()
+    return UpdatePlan(store, "", PARSER.read(text), BASE, solving=solving).delta()
 
 
-def copy_of(store: Store) -> Store:
+def clone_store(store: Store) -> Store:
     copy = Store()
     copy.extend(store)
     for graph in store.named_graphs():
@@ -37,34 +37,34 @@ def copy_of(store: Store) -> Store:
     return copy
 
 
-def rows(quads) -> list:
+def as_tuples(quads) -> list:
     return [(quad.subject, quad.predicate, quad.object, quad.graph_name) for quad in quads]
 
 
-def check(store: Store, text: str, for_oxigraph: str | None = None) -> None:
-    """The plan's delta turns the dataset into what `Store.update` makes of it; it is minimal; nothing is written."""
-    reference, before, graphs = copy_of(store), set(store), set(store.named_graphs())
+def assert_plan_matches_oxigraph(store: Store, text: str, for_oxigraph: str | None = None) -> None:
+    """Assert that the planned delta is minimal, has the effect of `Store.update`, and is computed without writing."""
+    reference, before, graphs = clone_store(store), set(store), set(store.named_graphs())
     try:
         reference.update(for_oxigraph or text, base_iri=BASE)
     except (SyntaxError, RuntimeError) as error:
-        failed: Exception | None = error
+        oxigraph_error: Exception | None = error
     else:
-        failed = None
+        oxigraph_error = None
     try:
-        delta = planned(store, text)
+        delta = plan_delta(store, text)
     except (BrokerError, SyntaxError, RuntimeError):
-        assert failed is not None, text
+        assert oxigraph_error is not None, text
         delta = None
     assert set(store) == before, "a plan writes nothing"
     assert set(store.named_graphs()) == graphs
-    if failed is not None:
-        # What our reading lets pass and Oxigraph does not is refused before, by its parser
-        assert delta is None or isinstance(failed, SyntaxError), text
+    if oxigraph_error is not None:
+        # A text that only Oxigraph's parser rejects is caught by that parser earlier.
+        assert delta is None or isinstance(oxigraph_error, SyntaxError), text
         return
     assert delta is not None, text
     assert delta.deleted <= before
     assert not delta.inserted & before
-    assert isomorphic(rows((before - delta.deleted) | delta.inserted), rows(reference)), text
+    assert isomorphic(as_tuples((before - delta.deleted) | delta.inserted), as_tuples(reference)), text
     implied = {quad.graph_name for quad in delta.inserted if isinstance(quad.graph_name, NamedNode)}
     assert graphs - delta.dropped | delta.created | implied == set(reference.named_graphs()), text
 
@@ -101,7 +101,7 @@ UPDATES = [
     "",
     "INSERT DATA { <a> <b> <c> } ;",
 ]
-REFUSED = [
+INVALID_UPDATES = [
     "DELETE { _:x <v> ?o } WHERE { ?s <v> ?o }",
     "INSERT DATA { ?x <v> 1 }",
     "INSERT DATA { <g> { <a> <b> <c> } }",
@@ -117,43 +117,42 @@ REFUSED = [
 
 
 @pytest.mark.parametrize("text", UPDATES)
-def test_each_form_of_update(text):
-    """Every operation of SPARQL 1.1 Update, alone and after others."""
+def test_plan_matches_oxigraph_for_every_kind_of_operation(text):
     store = Store()
     store.update(DATA, base_iri=BASE)
-    check(store, text)
+    assert_plan_matches_oxigraph(store, text)
 
 
-def test_declarations_between_operations():
+def test_declarations_between_operations_are_accepted():
     """Oxigraph reads declarations only at the start of a request."""
     store = Store()
     store.update(DATA, base_iri=BASE)
     first, second = "INSERT DATA { <a> <b> 1 } ;", "INSERT { ?s x:b ?o } WHERE { ?s <b> ?o }"
-    check(store, f"{first} PREFIX x: <http://x/> {second}", f"PREFIX x: <http://x/> {first} {second}")
+    assert_plan_matches_oxigraph(
+        store, f"{first} PREFIX x: <http://x/> {second}", f"PREFIX x: <http://x/> {first} {second}"
+    )
 
 
-@pytest.mark.parametrize("text", REFUSED)
-def test_what_is_not_an_update_has_no_plan(text):
-    """Where TriG is laxer than SPARQL, the plan is not."""
+@pytest.mark.parametrize("text", INVALID_UPDATES)
+def test_text_that_is_valid_trig_but_invalid_sparql_is_rejected(text):
     store = Store()
     with pytest.raises(SyntaxError):
         store.update(text, base_iri=BASE)
     with pytest.raises(SparqlSyntaxError):
-        planned(store, text)
+        plan_delta(store, text)
 
 
 @settings(max_examples=examples(600), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.lists(data_blocks(), max_size=4), updates)
-def test_a_plan_and_oxigraph_agree(data, text):
-    """Random updates over random datasets: blank nodes, several graphs, several operations, failing ones."""
+def test_plan_matches_oxigraph_for_random_updates_and_datasets(data, text):
     store = Store()
     for block in data:
         store.update(f"{PROLOGUE} INSERT DATA {{ {block} }}", base_iri=BASE)
-    check(store, text)
+    assert_plan_matches_oxigraph(store, text)
 
 
-def asked_nothing(*_):
-    raise AssertionError("it was asked")
+def fail_if_called(*_):
+    raise AssertionError("Oxigraph was asked to evaluate a WHERE clause")
 
 
 SUBJECTS = ("<urn:a>", "<urn:b>")
@@ -170,22 +169,22 @@ OBJECTS = (
     "_:b",
     "'2020-01-01T00:00:00+00:00'^^xsd:dateTime",
 )
-known_patterns = st.builds(
+lookup_patterns = st.builds(
     "{} {} {}".format,
     st.sampled_from(SUBJECTS),
     st.sampled_from(["<urn:p>", "<urn:q>", "?p"]),
     st.sampled_from(OBJECTS),
 )
-known_groups = st.builds(
+lookup_groups = st.builds(
     str.format,
     st.sampled_from(["{}", "OPTIONAL {{ {} }}"]),
     st.builds(
         str.format,
         st.sampled_from(["{}", "{}", "GRAPH <urn:g> {{ {} }}", "GRAPH <urn:no> {{ {} }}"]),
-        known_patterns,
+        lookup_patterns,
     ),
 )
-known_updates = st.one_of(
+lookup_updates = st.one_of(
     st.builds(
         "{} {{ {} }} WHERE {{ {} }}".format,
         st.sampled_from(
@@ -198,20 +197,21 @@ known_updates = st.one_of(
         st.sampled_from(
             ["<urn:a> <urn:p> 7", "<urn:b> <urn:q> ?o", "_:b <urn:p> ?p", "<urn:a> <urn:q> _:b . _:b ?p ?o"]
         ),
-        known_groups,
+        lookup_groups,
     ),
-    known_patterns.filter(lambda one: "[" not in one and "_:" not in one).map("DELETE WHERE {{ {} }}".format),
-    st.builds("INSERT DATA {{ {} }}".format, known_patterns.filter(lambda one: "?" not in one)),
+    lookup_patterns.filter(lambda pattern: "[" not in pattern and "_:" not in pattern).map(
+        "DELETE WHERE {{ {} }}".format
+    ),
+    st.builds("INSERT DATA {{ {} }}".format, lookup_patterns.filter(lambda pattern: "?" not in pattern)),
 )
 
 
 @settings(max_examples=examples(1500), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(
-    st.lists(known_patterns.filter(lambda one: "?" not in one), max_size=8),
-    st.lists(known_updates, min_size=1, max_size=4),
+    st.lists(lookup_patterns.filter(lambda pattern: "?" not in pattern), max_size=8),
+    st.lists(lookup_updates, min_size=1, max_size=4),
 )
-def test_what_is_looked_up_is_what_oxigraph_finds(data, texts):
-    """Also what operations before it have changed; nobody else is asked."""
+def test_lookup_matches_oxigraph_and_sees_earlier_operations(data, texts):
     declared = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> "
     store = Store()
     store.update(
@@ -219,31 +219,30 @@ def test_what_is_looked_up_is_what_oxigraph_finds(data, texts):
         base_iri=BASE,
     )
     text = declared + " ; ".join(texts)
-    check(store, text)
-    with suppress(SparqlSyntaxError):  # two blocks of data have a blank node label in common
-        planned(store, text, Solving(asked_nothing, asked_nothing))
+    assert_plan_matches_oxigraph(store, text)
+    with suppress(SparqlSyntaxError):  # two data blocks share a blank node label
+        plan_delta(store, text, Solving(fail_if_called, fail_if_called))
 
 
-def test_a_graph_without_a_pattern_is_not_overlooked():
-    """It has a solution only where the graph is there."""
+def test_empty_graph_pattern_matches_only_an_existing_graph():
     store = Store()
     store.update("INSERT DATA { <urn:a> <urn:p> 1 }")
-    check(store, "INSERT { <urn:a> <urn:q> ?o } WHERE { GRAPH <urn:no> {} <urn:a> <urn:p> ?o }")
+    assert_plan_matches_oxigraph(
+        store, "INSERT { <urn:a> <urn:q> ?o } WHERE { GRAPH <urn:no> {} <urn:a> <urn:p> ?o }"
+    )
 
 
-def test_functions_are_evaluated_once():
-    """What UUID() gave is what is written."""
+def test_uuid_is_evaluated_once_per_solution():
     store = Store()
-    delta = planned(store, "INSERT { <a> <b> ?x . ?x <c> ?x } WHERE { BIND(UUID() AS ?x) }")
+    delta = plan_delta(store, "INSERT { <a> <b> ?x . ?x <c> ?x } WHERE { BIND(UUID() AS ?x) }")
     assert delta is not None
     assert len({quad.object for quad in delta.inserted}) == 1
 
 
-def test_blank_nodes_keep_their_identity():
-    """A stored blank node that is deleted and inserted elsewhere is the same node."""
+def test_moved_blank_node_keeps_its_identity():
     store = Store()
     store.update("INSERT DATA { <a> <v> _:x }", base_iri=BASE)
     (node,) = [quad.object for quad in store]
-    delta = planned(store, "DELETE { <a> <v> ?x } INSERT { <a> <w> ?x } WHERE { <a> <v> ?x }")
+    delta = plan_delta(store, "DELETE { <a> <v> ?x } INSERT { <a> <w> ?x } WHERE { <a> <v> ?x }")
     assert delta is not None
     assert [quad.object for quad in delta.inserted] == [node]

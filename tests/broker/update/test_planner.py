@@ -1,4 +1,4 @@
-"""From a request to its change: the dataset of a request, and the ways round a grammar in Python."""
+"""The general planner and the plain data planner: protocol datasets, syntax errors, and cached shapes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from triplewire.broker.model import Update
 from triplewire.broker.update.plain_data import PlainDataPlanner
 from triplewire.broker.update.planner import Planner
 
-PLAIN_DATA = PlainDataPlanner(SparqlConfig(base_iri="http://localhost/", prefixes={}), LimitsConfig())
+PLAIN_DATA_PLANNER = PlainDataPlanner(SparqlConfig(base_iri="http://localhost/", prefixes={}), LimitsConfig())
 PROLOGUE = "PREFIX : <http://example.org/> "
 
 DATA = f"""{PROLOGUE} INSERT DATA {{
@@ -21,26 +21,26 @@ DATA = f"""{PROLOGUE} INSERT DATA {{
     GRAPH :g {{ :a :p 1 . :b :q 1 }} GRAPH :h {{ :a :p 2 . :c :p 2 }} GRAPH :i {{ :a :p 3 }} }}"""
 
 
-def after(text):
-    """What a store holds after an update."""
+def quads_after_oxigraph(text):
+    """Return the quads of the test store after Oxigraph has applied an update."""
     store = pyoxigraph.Store()
     store.update(DATA)
     store.update(text)
     return set(store)
 
 
-def changed_by(update):
-    """What a store holds after what the planner makes of an update."""
-    return changed_by_planner(Planner("http://localhost/", {}, lambda _: []), update.sparql, update)
+def quads_after_new_planner(update):
+    """Return the quads of the test store after applying the delta that a new planner computes."""
+    return quads_after_planner(Planner("http://localhost/", {}, lambda _: []), update.sparql, update)
 
 
-def changed_by_planner(planner, text, update=None):
-    """The same, by a planner that remembers what it has planned before."""
+def quads_after_planner(planner, text, update=None):
+    """Return the quads of the test store after applying the delta of a planner that may have cached shapes."""
     store = pyoxigraph.Store()
     store.update(DATA)
     update = update or Update(text)
-    plain = PLAIN_DATA.plan(store, update)
-    write_delta(store, planner.update(store, update) if plain is None else plain)
+    plain_delta = PLAIN_DATA_PLANNER.plan(store, update)
+    write_delta(store, planner.update(store, update) if plain_delta is None else plain_delta)
     return set(store)
 
 
@@ -79,14 +79,13 @@ def changed_by_planner(planner, text, update=None):
         ("INSERT DATA { :new :p 1 }", "INSERT DATA { :new :p 1 }"),
     ],
 )
-def test_the_dataset_of_a_request_is_using(plain, explicit, default, named):
-    """The same as writing USING and USING NAMED before each WHERE, and nowhere else."""
+def test_protocol_dataset_acts_like_using_before_each_where(plain, explicit, default, named):
     iri = "http://example.org/{}".format
     update = Update(PROLOGUE + plain, tuple(map(iri, default)), tuple(map(iri, named)))
     clause = "".join(f"USING :{name} " for name in default) + "".join(
         f"USING NAMED :{name} " for name in named
     )
-    assert changed_by(update) == after(PROLOGUE + explicit.replace("@", clause))
+    assert quads_after_new_planner(update) == quads_after_oxigraph(PROLOGUE + explicit.replace("@", clause))
 
 
 @pytest.mark.parametrize(
@@ -98,18 +97,17 @@ def test_the_dataset_of_a_request_is_using(plain, explicit, default, named):
         "INSERT DATA { :a :p 1 } ; WITH :g INSERT { :x :y ?o } WHERE { ?s ?p ?o }",
     ],
 )
-def test_a_dataset_in_both_places_is_refused(text):
-    """SPARQL 1.1 Protocol, 2.2.3; without the request's own it is carried out."""
-    changed_by(Update(PROLOGUE + text))
+def test_dataset_in_both_request_and_update_is_rejected(text):
+    """SPARQL 1.1 Protocol, 2.2.3."""
+    quads_after_new_planner(Update(PROLOGUE + text))
     for graphs in ({"using_graphs": ("http://x/",)}, {"using_named_graphs": ("http://x/",)}):
         with pytest.raises(MalformedRequest, match="one place"):
-            changed_by(Update(PROLOGUE + text, **graphs))
+            quads_after_new_planner(Update(PROLOGUE + text, **graphs))
 
 
 @pytest.mark.parametrize("text", ["INSERT { :x :using 'WITH' } WHERE { ?s :with <USING> } # USING", ""])
-def test_the_words_elsewhere_are_no_conflict(text):
-    """In names, texts, IRIs and comments."""
-    changed_by(Update(PROLOGUE + text, ("http://x/",)))
+def test_using_and_with_inside_names_strings_or_comments_are_no_conflict(text):
+    quads_after_new_planner(Update(PROLOGUE + text, ("http://x/",)))
 
 
 @pytest.mark.parametrize(
@@ -128,15 +126,16 @@ def test_the_words_elsewhere_are_no_conflict(text):
         "INSERT DATA {}",
     ],
 )
-def test_data_is_read_as_oxigraph_reads_it(text):
-    """The short way for plain data and the long one for the rest come to the same."""
+def test_data_blocks_have_the_same_effect_as_in_oxigraph(text):
 
-    def shape(quads):
+    def normalize(quads):
         dataset = pyoxigraph.Dataset(quads)
         dataset.canonicalize(pyoxigraph.CanonicalizationAlgorithm.UNSTABLE)
         return set(dataset)
 
-    assert shape(changed_by(Update(PROLOGUE + text))) == shape(after(PROLOGUE + text))
+    assert normalize(quads_after_new_planner(Update(PROLOGUE + text))) == normalize(
+        quads_after_oxigraph(PROLOGUE + text)
+    )
 
 
 @pytest.mark.parametrize(
@@ -152,13 +151,12 @@ def test_data_is_read_as_oxigraph_reads_it(text):
         ("BASE ", "<http://[> INSERT DATA { <a> <p> 1 }"),
     ],
 )
-def test_what_oxigraph_refuses_is_a_syntax_error(before, mistake):
-    """The error has the position in the client's own text."""
+def test_syntax_error_has_its_offset_in_the_client_text(before, mistake):
     text = PROLOGUE + before + mistake
     with pytest.raises(SyntaxError):
         Store().update(text)
     with pytest.raises(SparqlSyntaxError) as caught:
-        changed_by(Update(text))
+        quads_after_new_planner(Update(text))
     assert caught.value.offset == len(PROLOGUE + before)
 
 
@@ -172,10 +170,10 @@ def test_what_oxigraph_refuses_is_a_syntax_error(before, mistake):
         ("INSERT DATA {", "} ", "x"),
     ],
 )
-def test_a_text_costs_no_more_than_its_length(start, piece, end):
+def test_planning_time_is_linear_in_the_length_of_the_text(start, piece, end):
     """Each text looks like plain data until its end. Quadratic work would hit the test timeout."""
     with pytest.raises(SparqlSyntaxError):
-        changed_by(Update(start + piece * 500_000 + end))
+        quads_after_new_planner(Update(start + piece * 500_000 + end))
 
 
 @pytest.mark.parametrize(
@@ -189,42 +187,40 @@ def test_a_text_costs_no_more_than_its_length(start, piece, end):
 )
 @pytest.mark.parametrize("name", ["p", "p" * 70], ids=["short", "long"])
 @pytest.mark.slow
-def test_thousands_of_operations_and_prefixes(text, name):
-    """Each operation is read with the declarations that it uses, not with all of them."""
+def test_thousands_of_operations_and_prefixes_are_planned_in_time(text, name):
+    """Each operation is parsed with only the declarations that it uses."""
     operations = [text.format(name=name, number=number) for number in range(10_000)]
-    added = changed_by(Update(" ; ".join(operations))) - after("")
+    added = quads_after_new_planner(Update(" ; ".join(operations))) - quads_after_oxigraph("")
     assert len(added) == (len(operations) if "INSERT DATA" in text else 0)
 
 
-def test_a_planner_remembers_no_constants():
-    """The same update with other values, relative IRIs and failures in between."""
+def test_cached_shape_does_not_leak_constants_of_earlier_updates():
     planner = Planner("http://localhost/", {}, lambda _: [])
-    ours, theirs = pyoxigraph.Store(), pyoxigraph.Store()
+    planned_store, reference_store = pyoxigraph.Store(), pyoxigraph.Store()
     text = (
         "PREFIX : <http://example.org/> DELETE {{ {0} :value ?old }} INSERT {{ {0} :value {1} ; :said {2} }} "
         "WHERE {{ OPTIONAL {{ {0} :value ?old }} }} ; DELETE DATA {{ {0} :said 'nothing' }}"
     ).format
-    for one in ("<http://x/1>", "<http://x/2>", "<3>", "<http://x/1>", "<http://x/a/../2>"):
+    for subject in ("<http://x/1>", "<http://x/2>", "<3>", "<http://x/1>", "<http://x/a/../2>"):
         for value in ("1", "02.50", "-3", "'}'", '"a\\"b"', "1"):
-            update = text(one, value, "'nothing'" if value == "1" else "'#'@en")
-            write_delta(ours, planner.update(ours, Update(update)))
-            theirs.update(update, base_iri="http://localhost/")
-            assert set(ours) == set(theirs)
+            update = text(subject, value, "'nothing'" if value == "1" else "'#'@en")
+            write_delta(planned_store, planner.update(planned_store, Update(update)))
+            reference_store.update(update, base_iri="http://localhost/")
+            assert set(planned_store) == set(reference_store)
         with pytest.raises(SparqlSyntaxError):
-            planner.update(ours, Update(text("'a literal'", 1, 2) + "nonsense"))
+            planner.update(planned_store, Update(text("'a literal'", 1, 2) + "nonsense"))
 
 
-def test_a_prefix_that_only_oxigraph_sees():
-    """It reads two comparisons where the standard's longest match is an IRI, a constant of a known shape."""
+def test_prefixed_name_between_comparisons_is_not_cached_as_an_iri():
+    """Oxigraph reads two comparisons where the standard's longest match is an IRI."""
     planner = Planner("http://localhost/", {}, lambda _: [])
     text = "PREFIX c: <http://c/> PREFIX x: <http://x/> INSERT {{ ?s x:{0} ?o }} WHERE {{ ?s ?p ?o FILTER(1<{1}>0) }}"
     for name, between in (("a", "2&&c:a!=x:a&&3"), ("a", "2&&x:b!=c:b&&3"), ("a", "2&&c:b=x:b&&3")):
         update = text.format(name, between)
-        assert changed_by_planner(planner, update) == after(update)
+        assert quads_after_planner(planner, update) == quads_after_oxigraph(update)
 
 
-def test_the_place_of_an_error_is_that_of_the_text():
-    """Also in a text of a known shape, with constants of other lengths."""
+def test_error_position_is_correct_for_a_cached_shape():
     planner = Planner("http://localhost/", {}, lambda _: [])
     text = "INSERT {{ <http://x/s> <http://x/p> {} }} WHERE {{ ?s <http://x/p> {} FILTER(?t) ?x }}".format
     for first, second in (("1", "2"), ("'long'", "'longer'"), ("22", "333")):

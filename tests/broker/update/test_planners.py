@@ -56,7 +56,7 @@ def summarize_delta(delta):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_every_planner_agrees_with_planning_without_fast_paths(seed, monkeypatch):
-    """The last planner stands for `Lookup`, the fast path inside it."""
+    """The last planner stands for `LookupPattern`, the fast path inside it."""
     rng, store = Random(seed), pyoxigraph.Store()
     planners = build_planners(CONFIG, LimitsConfig())
     used_planners, lookups = set(), []

@@ -1,4 +1,4 @@
-"""What an update can change at most, as its text tells it, and as its solutions do."""
+"""Predicting the possible changes of an update from its text and from the solutions of its WHERE clause."""
 
 from __future__ import annotations
 
@@ -21,24 +21,24 @@ DEFAULT = DefaultGraph()
 XSD = "http://www.w3.org/2001/XMLSchema#"
 
 
-def reader(*, apart=True):
+def make_predictor(*, apart=True):
     return CandidateReader(SPARQL.prefixes, SPARQL.base_iri, graphs_apart=apart)
 
 
-def of(text, *, apart=True):
-    """Subject, predicate, object and graph of each pattern, by their last names; `*` is anything, `_` a blank node."""
-    found = reader(apart=apart).update(PROLOGUE + text)
-    assert found is not None
-    return {" ".join(map(name, pattern)) for pattern in found.candidates.patterns}
+def predicted_patterns(text, *, apart=True):
+    """Return the predicted patterns as strings, with `*` for a wildcard, `_` for a blank node and `-` for the default graph."""
+    prediction = make_predictor(apart=apart).update(PROLOGUE + text)
+    assert prediction is not None
+    return {" ".join(map(format_term, pattern)) for pattern in prediction.candidates.patterns}
 
 
-def name(place):
-    if place is None or isinstance(place, BlankNode | DefaultGraph):
-        return {type(None): "*", BlankNode: "_", DefaultGraph: "-"}[type(place)]
-    return place.value.removeprefix(EX)
+def format_term(term):
+    if term is None or isinstance(term, BlankNode | DefaultGraph):
+        return {type(None): "*", BlankNode: "_", DefaultGraph: "-"}[type(term)]
+    return term.value.removeprefix(EX)
 
 
-# --- what the text tells ----------------------------------------------------------------------------------------
+# --- predictions from the text ---
 
 
 @pytest.mark.parametrize(
@@ -60,22 +60,26 @@ def name(place):
         ("INSERT DATA { :a :p 1 } ; DELETE WHERE { ?s :q ?o }", ["a p 1 -", "* q * -"]),
     ],
 )  # fmt: skip
-def test_what_the_text_tells(text, patterns):
-    """A variable is anything, and so is all of a graph that is emptied."""
-    assert of(text) == set(patterns)
+def test_variables_and_cleared_graphs_become_wildcards(text, patterns):
+    assert predicted_patterns(text) == set(patterns)
 
 
-def test_a_graph_that_is_made_may_have_no_quad():
-    """CREATE changes no pattern's solutions but those of `GRAPH ?g {}`."""
-    found = reader().update("CREATE GRAPH <urn:g>")
-    assert (found.candidates.patterns, found.candidates.graphs) == (frozenset(), {NamedNode("urn:g")})
+def test_create_graph_predicts_a_graph_but_no_quads():
+    """CREATE changes only the solutions of `GRAPH ?g {}`."""
+    prediction = make_predictor().update("CREATE GRAPH <urn:g>")
+    assert (prediction.candidates.patterns, prediction.candidates.graphs) == (
+        frozenset(),
+        {NamedNode("urn:g")},
+    )
 
 
-def test_the_default_graph_may_be_any():
-    """Unless the settings say that graphs are apart."""
-    assert of("INSERT DATA { :a :p 1 . GRAPH :g { :a :p 2 } }", apart=False) == {"a p 1 *", "a p 2 g"}
-    assert of("CLEAR DEFAULT", apart=False) == {"* * * *"}
-    assert of("WITH :g DELETE { ?s :p ?o } WHERE { ?s :p ?o }", apart=False) == {"* p * g"}
+def test_default_graph_is_a_wildcard_unless_configured_as_separate():
+    assert predicted_patterns("INSERT DATA { :a :p 1 . GRAPH :g { :a :p 2 } }", apart=False) == {
+        "a p 1 *",
+        "a p 2 g",
+    }
+    assert predicted_patterns("CLEAR DEFAULT", apart=False) == {"* * * *"}
+    assert predicted_patterns("WITH :g DELETE { ?s :p ?o } WHERE { ?s :p ?o }", apart=False) == {"* p * g"}
 
 
 @pytest.mark.parametrize(
@@ -85,10 +89,10 @@ def test_the_default_graph_may_be_any():
 @pytest.mark.parametrize(
     "text", ["INSERT DATA {{ :a :p {} }}", "INSERT {{ ?s :p {} }} WHERE {{ ?s :p ?o . BIND(1 AS ?x) }}"]
 )
-def test_literals_are_those_that_oxigraph_would_keep(text, written, kept, datatype):
-    """As the constants of standing queries are."""
-    found = reader().update(PROLOGUE + text.format(f'"{written}"^^<{XSD}{datatype}>'))
-    (pattern,) = found.candidates.patterns
+def test_predicted_literals_are_canonical(text, written, kept, datatype):
+    """The constants of subscriptions are canonical too."""
+    prediction = make_predictor().update(PROLOGUE + text.format(f'"{written}"^^<{XSD}{datatype}>'))
+    (pattern,) = prediction.candidates.patterns
     assert pattern.object == Literal(kept, datatype=NamedNode(XSD + datatype))
 
 
@@ -104,34 +108,32 @@ def test_literals_are_those_that_oxigraph_would_keep(text, written, kept, dataty
         "INSERT DATA { <urn:a> <urn:p> '\ud800' }",
     ],
 )
-def test_what_is_not_understood_is_not_guessed(text):
-    """Whatever the endpoint makes of it."""
-    assert reader().update(PROLOGUE + text) is None
+def test_text_that_cannot_be_analyzed_has_no_prediction(text):
+    assert make_predictor().update(PROLOGUE + text) is None
 
 
-def test_graph_store_operations():
-    """MERGE adds its triples; the others may take anything."""
+def test_graph_merge_predicts_its_triples_and_other_writes_the_whole_graph():
     triples = "<urn:a> <urn:p> _:b ."
-    merged = reader().graph(GraphWrite(GraphEdit.MERGE, "urn:g", triples))
+    merged = make_predictor().graph(GraphWrite(GraphEdit.MERGE, "urn:g", triples))
     ((subject, predicate, object_, graph),) = merged.patterns
     assert (subject.value, predicate.value, graph.value) == ("urn:a", "urn:p", "urn:g")
     assert isinstance(object_, BlankNode)
     assert merged.graphs == {NamedNode("urn:g")}
     for edit in (GraphEdit.REPLACE, GraphEdit.DROP):
-        found = reader().graph(GraphWrite(edit, None, triples))
-        assert found.patterns == {QuadPattern(None, None, None, DEFAULT)}
-    assert reader(apart=False).graph(GraphWrite(GraphEdit.DROP, None)).patterns == {
+        changes = make_predictor().graph(GraphWrite(edit, None, triples))
+        assert changes.patterns == {QuadPattern(None, None, None, DEFAULT)}
+    assert make_predictor(apart=False).graph(GraphWrite(GraphEdit.DROP, None)).patterns == {
         QuadPattern(None, None, None, None)
     }
 
 
-# --- what its solutions tell ------------------------------------------------------------------------------------
+# --- predictions from the solutions ---
 
 
-def asked(text, *, using=(), named=()):
-    one = reader()
-    foreseen = one.update(PROLOGUE + text)
-    return one.question(foreseen, Update(text, using, named), 10)
+def solutions_query(text, *, using=(), named=()):
+    predictor = make_predictor()
+    prediction = predictor.update(PROLOGUE + text)
+    return predictor.question(prediction, Update(text, using, named), 10)
 
 
 MODIFY = "DELETE { ?s :p ?o } WHERE { ?s :p ?o }"
@@ -146,12 +148,11 @@ MODIFY = "DELETE { ?s :p ?o } WHERE { ?s :p ?o }"
         (f"WITH :g {MODIFY}", {}, ((f"{EX}g",), ())),
     ],
 )
-def test_the_question_has_the_dataset_of_the_pattern(text, graphs, dataset):
-    """WITH, USING, or that of the request."""
-    question = asked(text, **graphs)
-    assert " SELECT DISTINCT ?s ?o WHERE { ?s " in question.sparql
-    assert question.sparql.endswith(" LIMIT 10")
-    assert (question.default_graphs, question.named_graphs) == dataset
+def test_solutions_query_uses_the_dataset_of_the_where_clause(text, graphs, dataset):
+    query = solutions_query(text, **graphs)
+    assert " SELECT DISTINCT ?s ?o WHERE { ?s " in query.sparql
+    assert query.sparql.endswith(" LIMIT 10")
+    assert (query.default_graphs, query.named_graphs) == dataset
 
 
 @pytest.mark.parametrize(
@@ -169,33 +170,32 @@ def test_the_question_has_the_dataset_of_the_pattern(text, graphs, dataset):
         ("INSERT { ?s :q ?o } WHERE { { SELECT ?s ?o { ?s :p ?o } LIMIT 1 } }", {}),
     ],
 )
-def test_no_question_where_the_answer_would_tell_nothing_or_something_else(text, graphs):
-    """No variables, an earlier change, another dataset, another answer each time."""
-    assert asked(text, **graphs) is None
+def test_no_solutions_query_if_it_is_useless_or_not_equivalent(text, graphs):
+    """The cases have no variables, an earlier change, another dataset, or nondeterministic solutions."""
+    assert solutions_query(text, **graphs) is None
 
 
-def solved(store, one, text, update):
-    """What the solutions tell, of a store in this process."""
-    foreseen = one.update(text)
-    question = one.question(foreseen, update, 10**6) if foreseen is not None else None
-    return None if question is None else one.narrowed(foreseen, store.evaluate(question))
+def predict_with_solutions(store, predictor, text, update):
+    """Narrow a prediction by evaluating its solutions query on an embedded store."""
+    prediction = predictor.update(text)
+    query = predictor.question(prediction, update, 10**6) if prediction is not None else None
+    return None if query is None else predictor.narrowed(prediction, store.evaluate(query))
 
 
-def test_solutions_tell_more():
-    """One sensor instead of all, and nothing where the pattern has no solution."""
+def test_solutions_narrow_the_prediction_to_the_matched_subjects():
     store = embedded()
     store.apply(Update(PROLOGUE + "INSERT DATA { :a :name 'x' ; :value 1 . :b :name 'y' ; :value 2 }"))
     template = "DELETE { ?s :value ?v } INSERT { ?s :value 5 ; :by [] } WHERE { ?s :name '%s' ; :value ?v } ; CLEAR GRAPH :g"
     update = Update(PROLOGUE + template % "x")
-    found = solved(store, reader(), update.sparql, update)
-    assert {" ".join(map(name, one)) for one in found.patterns} == {
+    changes = predict_with_solutions(store, make_predictor(), update.sparql, update)
+    assert {" ".join(map(format_term, pattern)) for pattern in changes.patterns} == {
         "a value 1 -",
         "a value 5 -",
         "a by _ -",
         "* * * g",
     }
     update = Update(PROLOGUE + template.removesuffix(" ; CLEAR GRAPH :g") % "z")
-    assert solved(store, reader(), update.sparql, update) == NOTHING
+    assert predict_with_solutions(store, make_predictor(), update.sparql, update) == NOTHING
 
 
 DATASETS = st.sampled_from([(), (), (f"{EX}g",), (f"{EX}g", f"{EX}h")])
@@ -203,20 +203,19 @@ DATASETS = st.sampled_from([(), (), (f"{EX}g",), (f"{EX}g", f"{EX}h")])
 
 @settings(max_examples=examples(400), deadline=None)
 @given(st.lists(data_blocks(), max_size=5), updates, DATASETS, DATASETS)
-def test_the_exact_change_is_among_the_candidates(data, text, using, named):
-    """As the embedded store works it out; by the text alone, and by the solutions where they may be asked for."""
+def test_exact_delta_is_always_within_the_prediction(data, text, using, named):
     store = embedded()
     for block in data:
         store.apply(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     update = Update(text, using, named)
-    one = reader()
-    foreseen = one.update(text)
+    predictor = make_predictor()
+    prediction = predictor.update(text)
     try:
-        narrowed = solved(store, one, text, update)
+        narrowed = predict_with_solutions(store, predictor, text, update)
         delta = store.apply(update)
     except BrokerError:
-        return  # it changes nothing
-    assert foreseen is not None, "the planner has read it, too"
-    assert contains(foreseen.candidates, delta)
+        return  # a failed update changes nothing
+    assert prediction is not None, "the planner has read it, too"
+    assert contains(prediction.candidates, delta)
     if narrowed is not None:
         assert contains(narrowed, delta)

@@ -1,4 +1,4 @@
-"""What is worked out once for a form is what Oxigraph, and the longer way, make of each of its texts."""
+"""Prepared updates compute the same delta as the general planner."""
 
 from __future__ import annotations
 
@@ -34,13 +34,13 @@ QUADS = [
 stores = st.sets(st.sampled_from(QUADS), max_size=24)
 
 
-def store_of(quads):
+def make_store(quads):
     store = pyoxigraph.Store()
     store.extend(quads)
     return store
 
 
-FORMS = [
+UPDATE_TEMPLATES = [
     "DELETE {{ {0} {1} ?o }} INSERT {{ {0} {1} {2} }} WHERE {{ OPTIONAL {{ {0} {1} ?o }} }}",
     "DELETE {{ {0} {1} ?o }} INSERT {{ {0} {1} {2} }} WHERE {{ {0} {1} ?o }}",
     "DELETE {{ {0} ?p ?o }} WHERE {{ {0} ?p ?o }}",
@@ -58,33 +58,32 @@ FORMS = [
 
 @given(
     stores,
-    st.sampled_from(FORMS),
+    st.sampled_from(UPDATE_TEMPLATES),
     st.sampled_from(IRIS),
     st.sampled_from(IRIS),
     st.sampled_from(IRIS + LITERALS),
 )
-def test_an_update_changes_what_the_longer_way_does(quads, form, subject, predicate, object_):
-    """Also where it brings what is there, or takes what is not."""
-    store = store_of(quads)
+def test_prepared_update_computes_the_same_delta_as_the_general_planner(
+    quads, form, subject, predicate, object_
+):
+    store = make_store(quads)
     text = form.format(subject, predicate, object_)
     planner = Planner("http://localhost/", {}, lambda _: [])
-    first = planner.update(store, Update(text))
-    again = PreparedUpdatePlanner(planner.parser.prepared).plan(store, Update(text))
-    assert again is None or (again, again.implied) == (first, first.implied)
+    general_delta = planner.update(store, Update(text))
+    prepared_delta = PreparedUpdatePlanner(planner.parser.prepared).plan(store, Update(text))
+    assert prepared_delta is None or (prepared_delta, prepared_delta.implied) == (
+        general_delta,
+        general_delta.implied,
+    )
 
 
-def test_the_usual_updates_are_prepared():
-    """Once one like them was read."""
-    store, planner = store_of(QUADS), Planner("http://localhost/", {"ex": "urn:"}, lambda _: [])
-    for form in (
-        *FORMS[:3],
-        *FORMS[5:],
+def test_typical_updates_are_prepared_once_their_shape_was_parsed():
+    store, planner = make_store(QUADS), Planner("http://localhost/", {"ex": "urn:"}, lambda _: [])
+    for template in (
+        *UPDATE_TEMPLATES[:3],
+        *UPDATE_TEMPLATES[5:],
         "DELETE {{ ex:a ex:b ?o }} INSERT {{ ex:a ex:b {2} }} WHERE {{ ex:a ex:b ?o }}",
     ):
-        planner.update(store, Update(form.format("<urn:a>", "<urn:b>", 5)))
-        assert (
-            PreparedUpdatePlanner(planner.parser.prepared).plan(
-                store, Update(form.format("<urn:c>", "<urn:a>", 6))
-            )
-            is not None
-        ), form
+        planner.update(store, Update(template.format("<urn:a>", "<urn:b>", 5)))
+        repeated = Update(template.format("<urn:c>", "<urn:a>", 6))
+        assert PreparedUpdatePlanner(planner.parser.prepared).plan(store, repeated) is not None, template

@@ -1,4 +1,4 @@
-"""What of an update is judged by its text, and what its patterns see."""
+"""Updates by clients with restricted rights: what is forbidden, and what their WHERE clauses can see."""
 
 from __future__ import annotations
 
@@ -11,25 +11,27 @@ from triplewire.broker.rights import DEFAULT, Rights
 from triplewire.broker.update.restriction import NOWHERE, only_named
 
 G, H = "http://example.org/g", "http://example.org/h"
-# Reads and writes the default graph and :g, and adds to :box; :h is nobody's business.
-MAY = Rights(frozenset({DEFAULT, G}), frozenset({"http://example.org/box"}), frozenset({DEFAULT, G}))
+# Reads and writes the default graph and :g, appends to :box, and has no access to :h.
+CLIENT_RIGHTS = Rights(
+    frozenset({DEFAULT, G}), frozenset({"http://example.org/box"}), frozenset({DEFAULT, G})
+)
 
 
 @pytest.fixture
 def store():
-    made = fill(embedded(load_hosts=("*",)))
-    yield made
-    made.close()
+    embedded_store = fill(embedded(load_hosts=("*",)))
+    yield embedded_store
+    embedded_store.close()
 
 
-def change(store, text, may=MAY):
-    return store.apply(Update(PROLOGUE + text, rights=may))
+def apply_as_client(store, text, rights=CLIENT_RIGHTS):
+    return store.apply(Update(PROLOGUE + text, rights=rights))
 
 
 @pytest.mark.parametrize(
     "text",
     [
-        "INSERT DATA { GRAPH :h { :a :p 2 } }",  # it is there already: that is not to be learned
+        "INSERT DATA { GRAPH :h { :a :p 2 } }",  # the quad exists, which the client must not learn
         "INSERT DATA { GRAPH :h { :a :p 3 } }",
         "DELETE DATA { GRAPH :h { :a :p 2 } }",
         "DELETE DATA { GRAPH :h { :nobody :p 2 } }",
@@ -53,11 +55,10 @@ def change(store, text, may=MAY):
         "LOAD <http://localhost:9/x> INTO GRAPH :h",
     ],
 )
-def test_what_would_touch_a_forbidden_graph_is_refused_whole(store, text):
-    """Nothing of it is done, whatever is in the graph."""
+def test_update_touching_a_forbidden_graph_is_rejected_entirely(store, text):
     before = set(store.dataset.store)
     with pytest.raises(Forbidden):
-        change(store, text)
+        apply_as_client(store, text)
     assert set(store.dataset.store) == before
 
 
@@ -82,7 +83,7 @@ def test_what_would_touch_a_forbidden_graph_is_refused_whole(store, text):
         ("WITH :g INSERT { :copy :p ?o } WHERE { ?s :p ?o }", 1, 0),
         ("WITH :h INSERT { GRAPH :g { :copy :p ?o } } WHERE { ?s :p ?o }", 0, 0),
         ("WITH :h INSERT { GRAPH :g { :copy :p ?o } } WHERE { GRAPH ?g { ?s :p ?o } }", 1, 0),
-        # A pattern that comes after a change is evaluated in a rehearsal.
+        # A WHERE clause that follows a change is evaluated in a dry run.
         ("INSERT DATA { :x :q 7 } ; INSERT { :copy :p ?o } WHERE { GRAPH ?g { ?s :p ?o } }", 2, 0),
         ("INSERT DATA { :x :q 7 } ; INSERT { :copy :p ?o } WHERE { GRAPH :h { ?s :p ?o } }", 1, 0),
         (
@@ -109,15 +110,13 @@ def test_what_would_touch_a_forbidden_graph_is_refused_whole(store, text):
         ),
     ],
 )
-def test_what_an_update_may_do_it_does(store, text, inserted, deleted):
-    """Its patterns see what can be read, and nothing else."""
-    delta = change(store, text)
+def test_permitted_update_applies_and_sees_only_readable_graphs(store, text, inserted, deleted):
+    delta = apply_as_client(store, text)
     assert (len(delta.inserted), len(delta.deleted)) == (inserted, deleted)
 
 
-def test_counts_tell_nothing_either(store):
-    """What is counted is what can be read."""
-    change(
+def test_count_in_an_update_covers_only_readable_graphs(store):
+    apply_as_client(
         store,
         "INSERT DATA { :x :q 7 } ; INSERT { :c :n ?n } WHERE { SELECT (COUNT(*) AS ?n) { GRAPH ?g { ?s ?p ?o } } }",
     )
@@ -125,35 +124,36 @@ def test_counts_tell_nothing_either(store):
 
 
 @pytest.mark.parametrize("name", ["graph:x", "GRAPHex:h"])
-def test_a_name_that_the_store_may_read_as_the_keyword_is_refused(store, name):
-    """`GRAPHex:h { .. }` is GRAPH and a name for Oxigraph, a name for the standard."""
+def test_prefixed_name_that_oxigraph_reads_as_graph_keyword_is_rejected(store, name):
+    """Oxigraph reads `GRAPHex:h { .. }` as GRAPH and a name, while the standard reads one name."""
     prefixes = "PREFIX ex: <http://example.org/> PREFIX graph: <http://example.org/> PREFIX GRAPHex: <urn:> "
     text = (
         f"{prefixes} INSERT DATA {{ :x :q 7 }} ; INSERT {{ :copy :p ?o }} WHERE {{ {name} {{ ?s :p ?o }} }}"
     )
     with pytest.raises(RequestError):
-        change(store, text)
+        apply_as_client(store, text)
     assert ask(store, "SELECT ?o { :copy :p ?o }") == []
 
 
 @pytest.mark.parametrize(("name", "copied"), [("GRAPH:h", []), ("GRAPH:g", ["1"])])
-def test_keyword_joined_to_a_name_is_restricted_too(store, name, copied):
+def test_graph_keyword_joined_to_a_name_is_restricted_too(store, name, copied):
     """Without a prefix called GRAPH, this is the keyword and the name of a graph."""
-    change(store, f"INSERT DATA {{ :x :q 7 }} ; INSERT {{ :copy :p ?o }} WHERE {{ {name} {{ :a :p ?o }} }}")
+    apply_as_client(
+        store, f"INSERT DATA {{ :x :q 7 }} ; INSERT {{ :copy :p ?o }} WHERE {{ {name} {{ :a :p ?o }} }}"
+    )
     assert ask(store, "SELECT ?o { :copy :p ?o }") == copied
 
 
-def test_prefix_that_begins_like_the_keyword_is_accepted(store):
-    """The store only gets the name in full."""
-    change(
+def test_prefix_that_starts_like_the_graph_keyword_is_accepted(store):
+    """Oxigraph only receives the expanded name."""
+    apply_as_client(
         store,
         "PREFIX graphs: <urn:> INSERT DATA { :x :q graphs:a } ; INSERT { ?s :r 8 } WHERE { ?s :q graphs:a }",
     )
     assert ask(store, "SELECT ?o { :x :r ?o }") == ["8"]
 
 
-def test_the_pattern_with_its_graphs():
-    """Variables have the graphs as their values, and other names lead nowhere."""
+def test_graph_variables_are_limited_and_unreadable_names_replaced():
     text = only_named(f"{{ GRAPH ?g {{ ?s ?p 'GRAPH ?x' }} GRAPH <{H}> {{ }} GRAPH <{G}> {{ }} }}", {NOWHERE})
     assert f"VALUES ?g {{ {NOWHERE} }} GRAPH ?g" in " ".join(text.split())
     assert text.count(str(NOWHERE)) == 3
@@ -161,46 +161,46 @@ def test_the_pattern_with_its_graphs():
 
 
 @pytest.mark.parametrize("edit", GraphEdit)
-def test_graph_store_operations(store, edit):
-    """By the same rights; what can't be read is not told to be missing."""
+def test_graph_store_writes_are_authorized_without_revealing_existence(store, edit):
     triple = "<urn:s> <urn:p> <urn:o> ."
     with pytest.raises(Forbidden):
-        store.write_graph(GraphWrite(edit, H, triple, MAY))
+        store.write_graph(GraphWrite(edit, H, triple, CLIENT_RIGHTS))
     with pytest.raises(Forbidden):
-        store.write_graph(GraphWrite(edit, "urn:unknown", triple, MAY))
-    blind = Rights(frozenset(), frozenset(), None)
-    answers = {store.write_graph(GraphWrite(edit, graph, triple, blind)) for graph in (H, "urn:unknown")}
-    assert answers == {False}
+        store.write_graph(GraphWrite(edit, "urn:unknown", triple, CLIENT_RIGHTS))
+    write_only = Rights(frozenset(), frozenset(), None)
+    created_flags = {
+        store.write_graph(GraphWrite(edit, graph, triple, write_only)) for graph in (H, "urn:unknown")
+    }
+    assert created_flags == {False}
 
 
-def test_the_whole_dataset(store):
-    """Who may not write all graphs can't replace it, and adds to those that they may."""
+def test_dataset_write_needs_rights_on_all_affected_graphs(store):
     for edit, graph in ((GraphEdit.REPLACE, ""), (GraphEdit.MERGE, f"<{H}>")):
         with pytest.raises(Forbidden):
-            store.write_graph(GraphWrite(edit, None, f"<urn:s> <urn:p> <urn:o> {graph} .", MAY, whole=True))
+            store.write_graph(
+                GraphWrite(edit, None, f"<urn:s> <urn:p> <urn:o> {graph} .", CLIENT_RIGHTS, whole=True)
+            )
 
 
-def test_a_graph_that_can_be_read_is_told_to_be_missing(store):
-    """As ever."""
-    may = Rights(None, None, None)
+def test_dropping_a_missing_readable_graph_raises_not_found(store):
+    rights = Rights(None, None, None)
     with pytest.raises(GraphNotFound):
-        store.write_graph(GraphWrite(GraphEdit.DROP, "urn:unknown", "", may))
+        store.write_graph(GraphWrite(GraphEdit.DROP, "urn:unknown", "", rights))
 
 
 @pytest.mark.parametrize(
     "text", ["DROP GRAPH :{}", "CREATE GRAPH :{}", "INSERT DATA {{ :x :q 7 }} ; CLEAR GRAPH :{}"]
 )
-def test_whether_a_graph_is_there_is_told_to_those_who_may_read_it(text):
-    """Others hear the same of one that is and one that is not."""
-    blind, seeing = Rights(frozenset(), None, None), Rights()
+def test_graph_existence_is_revealed_only_to_clients_that_may_read_it(text):
+    write_only, unrestricted = Rights(frozenset(), None, None), Rights()
 
-    def told(may, graph):
+    def outcome(rights, graph):
         store = fill(embedded())
         try:
-            change(store, text.format(graph), may)
+            apply_as_client(store, text.format(graph), rights)
         except RequestError as error:
             return error.description.replace(graph, "..")
         return "done"
 
-    assert told(blind, "h") == told(blind, "unknown") == "done"
-    assert told(seeing, "h") != told(seeing, "unknown")
+    assert outcome(write_only, "h") == outcome(write_only, "unknown") == "done"
+    assert outcome(unrestricted, "h") != outcome(unrestricted, "unknown")

@@ -1,4 +1,4 @@
-"""The short way of an INSERT DATA finds what the longer one does, or leaves it to that."""
+"""The planner for short INSERT DATA computes the same delta as Oxigraph, or declines the update."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from triplewire.broker.rights import Rights
 from triplewire.broker.update.short_data import ShortDataPlanner
 
 CONFIG = SparqlConfig()
-SHORT = ShortDataPlanner(CONFIG, nesting=10)
-THERE = "INSERT DATA { <urn:a> <urn:p> 1, 'x' GRAPH <urn:g> { <urn:a> <urn:p> 1 } }"
+PLANNER = ShortDataPlanner(CONFIG, nesting=10)
+INITIAL_DATA = "INSERT DATA { <urn:a> <urn:p> 1, 'x' GRAPH <urn:g> { <urn:a> <urn:p> 1 } }"
 
 nodes = st.sampled_from(["<urn:a>", "<urn:b>", "<relative>", ":a", "rdf:type", "_:b", "[]", "[ <urn:p> 2 ]"])
 values = nodes | st.sampled_from(
@@ -40,7 +40,7 @@ values = nodes | st.sampled_from(
     ]
 )
 triples = st.builds("{} {} {}".format, nodes, st.sampled_from(["<urn:p>", "a", ":p"]), values)
-odd = st.sampled_from(
+stray_tokens = st.sampled_from(
     [
         *[""] * 20,
         ".",
@@ -56,26 +56,31 @@ odd = st.sampled_from(
         "\f",
     ]
 )
-blocks = st.builds("{} {} {}".format, odd, st.lists(triples, max_size=3).map(" . ".join), odd)
+blocks = st.builds(
+    "{} {} {}".format, stray_tokens, st.lists(triples, max_size=3).map(" . ".join), stray_tokens
+)
 graphs = st.builds(
-    "GRAPH {} {{ {} }} {}".format, st.sampled_from(["<urn:g>", "<urn:new>", ":g", "_:g", "[]"]), blocks, odd
+    "GRAPH {} {{ {} }} {}".format,
+    st.sampled_from(["<urn:g>", "<urn:new>", ":g", "_:g", "[]"]),
+    blocks,
+    stray_tokens,
 )
 texts = st.builds(
     "{} {} {{ {} }} {}".format,
     st.sampled_from(["", "PREFIX : <urn:>", "prefix : <urn:> BASE <http://b/> PREFIX xsd: <urn:x>"]),
     st.sampled_from(["INSERT DATA", "insert\ndata"]),
     blocks | graphs,
-    odd,
+    stray_tokens,
 )
 
 
-def filled():
+def make_filled_store():
     store = pyoxigraph.Store()
-    store.update(THERE)
+    store.update(INITIAL_DATA)
     return store
 
 
-def content(store):
+def normalize_content(store):
     quads = Dataset(store)
     quads.canonicalize(CanonicalizationAlgorithm.UNSTABLE)
     return set(quads), set(store.named_graphs())
@@ -83,18 +88,17 @@ def content(store):
 
 @given(texts)
 @examples(1500)
-def test_it_changes_what_oxigraph_would(text):
-    """And nothing that Oxigraph refuses."""
-    ours, theirs = filled(), filled()
-    delta = SHORT.plan(ours, Update(text))
+def test_short_insert_has_the_same_effect_as_in_oxigraph(text):
+    planned_store, reference_store = make_filled_store(), make_filled_store()
+    delta = PLANNER.plan(planned_store, Update(text))
     if delta is None:
         return
-    before, graphs_before = set(ours), set(ours.named_graphs())
-    write_delta(ours, delta)
-    theirs.update(text, base_iri=CONFIG.base_iri, prefixes=CONFIG.prefixes)
-    assert content(ours) == content(theirs)
-    assert (delta.inserted, delta.deleted) == (set(ours) - before, set())
-    assert delta.implied == set(ours.named_graphs()) - graphs_before
+    before, graphs_before = set(planned_store), set(planned_store.named_graphs())
+    write_delta(planned_store, delta)
+    reference_store.update(text, base_iri=CONFIG.base_iri, prefixes=CONFIG.prefixes)
+    assert normalize_content(planned_store) == normalize_content(reference_store)
+    assert (delta.inserted, delta.deleted) == (set(planned_store) - before, set())
+    assert delta.implied == set(planned_store.named_graphs()) - graphs_before
 
 
 @pytest.mark.parametrize(
@@ -105,8 +109,8 @@ def test_it_changes_what_oxigraph_would(text):
         "INSERT DATA { GRAPH <urn:g> { <urn:o> <urn:result> [ <urn:version> 'base (old)' ] } }",
     ],
 )
-def test_what_sensors_send_takes_it(text):
-    assert SHORT.plan(filled(), Update(text))
+def test_typical_sensor_inserts_take_the_fast_path(text):
+    assert PLANNER.plan(make_filled_store(), Update(text))
 
 
 @pytest.mark.parametrize(
@@ -119,20 +123,20 @@ def test_what_sensors_send_takes_it(text):
         Update(f"INSERT DATA {{ <urn:a> <urn:p> '{'x' * 40_000}' }}"),
     ],
 )
-def test_what_may_be_refused_or_long_is_left_to_the_longer_way(update):
-    assert SHORT.plan(filled(), update) is None
+def test_long_or_possibly_forbidden_insert_is_declined(update):
+    assert PLANNER.plan(make_filled_store(), update) is None
 
 
-def test_a_client_with_rights_adds_to_its_own_graph_only():
+def test_restricted_client_gets_a_delta_only_for_its_own_graph():
     rights = Rights(frozenset(), frozenset({"urn:g"}), frozenset())
     text = "INSERT DATA {{ GRAPH <{}> {{ <urn:a> <urn:p> 2 }} }}".format
-    (quad,) = SHORT.plan(filled(), Update(text("urn:g"), rights=rights)).inserted
+    (quad,) = PLANNER.plan(make_filled_store(), Update(text("urn:g"), rights=rights)).inserted
     assert quad.graph_name == NamedNode("urn:g")
-    assert SHORT.plan(filled(), Update(text("urn:other"), rights=rights)) is None
+    assert PLANNER.plan(make_filled_store(), Update(text("urn:other"), rights=rights)) is None
 
 
 @pytest.mark.parametrize("words", ["INSERT DATA", "insert data", "Insert\n\tData"])
-def test_the_store_takes_the_short_way_however_it_is_spelled(words):
+def test_store_uses_the_fast_path_for_any_keyword_spelling(words):
     store = embedded()
     store._planners = store._planners[:1]
     assert len(store.apply(Update(f"{words} {{ <urn:a> <urn:p> 1, 2 }}")).inserted) == 2

@@ -1,4 +1,4 @@
-"""Net changes: an staged looks like a copy of the store that is written into."""
+"""Staged changes behave like a copy of the store that is really written."""
 
 from __future__ import annotations
 
@@ -15,18 +15,20 @@ from triplewire.broker.update.staged import StagedChanges
 S, P = NamedNode(f"{EX}s"), NamedNode(f"{EX}p")
 G, H = NamedNode(f"{EX}g"), NamedNode(f"{EX}h")
 NAMED = (G, H)
-# The two integers are stored as one; so few quads keep meeting each other.
+# The two integers are stored as one. The pool is small, so that the same quads recur.
 VALUES = (
     Literal("1"),
     *(Literal(text, datatype=NamedNode(f"{XSD}integer")) for text in ("1", "01")),
     BlankNode("b"),
 )
-POOL = [Quad(S, P, value, graph) for value in VALUES for graph in (DefaultGraph(), *NAMED, BlankNode("g"))]
-some = st.lists(st.sampled_from(POOL), max_size=4)
+QUAD_POOL = [
+    Quad(S, P, value, graph) for value in VALUES for graph in (DefaultGraph(), *NAMED, BlankNode("g"))
+]
+quad_lists = st.lists(st.sampled_from(QUAD_POOL), max_size=4)
 graphs = st.sampled_from(NAMED)
 
 
-def store_of(quads, named=()):
+def make_store(quads, named=()):
     store = pyoxigraph.Store()
     store.extend(quads)
     for graph in named:
@@ -34,21 +36,21 @@ def store_of(quads, named=()):
     return store
 
 
-class AnOverlayIsACopy(RuleBasedStateMachine):
-    """The same steps over a store and in a copy of it, compared after each."""
+class StagedChangesMatchACopy(RuleBasedStateMachine):
+    """A state machine that applies the same steps to staged changes and to a copy of the store, and compares them."""
 
-    @initialize(quads=some, named=st.lists(graphs, max_size=2))
+    @initialize(quads=quad_lists, named=st.lists(graphs, max_size=2))
     def start(self, quads, named):
-        self.store, self.copy = store_of(quads, named), store_of(quads, named)
+        self.store, self.copy = make_store(quads, named), make_store(quads, named)
         self.before = World.of(self.store)
         self.staged = StagedChanges(self.store)
 
-    @rule(quads=some)
+    @rule(quads=quad_lists)
     def insert(self, quads):
         self.staged.insert(iter(quads))
         self.copy.extend(quads)
 
-    @rule(quads=some)
+    @rule(quads=quad_lists)
     def delete(self, quads):
         self.staged.delete(iter(quads))
         for quad in quads:
@@ -72,9 +74,9 @@ class AnOverlayIsACopy(RuleBasedStateMachine):
     @invariant()
     def it_shows_what_the_copy_holds(self):
         for graph in (DefaultGraph(), *NAMED, BlankNode("g")):
-            shown = self.staged.quads(graph)
-            assert len(shown) == len(set(shown))
-            assert set(shown) == set(self.copy.quads_for_pattern(None, None, None, graph))
+            staged_quads = self.staged.quads(graph)
+            assert len(staged_quads) == len(set(staged_quads))
+            assert set(staged_quads) == set(self.copy.quads_for_pattern(None, None, None, graph))
         assert {*self.staged.named_graphs()} - {BlankNode("g")} == {*self.copy.named_graphs()} - {
             BlankNode("g")
         }
@@ -89,20 +91,21 @@ class AnOverlayIsACopy(RuleBasedStateMachine):
         assert delta.deleted == self.before.quads - after.quads
         assert self.staged.is_empty == (not delta)
         assert World.of(self.store) == self.before
-        written = store_of(self.before.quads, (graph for graph in self.before.graphs if graph in NAMED))
-        write_delta(written, delta)
-        assert World.of(written).quads == after.quads
-        assert World.of(written).graphs - {BlankNode("g")} == after.graphs - {BlankNode("g")}
+        written_store = make_store(
+            self.before.quads, (graph for graph in self.before.graphs if graph in NAMED)
+        )
+        write_delta(written_store, delta)
+        assert World.of(written_store).quads == after.quads
+        assert World.of(written_store).graphs - {BlankNode("g")} == after.graphs - {BlankNode("g")}
 
 
-TestAnOverlayIsACopy = AnOverlayIsACopy.TestCase
-TestAnOverlayIsACopy.settings = examples(150)
+TestStagedChangesMatchACopy = StagedChangesMatchACopy.TestCase
+TestStagedChangesMatchACopy.settings = examples(150)
 
 
-def test_there_and_back_is_no_change():
-    """A quad that goes and comes back, and one that comes and goes; so with graphs."""
+def test_changes_that_cancel_out_give_an_empty_delta():
     old, new = Quad(S, P, Literal("old")), Quad(S, P, Literal("new"))
-    staged = StagedChanges(store_of([old], [G]))
+    staged = StagedChanges(make_store([old], [G]))
     staged.delete([old])
     staged.insert([new])
     assert staged.delta() == QuadDelta(frozenset([new]), frozenset([old]))
@@ -116,29 +119,26 @@ def test_there_and_back_is_no_change():
     assert not staged.delta()
 
 
-def test_a_graph_comes_with_its_first_quad():
-    """It is not named apart; without a quad it is."""
-    staged = StagedChanges(store_of([]))
+def test_graph_created_by_a_quad_is_not_listed_as_created():
+    staged = StagedChanges(make_store([]))
     staged.insert([Quad(S, P, P, G)])
     staged.create(H)
     assert staged.delta() == QuadDelta(frozenset([Quad(S, P, P, G)]), frozenset(), frozenset([H]))
 
 
-def test_a_graph_stays_when_its_last_quad_goes():
-    """As Oxigraph keeps it: also one that came in the same request."""
-    staged = StagedChanges(store_of([]))
+def test_new_graph_remains_after_its_last_quad_is_deleted():
+    staged = StagedChanges(make_store([]))
     staged.insert([Quad(S, P, P, G)])
     staged.delete([Quad(S, P, P, G)])
     assert staged.delta() == QuadDelta(frozenset(), frozenset(), frozenset([G]))
 
 
-def test_the_store_may_hold_another_form():
-    """What is deleted is what is stored, not what was written."""
-    staged = StagedChanges(store_of([Quad(S, P, Literal(1))]))
+def test_delete_matches_the_canonical_form_of_a_literal():
+    staged = StagedChanges(make_store([Quad(S, P, Literal(1))]))
     staged.delete([Quad(S, P, Literal("01", datatype=NamedNode(f"{XSD}integer")))])
     assert staged.delta().deleted == {Quad(S, P, Literal(1))}
 
 
-def test_the_same_where_the_quads_are_packed(monkeypatch):
+def test_staged_changes_match_a_copy_with_the_large_quad_sets(monkeypatch):
     monkeypatch.setattr("triplewire.broker.update.staged._MANY", 1)
-    run_state_machine_as_test(AnOverlayIsACopy)
+    run_state_machine_as_test(StagedChangesMatchACopy)

@@ -1,4 +1,4 @@
-"""Templates: what SPARQL calls quads, read by a TriG reader, filled from solutions, written as SPARQL again."""
+"""Parsing, filling and serializing the quad templates of updates."""
 
 from __future__ import annotations
 
@@ -22,30 +22,30 @@ BASE = "http://localhost/"
 A, B, G = (NamedNode(f"{EX}{name}") for name in "abg")
 
 
-def inserting(body):
+def wrap_in_insert(body):
     return f"{PROLOGUE} INSERT {{ {body}\n}} WHERE {{}}"
 
 
-def template_of(update, slots=None):
+def parse_insert_template(update, slots=None):
     (operation,) = parse_update(update, Prologue(BASE), slots).root
     return Template.read(operation.insert, BASE)
 
 
-def read(body):
-    return template_of(inserting(body))
+def parse_body(body):
+    return parse_insert_template(wrap_in_insert(body))
 
 
-def filled(body, default=None, **values):
-    return list(read(body).fill(values, default or DefaultGraph()))
+def fill_body(body, default=None, **values):
+    return list(parse_body(body).fill(values, default or DefaultGraph()))
 
 
-def unlabeled(quads):
+def canonicalize_blank_nodes(quads):
     dataset = pyoxigraph.Dataset(quads)
     dataset.canonicalize(pyoxigraph.CanonicalizationAlgorithm.UNSTABLE)
     return set(dataset)
 
 
-# --- reading ----------------------------------------------------------------------------------------------------
+# --- parsing ---
 
 
 @pytest.mark.parametrize(
@@ -63,9 +63,8 @@ def unlabeled(quads):
         (":a :p '?x', \"?y\" # ?z", (), 0),
     ],
 )
-def test_its_places(body, variables, blanks):
-    """Variables in order of their first quad, each once; blank nodes by number."""
-    template = read(body)
+def test_template_lists_each_variable_and_blank_node_once(body, variables, blanks):
+    template = parse_body(body)
     assert set(template.variables) == set(variables)
     assert len(template.variables) == len(variables)
     assert len(template.blanks) == blanks
@@ -83,11 +82,11 @@ def test_its_places(body, variables, blanks):
         ":a :b 1.",
     ],
 )
-def test_the_dots_of_sparql(body):
-    """They may go before GRAPH and at the end, where TriG wants them."""
+def test_dots_are_optional_before_graph_and_at_the_end(body):
+    """TriG requires them there, but SPARQL does not."""
     store = pyoxigraph.Store()
     store.update(f"{PROLOGUE} INSERT DATA {{ {body} }}")
-    assert set(filled(body)) == set(store)
+    assert set(fill_body(body)) == set(store)
 
 
 @pytest.mark.parametrize(
@@ -104,35 +103,32 @@ def test_the_dots_of_sparql(body):
         ":a :b :c } {",
     ],
 )
-def test_where_trig_is_laxer_it_is_not(body):
-    """What SPARQL does not read is refused."""
+def test_body_that_only_trig_allows_is_rejected(body):
     with pytest.raises(SyntaxError):
         pyoxigraph.Store().update(f"{PROLOGUE} INSERT {{ {body} }} WHERE {{}}", base_iri=BASE)
     with pytest.raises(SparqlSyntaxError):
-        read(body)
+        parse_body(body)
 
 
 @given(data_blocks())
 @examples(100)
-def test_data_is_what_oxigraph_reads(block):
-    """Any block of data, with a blank node for each of its labels."""
+def test_data_block_yields_the_same_quads_as_oxigraph(block):
     store = pyoxigraph.Store()
     store.update(f"{PROLOGUE} INSERT DATA {{ {block} }}", base_iri=BASE)
-    template = read(block)
+    template = parse_body(block)
     values = {name: BlankNode() for name in template.blanks}
     scratch = pyoxigraph.Store()
     scratch.extend(template.fill(values, DefaultGraph()))
-    assert unlabeled(scratch) == unlabeled(store)
+    assert canonicalize_blank_nodes(scratch) == canonicalize_blank_nodes(store)
 
 
 # --- filling ----------------------------------------------------------------------------------------------------
 
 
-def test_a_solution_fills_its_places():
-    """Constants stay; the default graph is the one that WITH names."""
-    assert filled("?s :b ?o", s=A, o=Literal("x")) == [Quad(A, B, Literal("x"))]
-    assert filled("?s :b ?o", G, s=A, o=B) == [Quad(A, B, B, G)]
-    assert filled("GRAPH ?g { ?s :b ?o }", B, s=A, o=B, g=G) == [Quad(A, B, B, G)]
+def test_fill_substitutes_variables_and_the_default_graph():
+    assert fill_body("?s :b ?o", s=A, o=Literal("x")) == [Quad(A, B, Literal("x"))]
+    assert fill_body("?s :b ?o", G, s=A, o=B) == [Quad(A, B, B, G)]
+    assert fill_body("GRAPH ?g { ?s :b ?o }", B, s=A, o=B, g=G) == [Quad(A, B, B, G)]
 
 
 @pytest.mark.parametrize(
@@ -146,36 +142,32 @@ def test_a_solution_fills_its_places():
         {"s": Triple(A, B, A), "p": B, "o": A},
     ],
 )
-def test_what_is_no_quad_is_left_out(values):
-    """An unbound place or an ill-formed quad takes nothing but itself along (SPARQL 1.1 Update, 3.1.3)."""
-    assert filled("?s ?p ?o . :a :b 1", **values) == [Quad(A, B, Literal(1))]
+def test_fill_omits_only_the_unbound_or_illegal_quad(values):
+    """SPARQL 1.1 Update, 3.1.3."""
+    assert fill_body("?s ?p ?o . :a :b 1", **values) == [Quad(A, B, Literal(1))]
 
 
-def test_a_graph_is_no_literal():
-    """Nor unbound."""
-    assert filled("GRAPH ?g { :a :b 1 }", g=Literal("x")) == []
-    assert filled("GRAPH ?g { :a :b 1 }") == []
-    assert filled("GRAPH ?g { :a :b 1 }", g=BlankNode("g")) == [Quad(A, B, Literal(1), BlankNode("g"))]
+def test_fill_omits_a_quad_whose_graph_is_a_literal_or_unbound():
+    assert fill_body("GRAPH ?g { :a :b 1 }", g=Literal("x")) == []
+    assert fill_body("GRAPH ?g { :a :b 1 }") == []
+    assert fill_body("GRAPH ?g { :a :b 1 }", g=BlankNode("g")) == [Quad(A, B, Literal(1), BlankNode("g"))]
 
 
-def test_places_in_triple_terms():
-    """A term that can't be made leaves its quad out."""
+def test_fill_substitutes_inside_triple_terms_and_omits_illegal_ones():
     body = ":a :b <<( ?s :b ?o )>>"
-    assert filled(body, s=A, o=Literal(1)) == [Quad(A, B, Triple(A, B, Literal(1)))]
-    assert filled(body, s=Literal(1), o=A) == []
-    assert filled(body, s=A) == []
+    assert fill_body(body, s=A, o=Literal(1)) == [Quad(A, B, Triple(A, B, Literal(1)))]
+    assert fill_body(body, s=Literal(1), o=A) == []
+    assert fill_body(body, s=A) == []
 
 
-def test_one_label_is_one_node():
-    """In all the quads of a solution."""
-    template = read("_:x :b _:y . GRAPH :g { _:x :b _:x }")
+def test_blank_node_label_is_one_node_within_a_solution():
+    template = parse_body("_:x :b _:y . GRAPH :g { _:x :b _:x }")
     first, second = BlankNode(), BlankNode()
     values = dict(zip(template.blanks, (first, second), strict=True))
     assert set(template.fill(values, DefaultGraph())) == {Quad(first, B, second), Quad(first, B, first, G)}
 
 
-def test_a_template_of_given_triples():
-    """What LOAD reads, put into its graph; blank nodes are places."""
+def test_template_from_triples_puts_them_into_the_given_graph():
     node = BlankNode()
     template = Template.of([Quad(A, B, node), Quad(node, B, Literal("x"))], G)
     assert template.variables == ()
@@ -195,17 +187,15 @@ def test_a_template_of_given_triples():
         "GRAPH :g { :a :b 1.50 , true }",
     ],
 )
-def test_its_text_is_the_template_again(body):
-    """Names, graphs and terms come back."""
-    assert read(read(body).text("")) == read(body)
+def test_serialized_template_parses_back_to_the_same_template(body):
+    assert parse_body(parse_body(body).text("")) == parse_body(body)
 
 
-def test_its_blank_nodes_may_be_written_as_variables():
-    """With the prefix that is asked for."""
-    template = read("_:x :b _:y . _:y :b _:x")
-    again = read(template.text("made_"))
-    assert again.blanks == ()
-    assert again.variables == ("made_0", "made_1")
+def test_blank_nodes_can_be_serialized_as_prefixed_variables():
+    template = parse_body("_:x :b _:y . _:y :b _:x")
+    reparsed = parse_body(template.text("made_"))
+    assert reparsed.blanks == ()
+    assert reparsed.variables == ("made_0", "made_1")
 
 
 # --- plain data -------------------------------------------------------------------------------------------------
@@ -229,20 +219,17 @@ def test_its_blank_nodes_may_be_written_as_variables():
         (":a :b 'a database, a prefixed word'", ":a :b 'a database, a prefixed word'\n."),
     ],
 )
-def test_what_is_plain(body, plain):
-    """It can be told without reading terms; where in doubt, it is not."""
+def test_only_unambiguous_data_bodies_are_converted_to_trig(body, plain):
     assert convert_body_to_trig(body) == plain
 
 
-def test_syntax_error_is_short():
-    """The message does not repeat a long token."""
+def test_syntax_error_does_not_repeat_a_long_token():
     with pytest.raises(SparqlSyntaxError) as caught:
-        read("<a> <b>" + "x" * 5000)
+        parse_body("<a> <b>" + "x" * 5000)
     assert len(str(caught.value)) < 400
 
 
-def test_trig_is_read_in_pieces_against_the_base():
-    """Declarations may stand in an earlier piece."""
+def test_trig_chunks_share_declarations_and_the_base_iri():
     assert list(parsed_quads(("PREFIX x: <y/> ", "<a> x:b 1 ."), BASE)) == [
         Quad(NamedNode(f"{BASE}a"), NamedNode(f"{BASE}y/b"), Literal(1))
     ]
@@ -267,15 +254,14 @@ number_texts = st.from_regex(r"\A[+-]?(?:[0-9]{0,3}\.)?[0-9]{1,3}(?:[eE][+-]?[0-
     ],
     ids=["iri", "number", "string", "language", "datatype"],
 )
-def test_a_constant_is_the_term_that_oxigraph_reads(texts, constant, after):
-    """Or it is left to Oxigraph; what Oxigraph refuses never becomes a term."""
+def test_constant_becomes_the_same_term_as_in_oxigraph_or_is_declined(texts, constant, after):
 
     @given(texts)
     @examples(400)
     def check(text):
-        found = shape(f":a :b {text} .")
-        assume(found is not None)
-        assume(found[1] == (text,))
+        shaped = shape(f":a :b {text} .")
+        assume(shaped is not None)
+        assume(shaped[1] == (text,))
         try:
             term = constant.term(text)
         except ValueError:
@@ -291,36 +277,34 @@ def test_a_constant_is_the_term_that_oxigraph_reads(texts, constant, after):
     "text",
     ["<relative>", "<#x>", "<http://x/a/../b>", "<urn:./x>", r"<http://x/\u0041>", r"'\u0041'", r"'\x'"],
 )
-def test_what_needs_a_reader_is_left_to_it(text):
-    """Relative IRIs, dots in paths and code points; none of them is guessed."""
+def test_relative_iris_dot_segments_and_unicode_escapes_are_declined(text):
     with pytest.raises(ValueError, match=r".+"):
         Constant(0).term(text)
 
 
-def test_binding_puts_each_constant_in_its_place():
-    """In every position, in triple terms too; the rest stays."""
+def test_bind_fills_constants_in_every_position_including_triple_terms():
     body = (
         "?s {} {}@en . GRAPH {} {{ _:x :b {} }} ?s :b <<( {} :b ?o )>>, {}^^<http://x/date>, <<( :a :b {} )>>"
     )
     constants = ["<http://x/p>", "'t'", "<http://x/g>", "1.5", "<http://x/s>", '"2026-01-01"', "-7"]
-    text = inserting(body.format(*constants))
-    update_shape, found = shape(text)
-    assert set(constants) <= set(found)
-    assert template_of(update_shape.example(), update_shape.slots()).bind(found) == template_of(text)
+    text = wrap_in_insert(body.format(*constants))
+    update_shape, shape_constants = shape(text)
+    assert set(constants) <= set(shape_constants)
+    assert parse_insert_template(update_shape.example(), update_shape.slots()).bind(
+        shape_constants
+    ) == parse_insert_template(text)
 
 
 @pytest.mark.parametrize("kind", ["iri", "string", "number"])
-def test_text_is_split_at_its_placeholders(kind):
-    """The number of the constant takes the place of each."""
+def test_text_is_split_at_placeholders_into_constant_indexes(kind):
     assert placeholders.split_at_constants(f"a {placeholders.for_constant(kind, 12)} b") == ("a ", 12, " b")
 
 
 @pytest.mark.parametrize(
     "body", ["{} :b :c", ":a {} :c", ":a :b 'x'^^{}", "GRAPH {} {{ :a :b :c }}", ":a :b {}@en"]
 )
-def test_a_number_is_marked_as_what_can_stand_there(body):
-    """Where a number may not be, its placeholder may not either."""
-    text = inserting(body.format("5"))
+def test_number_placeholder_is_rejected_wherever_a_number_is(body):
+    text = wrap_in_insert(body.format("5"))
     for slots in (None, {text.rindex("5"): 0}):
         with pytest.raises(SparqlSyntaxError):
-            template_of(text, slots)
+            parse_insert_template(text, slots)
