@@ -64,8 +64,11 @@ ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
 ASYNCIO_USERS = (
     "broker.engine.alarm",
     "broker.engine.answer",
+    "broker.engine.core_thread",
+    "broker.engine.query_pool",
     "broker.engine.resumable",
     "broker.engine.scheduler",
+    "broker.engine.write_queue",
     "broker.replication",
     "broker.runtime.kafka",
     "broker.runtime.tasks",

@@ -16,10 +16,10 @@ def test_shared_store_shows_the_writes_committed_before_opening(tmp_path):
     path = tmp_path / "s"
     store = pyoxigraph.Store(str(path))
     store.add(quad("a", "1"))
-    first = disk_reader.open_store(path)
+    first = disk_reader.open_shared_store(path)
     store.add(quad("a", "2"))
     assert len(first) == 1
-    assert len(disk_reader.open_store(path)) == 2
+    assert len(disk_reader.open_shared_store(path)) == 2
 
 
 def test_opening_is_retried_a_limited_number_of_times_if_tables_change(tmp_path, monkeypatch):
@@ -39,12 +39,12 @@ def test_opening_is_retried_a_limited_number_of_times_if_tables_change(tmp_path,
             return "the store"
 
     monkeypatch.setattr(disk_reader.pyoxigraph, "Store", ChangingStore)
-    assert disk_reader.open_store(path) == "the store"
+    assert disk_reader.open_shared_store(path) == "the store"
     assert len(openings) == 3
     ChangingStore.times = 100
     with pytest.raises(OSError, match="change too often"):
-        disk_reader.open_store(path)
-    assert len(openings) == 3 + disk_reader._ATTEMPTS
+        disk_reader.open_shared_store(path)
+    assert len(openings) == 3 + disk_reader._MAX_OPEN_ATTEMPTS
 
 
 def test_reader_sees_every_write_despite_flushes_and_compactions(tmp_path):
