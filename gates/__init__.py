@@ -1,1 +1,1 @@
-"""Ways in and out: each gate turns its protocol's bytes into the engine's nouns and back."""
+"""The broker's protocols. Each gate turns bytes into requests for the scheduler, and results into bytes."""

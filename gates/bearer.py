@@ -1,6 +1,6 @@
-"""Reads the token in the text of an Authorization header (RFC 6750, 2.1).
+"""Parsing of the bearer token in an Authorization header (RFC 6750, 2.1).
 
-Where in a request a token is looked for, each port decides: `gates/http/request.py`, `gates/stream/port/requests.py`.
+Each port decides where it looks for a token: see `gates/http/request.py` and `gates/stream/port/requests.py`.
 """
 
 from __future__ import annotations
@@ -9,14 +9,14 @@ import re
 
 from triplewire.broker.errors import Unauthorized
 
-_TOKEN = re.compile(r"[A-Za-z0-9._~+/-]+=*")  # b64token
+_TOKEN = re.compile(r"[A-Za-z0-9._~+/-]+=*")
 
 
 def bearer_of(header: str | None) -> str | None:
-    """The bearer token; None without one, also where the header is another scheme's.
+    """Return the bearer token in an Authorization header, or None if the header is absent or uses another scheme.
 
     Raises:
-        Unauthorized: the header says Bearer and has no token, or there are several.
+        Unauthorized: The scheme is Bearer, but is not followed by exactly one valid token.
     """
     scheme, _, token = (header or "").strip().partition(" ")
     if scheme.lower() != "bearer":

@@ -10,13 +10,13 @@ from triplewire.clients.protocol.authorization import TokenSource
 
 
 class BearerAuth(httpx.Auth):
-    """Sends a bearer token, and once another one where the leader did not take it."""
+    """httpx authentication that sends a bearer token, and retries once with a new token after a 401 response."""
 
     def __init__(self, tokens: TokenSource) -> None:
         self._tokens = tokens
 
     async def async_auth_flow(self, request: httpx.Request) -> AsyncGenerator[httpx.Request, httpx.Response]:
-        """See httpx; raises ClientError where there is no token."""
+        """Add the token to a request. Raise ClientError if no token can be obtained."""
         token = await self._tokens.token_async()
         request.headers["Authorization"] = f"Bearer {token.text}"
         response = yield request

@@ -1,4 +1,4 @@
-"""Gets this process its tokens at another server, by the settings `identity`, `credentials` and `ca`, in several sections."""
+"""The login of this process at another server, configured by the settings `identity`, `credentials` and `ca`."""
 
 from __future__ import annotations
 
@@ -9,37 +9,37 @@ from triplewire.clients.protocol.authorization import TokenSource
 from triplewire.clients.settings import ClientSettings
 
 
-class Identified(Protocol):
-    """A section of the configuration that has these settings."""
+class LoginSettings(Protocol):
+    """A section of the configuration that has the settings for logging in at another server."""
 
     @property
     def identity(self) -> str:
-        """The name of a client; "" is nobody in particular."""
+        """The client identity to log in with, or "" for no login."""
 
     @property
     def credentials(self) -> str:
-        """The file that keeps its secret and its token; "" keeps them nowhere."""
+        """The file that stores the client's secret and token, or "" to keep them only in memory."""
 
     @property
     def ca(self) -> str:
-        """PEM, the authorities that the server's certificate may be of; "" are the system's."""
+        """The PEM file of the certificate authorities to trust, or "" for those of the system."""
 
 
 def tokens_at(
-    login: str, config: Identified, paths: PathsConfig, settings: ClientSettings | None = None
+    server_url: str, config: LoginSettings, paths: PathsConfig, settings: ClientSettings | None = None
 ) -> TokenSource | None:
-    """The tokens of this process, by its login at the HTTP port `login`; None where it is nobody in particular."""
+    """Create the source of this process's tokens for the broker at `server_url`, or return None if no identity is set."""
     if not config.identity:
         return None
-    # Here, so that a process that logs in nowhere need not load them
+    # Imported here, so that a process without a login does not load the client library.
     from triplewire.clients.client_credentials import ClientCredentials  # noqa: PLC0415
     from triplewire.clients.settings import ClientSettings  # noqa: PLC0415
 
-    base = login.rstrip("/")
+    base_url = server_url.rstrip("/")
     return ClientCredentials(
         config.identity,
-        f"{base}{paths.register}",
-        f"{base}{paths.token}",
+        f"{base_url}{paths.register}",
+        f"{base_url}{paths.token}",
         file=config.credentials or None,
         settings=settings or ClientSettings(ca_file=config.ca or None),
     )

@@ -1,4 +1,8 @@
-"""Serves the journal to followers: `GET /journal/snapshot`, then `GET /journal?epoch=E&after=N`, which never ends."""
+"""The leader's side of replication over HTTP.
+
+A follower first fetches `GET /journal/snapshot`, and then `GET /journal?epoch=E&after=N`, an endless stream of
+records.
+"""
 
 from __future__ import annotations
 
@@ -28,73 +32,78 @@ from triplewire.gates.http.response import HttpResponse
 log = logging.getLogger("triplewire.broker.replication")
 
 METHODS = ("GET", "OPTIONS")
-EPOCH, WRITER_FIELD = "Triplewire-Epoch", "Triplewire-Writer"
-_CHUNK = 128 * 1024
-_LONGEST_S = 3600.0  # a clock may be set: it is looked at again at least so often
+EPOCH = "Triplewire-Epoch"
+WRITER_FIELD = "Triplewire-Writer"
+_CHUNK_BYTES = 128 * 1024
+_MAX_TIMER_DELAY_S = (
+    3600.0  # the system clock may be adjusted, so token expiry is checked at least this often
+)
 
 
 class JournalGate:
-    """Serves the journal's path and `snapshot` below it; made on the event loop."""
+    """The gate that serves the journal and its snapshot to followers. Create it on the event loop."""
 
     def __init__(self, dataset: Dataset, config: JournalConfig, authority: Authority) -> None:
         self._dataset = dataset
         self._authority = authority
         self._config = config
         self._loop = asyncio.get_running_loop()
-        self._waiting: set[asyncio.Event] = set()
-        self._closing = False
+        self._wakeups: set[asyncio.Event] = set()
+        self._is_closing = False
         self.followers = 0
-        self._reached: dict[asyncio.Event, int] = {}  # the record that each has been sent up to
-        dataset.listen(lambda _: self._wake())
+        self._sent_sequences: dict[
+            asyncio.Event, int
+        ] = {}  # the last record sent to each follower, by its wakeup event
+        dataset.listen(lambda _: self._wake_followers_threadsafe())
 
     def close(self) -> None:
-        """End the streams: the broker is about to end."""
-        self._closing = True
-        self._set()
+        """End the streams of all followers, because the broker is shutting down."""
+        self._is_closing = True
+        self._wake_followers()
 
     @property
     def behind(self) -> int:
-        """How many records the slowest follower has not been sent yet."""
-        kept = self._dataset.kept
-        if kept is None or not self._reached:
+        """The number of records that have not yet been sent to the slowest follower."""
+        persistence = self._dataset.kept
+        if persistence is None or not self._sent_sequences:
             return 0
-        return max(0, kept.journal.settled_sequence - min(self._reached.values()))
+        return max(0, persistence.journal.settled_sequence - min(self._sent_sequences.values()))
 
-    def _wake(self) -> None:
-        """On the core thread."""
-        if self._waiting:
-            self._loop.call_soon_threadsafe(self._set)
+    def _wake_followers_threadsafe(self) -> None:
+        """Wake the followers' streams from the core thread."""
+        if self._wakeups:
+            self._loop.call_soon_threadsafe(self._wake_followers)
 
-    def _set(self) -> None:
-        for event in self._waiting:
+    def _wake_followers(self) -> None:
+        for event in self._wakeups:
             event.set()
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """A snapshot, or the records after one number.
+        """Send the snapshot, or stream the records after a sequence number.
 
         Raises:
-            NotFound: nothing is kept here.
-            Gone: the records asked for are not kept, or are not what the follower takes them for.
-            TooManyRequests: journal.followers are there.
+            NotFound: This broker has no journal.
+            Gone: The requested records are no longer retained, or belong to another history than the follower's.
+            TooManyRequests: The limit journal.followers is reached.
         """
         request.access.need(Scope.ADMIN)
         if request.method not in {"GET", "HEAD"}:
-            raise MethodNotAllowed(f"{request.method} is not a way to follow", allow=METHODS)
-        kept = self._dataset.kept
-        if kept is None:
+            raise MethodNotAllowed(f"{request.method} is not allowed for the journal", allow=METHODS)
+        persistence = self._dataset.kept
+        if persistence is None:
             raise NotFound("there is no journal to follow here: start with --data")
         if self.followers >= self._config.followers:
             raise TooManyRequests(f"{self.followers} brokers follow already (journal.followers)")
         self.followers += 1
         try:
             if request.path.endswith("/snapshot"):
-                await self._snapshot(kept.directory, kept.epochs.current, response)
+                await self._send_snapshot(persistence.directory, persistence.epochs.current, response)
             else:
-                await self._records(request, response, kept.journal)
+                await self._serve_records(request, response, persistence.journal)
         finally:
             self.followers -= 1
 
-    async def _snapshot(self, directory: Path, epoch: str, response: HttpResponse) -> None:
+    async def _send_snapshot(self, directory: Path, epoch: str, response: HttpResponse) -> None:
         stream = await asyncio.to_thread(SnapshotStream, directory, epoch)
         try:
             await response.start(200, SNAPSHOT_TYPE, [("Cache-Control", "no-store")])
@@ -104,15 +113,15 @@ class JournalGate:
         finally:
             stream.close()
 
-    async def _records(self, request: HttpRequest, response: HttpResponse, journal: Journal) -> None:
+    async def _serve_records(self, request: HttpRequest, response: HttpResponse, journal: Journal) -> None:
         parameters = request.parameters()
         epoch, after = parameters.one("epoch") or "", parameters.one("after") or ""
         if not after.isascii() or not after.isdigit():
             raise MalformedRequest("after must be the number of a record")
         sequence = int(after)
-        kept = self._dataset.kept
-        assert kept is not None
-        if not kept.epochs.holds(epoch, sequence) or sequence > journal.settled_sequence:
+        persistence = self._dataset.kept
+        assert persistence is not None
+        if not persistence.epochs.holds(epoch, sequence) or sequence > journal.settled_sequence:
             raise Gone(
                 f"record {sequence} of epoch {epoch:.32} is not one of this journal's: begin with a snapshot"
             )
@@ -122,76 +131,78 @@ class JournalGate:
             200,
             RECORDS_TYPE,
             [
-                (EPOCH, kept.epochs.current),
+                (EPOCH, persistence.epochs.current),
                 (WRITER_FIELD, WRITER),
                 ("Cache-Control", "no-store"),
                 ("X-Accel-Buffering", "no"),
             ],
         )
-        log.info("= a follower at record %d", sequence)
-        sender = asyncio.create_task(self._follow(response, journal, sequence))
-        gone = asyncio.create_task(request.gone())
-        out = asyncio.create_task(lapsed(self._authority, request.access, Scope.ADMIN))
+        log.info("a follower connected at record %d", sequence)
+        send_task = asyncio.create_task(self._follow(response, journal, sequence))
+        disconnect_task = asyncio.create_task(request.gone())
+        expiry_task = asyncio.create_task(lapsed(self._authority, request.access, Scope.ADMIN))
         try:
-            await asyncio.wait({sender, gone, out}, return_when=asyncio.FIRST_COMPLETED)
-            if sender.done():
-                sender.result()
-            elif out.done():
-                request.abort()  # it comes back with another token
+            await asyncio.wait({send_task, disconnect_task, expiry_task}, return_when=asyncio.FIRST_COMPLETED)
+            if send_task.done():
+                send_task.result()
+            elif expiry_task.done():
+                request.abort()  # the follower reconnects with a new token
         finally:
-            for task in (sender, gone, out):
+            for task in (send_task, disconnect_task, expiry_task):
                 task.cancel()
-            await asyncio.gather(sender, gone, out, return_exceptions=True)
-            log.info("= a follower left")
+            await asyncio.gather(send_task, disconnect_task, expiry_task, return_exceptions=True)
+            log.info("a follower disconnected")
 
     async def _follow(self, response: HttpResponse, journal: Journal, after: int) -> None:
-        wake = asyncio.Event()
-        self._waiting.add(wake)
-        self._reached[wake] = after
+        wakeup = asyncio.Event()
+        self._wakeups.add(wakeup)
+        self._sent_sequences[wakeup] = after
         reader = journal.read(after)
         try:
-            while not self._closing:
-                wake.clear()
+            while not self._is_closing:
+                wakeup.clear()
                 parts: list[bytes] = []
                 size = 0
                 for _, data in reader.encoded():
                     parts.append(data)
                     size += len(data)
-                    if size >= _CHUNK:
+                    if size >= _CHUNK_BYTES:
                         await response.chunk(b"".join(parts))
                         parts, size = [], 0
                 parts.append(beat_bytes(journal.settled_sequence))
                 await response.chunk(b"".join(parts))
-                self._reached[wake] = reader.next - 1
+                self._sent_sequences[wakeup] = reader.next - 1
                 try:
                     async with asyncio.timeout(self._config.beat_s):
-                        await wake.wait()
+                        await wakeup.wait()
                 except TimeoutError:
                     continue
             await response.end()
-        except StoreError as error:  # a follower so slow that its records went: it begins anew
-            log.warning("= a follower is let go of: %s", error.description)
+        except (
+            StoreError
+        ) as error:  # the records of a slow follower were deleted; it restarts from a snapshot
+            log.warning("disconnecting a follower: %s", error.description)
             await response.end()
         finally:
             reader.close()
-            self._waiting.discard(wake)
-            del self._reached[wake]
+            self._wakeups.discard(wakeup)
+            del self._sent_sequences[wakeup]
 
 
 async def lapsed(authority: Authority, access: Access, scope: Scope) -> None:
-    """Return when the token has run out, was revoked, or is not good for `scope` any more: records have no end."""
+    """Wait until the token of `access` expires, is revoked, or no longer grants `scope`."""
     changed = asyncio.Event()
-    unlisten = authority.listen(changed.set)
+    stop_listening = authority.listen(changed.set)
     try:
-        while (left_s := access.expires - time.time()) > 0:
+        while (remaining_s := access.expires - time.time()) > 0:
             changed.clear()
-            still = authority.still(access)
-            if still is None or scope not in still.scopes:
+            current_access = authority.still(access)
+            if current_access is None or scope not in current_access.scopes:
                 return
             try:
-                async with asyncio.timeout(min(left_s, _LONGEST_S)):
+                async with asyncio.timeout(min(remaining_s, _MAX_TIMER_DELAY_S)):
                     await changed.wait()
             except TimeoutError:
                 continue
     finally:
-        unlisten()
+        stop_listening()

@@ -1,13 +1,14 @@
-"""Limits what one client, and one address, may ask of the broker: requests and bytes a second, and what is open at once.
+"""Quotas for each client and each address: requests and bytes per second, and resources that are open at the same time.
 
-A rate is kept as one moment, the one until which it is used up: each request moves it on by what it is worth (the generic
-cell rate algorithm, ITU-T I.371, A.1), and may come while the moment is not farther off than the burst.  Bytes are
-counted after they have come, so whoever sent too many waits until they are paid off.
+Rates use the generic cell rate algorithm (ITU-T I.371, A.1). An account stores one timestamp, up to which its
+allowance is spent. Each request moves the timestamp forward by its cost, and is allowed while the timestamp is no
+further ahead than the burst. Bytes are counted after they have arrived, so a client that sent too many waits until
+they are paid off.
 
-What is known of somebody with nothing open is at most a full burst, so the table may forget those that were not heard
-of for longest.  Nobody who has something open is forgotten; the other limits bound how many those are.
+Evicting an account without open resources grants at most one extra burst, so the least recently used of these
+accounts are evicted. Accounts with open resources are never evicted; other limits bound their number.
 
-On the event loop only: nothing here waits, and there are no locks.
+Use this module only on the event loop. It never blocks and has no locks.
 """
 
 from __future__ import annotations
@@ -24,68 +25,72 @@ from triplewire.broker.security.sites import site_of
 
 Opened: TypeAlias = Literal["queries", "subscriptions", "sockets"]
 
-# Of clients, and as many of addresses: those who have nothing open.
-KNOWN = 100_000
-_BURST_BYTES_S = 1.0  # so many seconds' bytes may come at once
+# The limit applies separately to clients and to addresses.
+MAX_IDLE_ACCOUNTS = 100_000
+_BYTE_BURST_S = 1.0  # a burst may contain the bytes of this many seconds
 
 
 class Quotas:
-    """The limits on clients (by client_id, "" where nobody has to say who they are) and on their addresses.
+    """The quotas of all clients and addresses.
 
-    `None` stands for an address that is not known, as on a Unix socket; it has no limits.
+    A client is identified by its client_id, which is "" if security is disabled. An address is None if it is
+    unknown, as on a Unix socket. Neither "" nor None has any limits.
     """
 
     def __init__(
-        self, limits: LimitsConfig, now: Callable[[], float] = time.monotonic, known: int = KNOWN
+        self, limits: LimitsConfig, now: Callable[[], float] = time.monotonic, known: int = MAX_IDLE_ACCOUNTS
     ) -> None:
-        clients = _Side("this client", "client", _of_clients(limits), known)
-        addresses = _Side("this address", "address", _of_addresses(limits), known)
+        clients = _AccountTable("this client", "client", _get_client_limits(limits), known)
+        addresses = _AccountTable("this address", "address", _get_address_limits(limits), known)
         self._now = now
         self._clients = clients if clients.limited else None
         self._addresses = addresses if addresses.limited else None
         self.limits_addresses = addresses.limited
 
     def request(self, client: str, address: str | None) -> None:
-        """One more request, or one more message on a socket.
+        """Count one HTTP request or WebSocket message.
 
         Raises:
-            TooManyRequests: there are too many a second, or too many bytes have come; this one is not counted.
+            TooManyRequests: The rate of requests or bytes is exceeded. The request is then not counted.
         """
-        found = self._who(client, address)
-        if found:
+        accounts = self._find_accounts(client, address)
+        if accounts:
             now = self._now()
-            for side, account in found:
-                side.may_ask(account, now)
-            for side, account in found:
-                side.asked(account, now)
+            for table, account in accounts:
+                table.may_ask(account, now)
+            for table, account in accounts:
+                table.asked(account, now)
 
     def received(self, client: str, address: str | None, size: int) -> None:
-        """So many bytes have come: of a body, or a message on a socket.  They count against the next `request`."""
-        for side, account in self._who(client, address):
-            side.sent(account, size, self._now())
+        """Count the received bytes of a body or message. Any excess makes the next `count_request` fail."""
+        for table, account in self._find_accounts(client, address):
+            table.sent(account, size, self._now())
 
-    def take(self, what: Opened, client: str, address: str | None) -> None:
-        """One more is open, until `give`.
+    def take(self, resource: Opened, client: str, address: str | None) -> None:
+        """Count one more open `resource`, until `release` is called.
 
         Raises:
-            TooManyRequests: as many as may be are; this one is not counted.
+            TooManyRequests: The limit is reached. The resource is then not counted.
         """
-        found = self._who(client, address)
-        for side, account in found:
-            side.may_open(account, what)
-        for side, account in found:
-            side.opened(account, what)
+        accounts = self._find_accounts(client, address)
+        for table, account in accounts:
+            table.may_open(account, resource)
+        for table, account in accounts:
+            table.opened(account, resource)
 
-    def give(self, what: Opened, client: str, address: str | None, count: int = 1) -> None:
-        """What was taken is not open any more."""
-        for side, account in self._who(client, address):
-            side.closed(account, what, count)
+    def give(self, resource: Opened, client: str, address: str | None, count: int = 1) -> None:
+        """Release `count` resources that were acquired earlier."""
+        for table, account in self._find_accounts(client, address):
+            table.closed(account, resource, count)
 
-    def holding(self, what: Opened, client: str, address: str | None) -> QuotaLease:
-        """The same for a `with`: taken at its start, given at its end."""
-        return QuotaLease(self, what, client, address)
+    def holding(self, resource: Opened, client: str, address: str | None) -> QuotaLease:
+        """Return a context manager that acquires a resource on entry and releases it on exit."""
+        return QuotaLease(self, resource, client, address)
 
-    def _who(self, client: str, address: str | None) -> tuple[tuple[_Side, _Account], ...]:
+    def _find_accounts(
+        self, client: str, address: str | None
+    ) -> tuple[tuple[_AccountTable, _QuotaAccount], ...]:
+        """Return the accounts of the client and the address, each with its table, omitting those without limits."""
         clients = self._clients if client else None
         addresses = self._addresses if address else None
         if clients is None:
@@ -100,38 +105,38 @@ class Quotas:
 
 
 class QuotaLease:
-    """One that is open for as long as a `with` lasts; see `Quotas.take`."""
+    """A context manager that holds one resource of a client's quota."""
 
-    __slots__ = ("_quotas", "_what", "_who")
+    __slots__ = ("_client_and_address", "_quotas", "_resource")
 
-    def __init__(self, quotas: Quotas, what: Opened, client: str, address: str | None) -> None:
+    def __init__(self, quotas: Quotas, resource: Opened, client: str, address: str | None) -> None:
         self._quotas = quotas
-        self._what: Opened = what
-        self._who = (client, address)
+        self._resource: Opened = resource
+        self._client_and_address = (client, address)
 
     def __enter__(self) -> Self:
-        self._quotas.take(self._what, *self._who)
+        self._quotas.take(self._resource, *self._client_and_address)
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._quotas.give(self._what, *self._who)
+        self._quotas.give(self._resource, *self._client_and_address)
 
 
 class Holdings:
-    """What one connection that stays has open, for one client or several, so that its end gives all of it back."""
+    """The resources that one long-lived connection holds, possibly for several clients, and releases when it closes."""
 
     def __init__(self, quotas: Quotas, address: str | None) -> None:
-        """Raises TooManyRequests: the address has as many sockets as it may have."""
+        """Acquire a socket for the address. Raise TooManyRequests if the address has too many."""
         self._quotas = quotas
         self._address = address
         self._taken: Counter[tuple[Opened, str, str | None]] = Counter()
         self._take("sockets", "", address)
 
     def message(self, client: str, size: int) -> None:
-        """A message of so many bytes has come, by a client that may be another than before.
+        """Count a message of `size` bytes. The first message of each client also acquires a socket for that client.
 
         Raises:
-            TooManyRequests: it is one too many, or the client has as many sockets as it may have.
+            TooManyRequests: A rate is exceeded, or the client has too many sockets.
         """
         self._quotas.request(client, self._address)
         self._quotas.received(client, self._address, size)
@@ -139,30 +144,30 @@ class Holdings:
             self._take("sockets", client, None)
 
     def subscribe(self, client: str) -> None:
-        """One more subscription; raises TooManyRequests."""
+        """Count one more subscription of a client. Raise TooManyRequests if it has too many."""
         self._take("subscriptions", client, self._address)
 
     def unsubscribe(self, client: str) -> None:
-        """One less; nothing where there is none."""
+        """Release one subscription of a client, if it has any."""
         key: tuple[Opened, str, str | None] = ("subscriptions", client, self._address)
         if self._taken[key]:
             self._taken[key] -= 1
             self._quotas.give(*key)
 
     def close(self) -> None:
-        """The connection is gone."""
+        """Release all resources of the connection."""
         for key, count in self._taken.items():
             if count:
                 self._quotas.give(*key, count)
         self._taken.clear()
 
-    def _take(self, what: Opened, client: str, address: str | None) -> None:
-        self._quotas.take(what, client, address)
-        self._taken[what, client, address] += 1
+    def _take(self, resource: Opened, client: str, address: str | None) -> None:
+        self._quotas.take(resource, client, address)
+        self._taken[resource, client, address] += 1
 
 
-class _Most(NamedTuple):
-    """The limits on each client, or each address; 0 is none."""
+class _AccountLimits(NamedTuple):
+    """The limits for each client, or for each address. 0 means no limit."""
 
     requests_s: float
     burst: int
@@ -172,8 +177,8 @@ class _Most(NamedTuple):
     bytes_s: float
 
 
-def _of_clients(limits: LimitsConfig) -> _Most:
-    return _Most(
+def _get_client_limits(limits: LimitsConfig) -> _AccountLimits:
+    return _AccountLimits(
         limits.client_requests_s,
         limits.client_burst,
         limits.client_queries,
@@ -183,8 +188,8 @@ def _of_clients(limits: LimitsConfig) -> _Most:
     )
 
 
-def _of_addresses(limits: LimitsConfig) -> _Most:
-    return _Most(
+def _get_address_limits(limits: LimitsConfig) -> _AccountLimits:
+    return _AccountLimits(
         limits.address_requests_s,
         limits.address_burst,
         limits.address_queries,
@@ -194,8 +199,8 @@ def _of_addresses(limits: LimitsConfig) -> _Most:
     )
 
 
-class _Account:
-    """What is known of one client or address; `requests` and `bytes` are the moments until which they are used up."""
+class _QuotaAccount:
+    """The usage of one client or address: until when its rates are spent, and how many resources it has open."""
 
     __slots__ = ("bytes", "key", "open", "queries", "requests", "sockets", "subscriptions")
 
@@ -206,75 +211,85 @@ class _Account:
         self.open = 0
 
 
-class _Side:
-    """The limits on all clients, or on all addresses, and what is known of each."""
+class _AccountTable:
+    """The accounts of all clients, or of all addresses, and the limits that apply to them."""
 
-    def __init__(self, whose: str, side: str, most: _Most, known: int) -> None:
-        self._whose, self._side, self._most, self._known = whose, side, most, known
-        self._step = 1 / most.requests_s if most.requests_s else 0.0
-        self._ahead = max(most.burst - 1, 0) * self._step + 1e-9  # of a clock's rounding
-        self._idle: OrderedDict[str, _Account] = OrderedDict()
-        self._busy: dict[str, _Account] = {}
+    def __init__(
+        self, subject: str, setting_prefix: str, limits: _AccountLimits, max_idle_accounts: int
+    ) -> None:
+        self._subject = subject
+        self._setting_prefix = setting_prefix
+        self._limits = limits
+        self._known = max_idle_accounts
+        self._request_cost_s = 1 / limits.requests_s if limits.requests_s else 0.0
+        self._ahead = max(limits.burst - 1, 0) * self._request_cost_s + 1e-9  # tolerate rounding errors
+        self._idle: OrderedDict[str, _QuotaAccount] = OrderedDict()
+        self._busy: dict[str, _QuotaAccount] = {}
 
     @property
     def limited(self) -> bool:
-        return any(self._most._replace(burst=0))
+        return any(self._limits._replace(burst=0))
 
-    def account(self, key: str) -> _Account:
-        found = self._busy.get(key)
-        if found is not None:
-            return found
-        found = self._idle.get(key)
-        if found is not None:
+    def account(self, key: str) -> _QuotaAccount:
+        account = self._busy.get(key)
+        if account is not None:
+            return account
+        account = self._idle.get(key)
+        if account is not None:
             self._idle.move_to_end(key)
-            return found
-        found = self._idle[key] = _Account(key)
-        self._forget()
-        return found
+            return account
+        account = self._idle[key] = _QuotaAccount(key)
+        self._evict_idle_account()
+        return account
 
-    def may_ask(self, account: _Account, now: float) -> None:
+    def may_ask(self, account: _QuotaAccount, now: float) -> None:
         if account.requests - now > self._ahead:
-            over = f"sends more than {self._most.requests_s:g} requests a second ({self._name('requests_s')})"
-            raise self._refused(over, account.requests - now - self._ahead)
-        if account.bytes - now > _BURST_BYTES_S:
-            over = f"has sent more than {self._most.bytes_s:g} bytes a second ({self._name('bytes_s')})"
-            raise self._refused(over, account.bytes - now - _BURST_BYTES_S)
+            setting = self._format_setting_name("requests_s")
+            violation = f"sends more than {self._limits.requests_s:g} requests a second ({setting})"
+            raise self._refused(violation, account.requests - now - self._ahead)
+        if account.bytes - now > _BYTE_BURST_S:
+            setting = self._format_setting_name("bytes_s")
+            violation = f"has sent more than {self._limits.bytes_s:g} bytes a second ({setting})"
+            raise self._refused(violation, account.bytes - now - _BYTE_BURST_S)
 
-    def asked(self, account: _Account, now: float) -> None:
-        if self._step:
-            account.requests = max(now, account.requests) + self._step
+    def asked(self, account: _QuotaAccount, now: float) -> None:
+        if self._request_cost_s:
+            account.requests = max(now, account.requests) + self._request_cost_s
 
-    def sent(self, account: _Account, size: int, now: float) -> None:
-        if self._most.bytes_s:
-            account.bytes = max(account.bytes, now) + size / self._most.bytes_s
+    def sent(self, account: _QuotaAccount, size: int, now: float) -> None:
+        if self._limits.bytes_s:
+            account.bytes = max(account.bytes, now) + size / self._limits.bytes_s
 
-    def may_open(self, account: _Account, what: Opened) -> None:
-        most = getattr(self._most, what)
-        if most and getattr(account, what) >= most:
-            raise self._refused(f"has {most} {what} open, and may have no more ({self._name(what)})", 1)
+    def may_open(self, account: _QuotaAccount, resource: Opened) -> None:
+        limit = getattr(self._limits, resource)
+        if limit and getattr(account, resource) >= limit:
+            raise self._refused(
+                f"has {limit} {resource} open, and may have no more ({self._format_setting_name(resource)})",
+                1,
+            )
 
-    def opened(self, account: _Account, what: Opened) -> None:
-        setattr(account, what, getattr(account, what) + 1)
+    def opened(self, account: _QuotaAccount, resource: Opened) -> None:
+        setattr(account, resource, getattr(account, resource) + 1)
         account.open += 1
         if account.open == 1:
             self._busy[account.key] = self._idle.pop(account.key)
 
-    def closed(self, account: _Account, what: Opened, count: int) -> None:
-        setattr(account, what, getattr(account, what) - count)
+    def closed(self, account: _QuotaAccount, resource: Opened, count: int) -> None:
+        setattr(account, resource, getattr(account, resource) - count)
         account.open -= count
-        assert getattr(account, what) >= 0, f"more {what} were given than taken"
+        assert getattr(account, resource) >= 0, f"more {resource} were released than acquired"
         if not account.open:
             self._idle[account.key] = self._busy.pop(account.key)
-            self._forget()
+            self._evict_idle_account()
 
-    def _forget(self) -> None:
+    def _evict_idle_account(self) -> None:
         if len(self._idle) > self._known:
             self._idle.popitem(last=False)
 
-    def _name(self, setting: str) -> str:
-        return f"limits.{self._side}_{setting}"
+    def _format_setting_name(self, setting: str) -> str:
+        return f"limits.{self._setting_prefix}_{setting}"
 
-    def _refused(self, over: str, wait_s: float) -> TooManyRequests:
-        error = TooManyRequests(f"{self._whose} {over}")
+    def _refused(self, violation: str, wait_s: float) -> TooManyRequests:
+        error = TooManyRequests(f"{self._subject} {violation}")
         error.retry_after_s = max(1, math.ceil(wait_s))
         return error

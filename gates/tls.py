@@ -1,4 +1,4 @@
-"""The certificate of the HTTPS and WSS ports, which can be changed while they are open."""
+"""The TLS certificate of the server's ports, which can be reloaded while they are open."""
 
 from __future__ import annotations
 
@@ -12,55 +12,56 @@ log = logging.getLogger("triplewire.gates.tls")
 
 
 class Certificate:
-    """One `context` for all listeners; what it answers a new handshake with is the newest certificate that was good."""
+    """A reloadable certificate, whose `context` gives each new handshake the latest valid version."""
 
     def __init__(self, config: TlsConfig) -> None:
-        """Reads the files.
+        """Load the certificate and its key.
 
         Raises:
-            ConfigError: they are not a certificate and its key.
+            ConfigError: The files are not a certificate and its key.
         """
         self.config = config
-        self._newest = _context(config)
-        self.context = _context(config)
-        # A context that is in use can't take another certificate and key in one step, but each handshake can be given
-        # another context; OpenSSL asks for it also where the client names no server.
-        self.context.sni_callback = self._choose
+        self._newest = _create_context(config)
+        self.context = _create_context(config)
+        # A context in use cannot replace its certificate and key atomically, but each handshake can switch to
+        # another context. OpenSSL calls this callback even if the client sends no server name.
+        self.context.sni_callback = self._select_latest_context
 
     def reread(self) -> bool:
-        """Read the files again; whether new connections get what is in them now.
+        """Load the files again for new connections, and return whether that succeeded.
 
-        If they are wrong, that is logged, and the old ones stay.  Connections that are open go on as they are.
+        If the files are invalid, the error is logged and the previous certificate stays in use. Open connections
+        are not affected.
         """
         try:
-            self._newest = _context(self.config)
+            self._newest = _create_context(self.config)
         except ConfigError as error:
-            log.error("! the certificate stays as it was: %s", error)  # noqa: TRY400 - its words tell it all
+            log.error("keeping the previous certificate: %s", error)  # noqa: TRY400 - a traceback adds nothing
             return False
-        log.info("= the certificate is that of %s", self.config.certificate)
+        log.info("reloaded the certificate from %s", self.config.certificate)
         return True
 
-    def _choose(
+    def _select_latest_context(
         self,
         connection: ssl.SSLSocket | ssl.SSLObject,
-        name: str | None,  # noqa: ARG002 - all names have one certificate
-        context: ssl.SSLContext,  # noqa: ARG002 - the callback's own form
+        name: str | None,  # noqa: ARG002 - all server names share one certificate
+        context: ssl.SSLContext,  # noqa: ARG002 - required by the callback's signature
     ) -> None:
         connection.context = self._newest
 
 
-def _context(config: TlsConfig) -> ssl.SSLContext:
-    """TLS 1.2 and 1.3 with the ciphers of Python (RFC 9325, 3.1 and 4.2)."""
+def _create_context(config: TlsConfig) -> ssl.SSLContext:
+    """Create a server context for TLS 1.2 and 1.3 with Python's default ciphers (RFC 9325, 3.1 and 4.2)."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])
     try:
-        context.load_cert_chain(config.certificate, config.key, password=_no_password)
+        context.load_cert_chain(config.certificate, config.key, password=_reject_encrypted_key)
     except (OSError, ValueError) as error:  # ssl.SSLError is an OSError
-        what = f"tls.certificate {config.certificate!r} and tls.key {config.key!r}"
-        raise ConfigError(f"{what} are not a certificate and its key in PEM: {error}") from error
+        files = f"tls.certificate {config.certificate!r} and tls.key {config.key!r}"
+        raise ConfigError(f"{files} are not a certificate and its key in PEM: {error}") from error
     return context
 
 
-def _no_password() -> str:
-    raise ValueError("the key is encrypted; a broker that starts by itself can't be asked for a password")
+def _reject_encrypted_key() -> str:
+    raise ValueError("the key is encrypted; a broker that starts unattended cannot ask for a password")

@@ -1,1 +1,1 @@
-"""Programs put together from their settings: the broker, a relay, a tracker."""
+"""The server programs (broker, relay and tracker), assembled from their settings."""

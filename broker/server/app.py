@@ -1,4 +1,4 @@
-"""Starts a broker, keeps it running, and ends it: opens its store and its ports, and drains them."""
+"""The life cycle of a broker: opening its store and ports, running its periodic tasks, and shutting down gracefully."""
 
 from __future__ import annotations
 
@@ -34,42 +34,42 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("triplewire.broker.app")
 
-_ENDPOINT_WAIT_S = 0.5  # for one subscription, before it is evaluated beside the core
+_MAX_ENDPOINT_WAIT_S = 0.5  # after this time, a subscription is evaluated in the background
 
-_KEEP_S = 0.25  # how often is looked whether a snapshot or a renewal is due
-_LOOK_S = 1.0
+_MAINTENANCE_INTERVAL_S = 0.25  # how often to check whether a snapshot or a compaction is due
+_HEALTH_CHECK_INTERVAL_S = 1.0
 
 
 def open_store(config: Config) -> EmbeddedStore | EndpointStore:
-    """The dataset that the settings name.
+    """Open the embedded or remote store that the settings specify.
 
     Raises:
-        StoreError: it can't be opened.
+        StoreError: The store cannot be opened.
     """
     if config.store.query_endpoint:
-        from triplewire.broker.remote_store.store import EndpointStore  # noqa: PLC0415 - it brings an HTTP client along
+        from triplewire.broker.remote_store.store import EndpointStore  # noqa: PLC0415 - avoids loading an HTTP client
 
-        return EndpointStore(config.store, config.sparql, config.limits, _ENDPOINT_WAIT_S)
+        return EndpointStore(config.store, config.sparql, config.limits, _MAX_ENDPOINT_WAIT_S)
     dataset = open_dataset(config.store, config.journal)
     scheduler, limits = config.scheduler, config.limits
     readers = open_readers(dataset, scheduler, limits)
     evaluators = None
     if readers is not None:
-        # One for the core itself; those that work beside it are reserved
-        pool = _processes(dataset, 1, scheduler, limits)
+        # One process is for the core. Background evaluations reserve their own.
+        pool = _create_reader_processes(dataset, 1, scheduler, limits)
         evaluators = Evaluators(dataset, pool, limits, scheduler.evaluation_s)
     return EmbeddedStore(dataset, config.sparql, limits, readers, evaluators, idempotency=config.idempotency)
 
 
 def open_readers(dataset: Dataset, config: SchedulerConfig, limits: LimitsConfig) -> ReaderProcesses | None:
-    """What answers queries of a dataset; None where the settings have it done by threads alone."""
+    """Create the reader processes for a dataset, or return None if the settings run queries in threads."""
     if config.reader_isolation != "process":
         return None
     dataset.is_copied = not dataset.is_disk
-    return _processes(dataset, config.readers, config, limits)
+    return _create_reader_processes(dataset, config.readers, config, limits)
 
 
-def _processes(
+def _create_reader_processes(
     dataset: Dataset, count: int, config: SchedulerConfig, limits: LimitsConfig
 ) -> ReaderProcesses:
     source: ForkedStore | OpenedStore = ForkedStore(dataset.quiet, lambda: dataset.store)
@@ -85,7 +85,7 @@ def _processes(
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """A broker that answers: where it is `listening`, and how its certificate and permissions are read again."""
+    """A broker that is serving: its addresses, and the function that reloads its certificate and permissions."""
 
     listening: Listening
     reread: Callable[[], None]
@@ -93,67 +93,69 @@ class Running:
 
 @contextlib.asynccontextmanager
 async def running(config: Config) -> AsyncIterator[Running]:
-    """A broker that answers until the block ends; then it drains, flushes and closes.
+    """Run a broker for the duration of the block. Then finish the accepted requests, flush the store, and close it.
 
     Raises:
-        ConfigError: the certificate, or something of security, can't be used.
-        StoreError: the store can't be opened.
-        OSError: a port can't be opened.
+        ConfigError: The certificate or a security setting is invalid.
+        StoreError: The store cannot be opened.
+        OSError: A port cannot be opened.
     """
     tls = Certificate(config.tls) if config.tls.certificate else None
     with contextlib.ExitStack() as stack:
-        admitted = stack.enter_context(admission(config))
+        access_control = stack.enter_context(admission(config))
         store = open_store(config)
         stack.callback(store.close)
-        broker = Broker(config, store, admitted)
-        gate = WebSocketGate(
+        broker = Broker(config, store, access_control)
+        websocket_gate = WebSocketGate(
             broker.scheduler,
             config.paths,
             config.limits,
-            admitted.authority,
+            access_control.authority,
             broker.quotas,
             config.security.renew_s,
             config.security.stranger_s,
             broker.watch.connections,
         )
 
-        def reread() -> None:
+        def reload() -> None:
             if tls is not None:
                 tls.reread()
-            admitted.reread()
+            access_control.reread()
 
         async with (
-            broker.following(),  # nobody may ask before there is a dataset
-            websocket_ports(config, gate, tls) as websockets,
-            broker.streams.served(tls) as streams_at,
-            http_ports(config, broker.router(), websockets, tls, broker.quotas) as listening,
+            broker.following(),  # first, so that no port opens before the dataset is loaded
+            websocket_ports(config, websocket_gate, tls) as websockets,
+            broker.streams.served(tls) as stream_addresses,
+            http_ports(config, broker.router(), websockets, tls, broker.quotas) as http_addresses,
         ):
-            places = replace(listening, **streams_at._asdict())
+            addresses = replace(http_addresses, **stream_addresses._asdict())
             if broker.replica is not None:
-                at = f"https://{places.https}" if places.https else f"http://{places.http}"
-                broker.replica.join(config.journal.url or at)
+                own_url = f"https://{addresses.https}" if addresses.https else f"http://{addresses.http}"
+                broker.replica.join(config.journal.url or own_url)
             async with (
                 broker.watch.running(),
                 background(store, config.journal.fsync_s, broker.status.well.problems),
                 broker.connectors.running(),
             ):
-                yield Running(places, reread)
+                yield Running(addresses, reload)
             await broker.close()
 
 
 @contextlib.asynccontextmanager
-async def background(store: Store, fsync_s: float, look: Callable[[], object]) -> AsyncIterator[None]:
-    """Until the block ends, have `store` synced and kept, and `look` called on the event loop every second.
+async def background(store: Store, fsync_s: float, check_health: Callable[[], object]) -> AsyncIterator[None]:
+    """Periodically sync and maintain `store`, and call `check_health` on the event loop, for the duration of the block.
 
-    What was written is safe from a loss of power within `fsync_s`.
+    Every write becomes durable within `fsync_s`.
     """
-    # Threads of its own: a sync must not wait for what else is done beside the event loop.
+    # A separate pool, so that a sync never waits for other work in the default executor.
     pool = ThreadPoolExecutor(2, "background")
     tasks = [
-        # What comes as one sync begins waits for the next.
-        asyncio.create_task(_every(fsync_s / 2, store.sync, store.is_sync_due, pool)),
-        asyncio.create_task(_every(_KEEP_S, store.keep, store.is_keep_due, pool)),
-        asyncio.create_task(_every(_LOOK_S, look)),
+        # Half the interval, because a write that arrives as one sync starts must wait for the next.
+        asyncio.create_task(_repeat_periodically(fsync_s / 2, store.sync, store.is_sync_due, pool)),
+        asyncio.create_task(
+            _repeat_periodically(_MAINTENANCE_INTERVAL_S, store.keep, store.is_keep_due, pool)
+        ),
+        asyncio.create_task(_repeat_periodically(_HEALTH_CHECK_INTERVAL_S, check_health)),
     ]
     try:
         yield
@@ -163,16 +165,16 @@ async def background(store: Store, fsync_s: float, look: Callable[[], object]) -
         pool.shutdown(wait=False)
 
 
-async def _every(
-    seconds: float,
+async def _repeat_periodically(
+    interval_s: float,
     work: Callable[[], object],
     is_due: Callable[[], bool] = lambda: True,
     pool: ThreadPoolExecutor | None = None,
 ) -> None:
-    """Do `work` again and again: whatever becomes of it once, it is tried again."""
-    said = ""
+    """Call `work` every `interval_s` if it is due, in `pool` if one is given. Log failures and keep going."""
+    last_error = ""
     while True:
-        await asyncio.sleep(seconds)
+        await asyncio.sleep(interval_s)
         try:
             if not is_due():
                 continue
@@ -180,23 +182,23 @@ async def _every(
                 work()
             else:
                 await asyncio.get_running_loop().run_in_executor(pool, work)
-            said = ""
-        except Exception as error:  # the next time comes
-            if said != (said := repr(error)):  # once, and not every second
+            last_error = ""
+        except Exception as error:  # the next iteration retries
+            if last_error != (last_error := repr(error)):  # log a repeated error only once
                 is_expected = isinstance(error, StoreError | OSError)
-                log.error("! in the background: %s", error, exc_info=not is_expected)  # noqa: TRY400 - a traceback for our own errors only
+                log.error("a background task failed: %s", error, exc_info=not is_expected)  # noqa: TRY400 - a traceback only for unexpected errors
 
 
 def run(config: Config, *, repair: bool = False) -> None:
-    """Configure logging, raise the limit of open files, and serve; `repair` a damaged journal first.
+    """Set up the process and run a broker until it is stopped. With `repair`, repair a damaged journal first.
 
     Raises:
-        StoreError: the store can't be opened.
-        JournalDamaged: what is kept can't be trusted, and `repair` was not asked for.
-        OSError: a port can't be opened.
+        StoreError: The store cannot be opened.
+        JournalDamaged: The stored data is damaged, and `repair` is false.
+        OSError: A port cannot be opened.
     """
     programs.prepare(config.log)
     if repair and config.store.data:
         for finding in repair_journal(Path(config.store.data)).findings:
-            log.warning("= repair: %s", finding)
+            log.warning("repair: %s", finding)
     programs.run(running(config), lambda broker: announcement(config, broker.listening))

@@ -1,4 +1,4 @@
-"""Puts the parts of security together: who judges tokens, and the authorization server that gives them."""
+"""Assembly of the security components: the validation of tokens, and the server that issues them."""
 
 from __future__ import annotations
 
@@ -23,25 +23,29 @@ from triplewire.gates.oauth.server import AuthorizationServer, Parts
 
 from .wiring import Admission
 
-# Whatever is below this, whoever serves it: metadata for those who have no token yet (RFC 8615).
+# Paths with this prefix serve metadata to clients that have no token yet (RFC 8615).
 _WELL_KNOWN = "/.well-known/"
 
 
 @contextlib.contextmanager
 def authorization(config: Config) -> Iterator[Admission]:
-    """Of a broker whose security is enabled, until the block ends.
+    """Set up the access control of a broker with security enabled, for the duration of the block.
 
     Raises:
-        ConfigError: the settings can't be followed.
+        ConfigError: The security settings are invalid.
     """
     with contextlib.ExitStack() as stack:
-        kept = config.security.directory or config.store.data
-        # With a provider alone nobody registers and no token is made here: what can't be missing is not kept
-        directory = kept or stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-"))
-        yield _assembled(config, Path(directory), stack, is_server=bool(kept))
+        persistent_directory = config.security.directory or config.store.data
+        # With only an external provider, no clients or tokens are created here, so a temporary directory is enough.
+        directory = persistent_directory or stack.enter_context(
+            tempfile.TemporaryDirectory(prefix="triplewire-")
+        )
+        yield _build_access_control(config, Path(directory), stack, issues_tokens=bool(persistent_directory))
 
 
-def _assembled(config: Config, directory: Path, stack: contextlib.ExitStack, *, is_server: bool) -> Admission:
+def _build_access_control(
+    config: Config, directory: Path, stack: contextlib.ExitStack, *, issues_tokens: bool
+) -> Admission:
     security = config.security
     permissions = Permissions(Path(security.permissions) if security.permissions else None)
     clients = Clients(directory, longest_s=security.token_s, most=security.clients)
@@ -49,9 +53,9 @@ def _assembled(config: Config, directory: Path, stack: contextlib.ExitStack, *, 
     keys = Keys(directory, security)
     tokens = Tokens(keys, security.issuer or f"https://localhost:{config.tls.https_port}", security.audience)
     provider = Provider(security) if security.provider else None
-    guarded = Guarded(tokens, permissions, clients, provider, most=security.tokens_known)
-    if not is_server:
-        return Admission(guarded, reread=guarded.reread)
+    authority = Guarded(tokens, permissions, clients, provider, most=security.tokens_known)
+    if not issues_tokens:
+        return Admission(authority, reread=authority.reread)
     registration = Registration(security, permissions)
     server = AuthorizationServer(
         Parts(
@@ -62,7 +66,7 @@ def _assembled(config: Config, directory: Path, stack: contextlib.ExitStack, *, 
             grants=Grants(security, registration, tokens, clients),
             tokens=tokens,
             keys=keys,
-            changed=guarded.changed,
+            changed=authority.changed,
             issuer=tokens.issuer,
             longest_s=security.token_s,
             body_timeout_s=config.http.body_timeout_s,
@@ -70,13 +74,14 @@ def _assembled(config: Config, directory: Path, stack: contextlib.ExitStack, *, 
     )
     stack.callback(server.close)
     routes = oauth_routes(server, config.paths)
-    return Admission(guarded, (routes,), _open_paths(config, routes), guarded.reread)
+    return Admission(authority, (routes,), _collect_open_paths(config, routes), authority.reread)
 
 
-def _open_paths(config: Config, routes: APIRouter) -> frozenset[str]:
-    """Where tokens come from, and what says so."""
+def _collect_open_paths(config: Config, routes: APIRouter) -> frozenset[str]:
+    """Return the paths that need no token: the OAuth endpoints and their metadata."""
     paths = config.paths
-    found = {paths.register, paths.token, paths.revoke, paths.keys}
+    endpoint_paths = {paths.register, paths.token, paths.revoke, paths.keys}
     return frozenset(
-        found | {path for route in routes.routes if _WELL_KNOWN in (path := getattr(route, "path", ""))}
+        endpoint_paths
+        | {path for route in routes.routes if _WELL_KNOWN in (path := getattr(route, "path", ""))}
     )

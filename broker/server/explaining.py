@@ -1,4 +1,4 @@
-"""Answers /explain: how a subscription to a query would be followed, and when time alone may change its answer next."""
+"""The content of /explain: how a subscription would be evaluated, and when time alone may next change its results."""
 
 from __future__ import annotations
 
@@ -24,51 +24,54 @@ from triplewire.spu.passing import ClockDependence, first_times
 
 
 class Explaining:
-    """Lives on the event loop."""
+    """The source of the explanations for /explain. Use it only on the event loop."""
 
     def __init__(
-        self, config: Config, scheduler: Scheduler, analyse: Callable[[Query], Analysis] | None
+        self, config: Config, scheduler: Scheduler, analyze: Callable[[Query], Analysis] | None
     ) -> None:
-        """Without `analyse` nothing is known of queries."""
+        """Use `analyze` to analyze queries. If it is None, every query is explained as fully evaluated after each update."""
         self._config = config
         self._scheduler = scheduler
-        self._analyse = analyse
+        self._analyze = analyze
 
     async def explain(self, query: Query) -> dict[str, Any]:
-        """The words, the patterns and, where time changes the answer, the `next` moment at which it may.
+        """Return a description of the evaluation, the query's patterns, and `next`, when time alone may change its results.
 
         Raises:
-            BrokerError: the query is too long or too complex.
+            BrokerError: The query is too long or too complex.
         """
         check_query(query.sparql, self._config.limits)
-        every_s = self._config.scheduler.revisit_s
-        found = asdict(await asyncio.to_thread(explanation, query, self._analyse, every_s))
-        moment = None if self._analyse is None else await self._next(query, self._analyse)
-        return found if moment is None else {**found, "next": f"{written(moment)[1:20]}Z"}
+        revisit_s = self._config.scheduler.revisit_s
+        description = asdict(await asyncio.to_thread(explanation, query, self._analyze, revisit_s))
+        next_change = None if self._analyze is None else await self._next(query, self._analyze)
+        return (
+            description if next_change is None else {**description, "next": f"{written(next_change)[1:20]}Z"}
+        )
 
-    async def _next(self, query: Query, analyse: Callable[[Query], Analysis]) -> int | None:
-        timing = analyse(query).timing
+    async def _next(self, query: Query, analyze: Callable[[Query], Analysis]) -> int | None:
+        """Return the next time, in nanoseconds, at which the results may change without an update, or None if unknown."""
+        timing = analyze(query).timing
         if timing is None:
             return None
         now = time.time_ns()
-        passing = ClockDependence(timing, analyse, self._config.scheduler.revisit_s, lambda _: None)
-        passing.arrive(now)
-        found = [] if passing.next is None else [passing.next]
-        for later, text in first_times(timing, now):
+        clock_dependence = ClockDependence(timing, analyze, self._config.scheduler.revisit_s, lambda _: None)
+        clock_dependence.arrive(now)
+        candidates = [] if clock_dependence.next is None else [clock_dependence.next]
+        for offset, sparql in first_times(timing, now):
             try:
-                first = await self._ask(replace(query, sparql=text))
-            except BrokerError:  # too much to do: the words are worth something without it
+                earliest = await self._select_first_value(replace(query, sparql=sparql))
+            except BrokerError:  # too expensive; the explanation is useful without `next`
                 return None
-            if first is not None:
-                found += [moment for moment in turns(first, [later]) if moment > now]
-        return min(found, default=None)
+            if earliest is not None:
+                candidates += [timestamp for timestamp in turns(earliest, [offset]) if timestamp > now]
+        return min(candidates, default=None)
 
-    async def _ask(self, query: Query) -> Term | None:
-        answer = await self._scheduler.query(query, lambda _: JSON)
+    async def _select_first_value(self, query: Query) -> Term | None:
+        results = await self._scheduler.query(query, lambda _: JSON)
         try:
-            data = b"".join([chunk async for chunk in answer.chunks()])
+            data = b"".join([chunk async for chunk in results.chunks()])
         finally:
-            answer.close()
+            results.close()
         rows = parse_query_results(data, format=QueryResultsFormat.JSON)
         assert isinstance(rows, QuerySolutions), "it is a SELECT"
         return next((row[0] for row in rows), None)

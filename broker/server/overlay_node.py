@@ -1,4 +1,4 @@
-"""A process that joins the overlay: its node, where others find it, and what it tells whoever looks after it."""
+"""A process's membership in the relay overlay: its node, and the health and metrics pages on its link port."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from triplewire.gates.bearer import bearer_of
 from triplewire.gates.identity import tokens_at
 from triplewire.gates.tls import Certificate
 
-_JSON = "application/json"
+_JSON_TYPE = "application/json"
 
 
 class StreamPlaces(NamedTuple):
-    """Where streams are reached: a host and port, "" where there is none; `links` is a URL."""
+    """The addresses of the stream ports as host:port, and the URL of the link port. Each is "" if the port is not open."""
 
     stream: str
     stream_tls: str = ""
@@ -27,62 +27,67 @@ class StreamPlaces(NamedTuple):
 
 
 class OverlayNode:
-    """Makes this process's `node`, and its port's pages; `state` tells what they show, `status` being `ok` or what is wrong."""
+    """The overlay node of this process, with the /health and /metrics pages of its port.
+
+    `get_health` returns the content of the pages. Its key `status` is "ok" unless there is a problem.
+    """
 
     def __init__(
         self,
         config: Config,
         tls: Certificate | None,
         authority: Authority,
-        state: Callable[[], dict[str, Any]],
+        get_health: Callable[[], dict[str, Any]],
     ) -> None:
-        """Raises ConfigError where relay.ca is no file of certificates."""
-        # Here, so that who has no trackers need not load it
+        """Create the node. Raise ConfigError if relay.ca is not a file of certificates."""
+        # Imported here, so that a process without trackers does not load the relay code.
         from triplewire.gates.relay.node.node import Node  # noqa: PLC0415
         from triplewire.gates.web.metrics import Metrics  # noqa: PLC0415
 
         self._authority = authority
-        self._state = state
-        self._metrics = Metrics(state, metrics.ALL)
+        self._get_health = get_health
+        self._metrics = Metrics(get_health, metrics.ALL)
         try:
             self.node = Node(
                 config.relay,
                 tls=tls.context if tls is not None else None,
                 tokens=tokens_at(config.relay.login, config.relay, config.paths),
-                pages={"/health": self._health, "/metrics": self._figures},
+                pages={"/health": self._serve_health, "/metrics": self._figures},
             )
         except ClientError as error:
             raise ConfigError(f"relay.ca: {error}") from error
 
-    async def begin(self, streams_at: str) -> str:
-        """Open the port for links, and be known to the trackers as one whose streams are `streams_at`; where links are.
+    async def begin(self, streams_url: str) -> str:
+        """Open the link port, register `streams_url` with the trackers, and return the URL of the link port.
 
         Raises:
-            OSError: the port can't be opened.
+            OSError: The port cannot be opened.
         """
-        await self.node.start(streams_at)
+        await self.node.start(streams_url)
         return self.node.links_at
 
-    async def _health(self, authorization: str | None) -> tuple[str, bytes]:
-        """As at a broker's /health: all for administrators, else whether this is well."""
-        state = self._state()
+    async def _serve_health(self, authorization: str | None) -> tuple[str, bytes]:
+        """Return the /health page: all details for administrators, and only the status for other clients."""
+        health = self._get_health()
         try:
-            access: Access | None = await self._access(authorization)
+            access: Access | None = await self._authenticate(authorization)
         except BrokerError:
             access = None
-        told = state if access is not None and Scope.ADMIN in access.scopes else {"status": state["status"]}
-        return _JSON, json.dumps(told).encode()
+        visible_health = (
+            health if access is not None and Scope.ADMIN in access.scopes else {"status": health["status"]}
+        )
+        return _JSON_TYPE, json.dumps(visible_health).encode()
 
     async def _figures(self, authorization: str | None) -> tuple[str, bytes]:
-        """For Prometheus.
+        """Return the /metrics page for Prometheus.
 
         Raises:
-            Unauthorized, Forbidden: they are an administrator's.
+            Unauthorized, Forbidden: The client is not an administrator.
         """
-        access = await self._access(authorization)
+        access = await self._authenticate(authorization)
         access.need(Scope.ADMIN)
         body, media_type = self._metrics.page("")
         return media_type, body
 
-    async def _access(self, authorization: str | None) -> Access:
+    async def _authenticate(self, authorization: str | None) -> Access:
         return await access_of(self._authority, bearer_of(authorization))

@@ -1,7 +1,7 @@
-"""Opens the ports: HTTP, WebSocket and streams, and the same over TLS.
+"""Opening the HTTP, WebSocket and stream ports, each with an optional second port for TLS.
 
-One uvicorn server has both HTTP ports, so that limits and the end are theirs together; the WebSocket ports are the
-websockets library's, the stream ports our own.
+One uvicorn server serves both HTTP ports, so they share their limits and their shutdown. The websockets library
+serves the WebSocket ports, and the stream ports have their own protocol implementation.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ from triplewire.gates.stream.workers.workers import Workers
 from triplewire.gates.tls import Certificate
 from triplewire.gates.websocket.server import WebSocketGate, listen, upgraded
 
-_BACKLOG = 1024
+_LISTEN_BACKLOG = 1024
 
 
 @dataclass(frozen=True, slots=True)
 class Listening:
-    """Where a running broker is reached; a host and port in each URL, "" where there is no such port.
+    """The addresses of a running broker's ports as host:port, or "" for a port that is not open.
 
-    `links` is the URL where other nodes of the overlay reach it.
+    `links` is the URL at which other nodes of the overlay connect.
     """
 
     http: str
@@ -54,25 +54,25 @@ class Listening:
 async def websocket_ports(
     config: Config, gate: WebSocketGate, tls: Certificate | None
 ) -> AsyncIterator[list[Server]]:
-    """The WebSocket port and, with `tls`, the one over it, until the block ends.
+    """Open the WebSocket port, and the secure WebSocket port if `tls` is given, for the duration of the block.
 
     Raises:
-        OSError: a port can't be opened.
+        OSError: A port cannot be opened.
     """
     async with contextlib.AsyncExitStack() as stack:
         servers: list[Server] = []
         for certificate in (None,) if tls is None else (None, tls):
             server = await listen(gate.handle, config.websocket, config.limits.message_bytes, certificate)
-            stack.push_async_callback(_ended, server, config.websocket.close_timeout_s)
+            stack.push_async_callback(_close_websocket_server, server, config.websocket.close_timeout_s)
             servers += [server]
         yield servers
 
 
-async def _ended(server: Server, patience_s: float) -> None:
+async def _close_websocket_server(server: Server, timeout_s: float) -> None:
     server.close()
-    # A stranger who has not finished the handshake is not waited for longer than this.
+    # The timeout keeps a client with an unfinished handshake from delaying the shutdown.
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(patience_s):
+        async with asyncio.timeout(timeout_s):
             await server.wait_closed()
 
 
@@ -80,39 +80,41 @@ async def _ended(server: Server, patience_s: float) -> None:
 async def http_ports(
     config: Config, router: Router, websockets: list[Server], tls: Certificate | None, quotas: Quotas
 ) -> AsyncIterator[Listening]:
-    """The HTTP port and, with `tls`, the one over it, until the block ends; where all the ports are.
+    """Open the HTTP port, and the HTTPS port if `tls` is given, and yield the addresses of the HTTP and WebSocket ports.
 
     Raises:
-        OSError: a port can't be opened.
+        OSError: A port cannot be opened.
     """
 
-    def websocket_side(**_: Any) -> Any:
+    def create_websocket(**_: Any) -> Any:
         return upgraded(websockets[0], config.websocket, config.limits.message_bytes)
 
-    trusted = config.http.trusted_proxies
-    application = Forwarded(router, trusted) if trusted else router
+    trusted_proxies = config.http.trusted_proxies
+    application = Forwarded(router, trusted_proxies) if trusted_proxies else router
     with contextlib.ExitStack() as stack:
-        plain = stack.enter_context(_bound(config.http.host, config.http.port))
-        secure = stack.enter_context(_bound(tls.config.host, tls.config.https_port)) if tls else None
-        settings = _uvicorn_config(config, application, quotas, application, websocket_side)
-        async with _create_http_server(settings, tls, secure).running([plain]):
-            yield _listening(config, [plain, *([secure] if secure else [])], websockets)
+        plain_socket = stack.enter_context(_bind_socket(config.http.host, config.http.port))
+        tls_socket = (
+            stack.enter_context(_bind_socket(tls.config.host, tls.config.https_port)) if tls else None
+        )
+        settings = _build_uvicorn_config(config, application, quotas, application, create_websocket)
+        async with _create_http_server(settings, tls, tls_socket).running([plain_socket]):
+            yield _listening(config, [plain_socket, *([tls_socket] if tls_socket else [])], websockets)
 
 
 @contextlib.asynccontextmanager
 async def tracker_port(
     config: Config, application: Callable[..., Any], tls: Certificate | None, quotas: Quotas
 ) -> AsyncIterator[str]:
-    """The port of a tracker, over TLS where there is a certificate, until the block ends; where it is, as a URL.
+    """Open the port of a tracker, with TLS if `tls` is given, and yield its URL.
 
     Raises:
-        OSError: it can't be opened.
+        OSError: The port cannot be opened.
     """
     host = config.tracker.host
-    with contextlib.closing(_bound(host, config.tracker.port)) as bound:
-        settings = _uvicorn_config(config, application, quotas)
-        async with _create_http_server(settings, tls, bound).running([] if tls else [bound]):
-            yield f"{'https' if tls else 'http'}://{_address(host, bound)}"
+    with contextlib.closing(_bind_socket(host, config.tracker.port)) as listener:
+        settings = _build_uvicorn_config(config, application, quotas)
+        async with _create_http_server(settings, tls, listener).running([] if tls else [listener]):
+            yield f"{'https' if tls else 'http'}://{_format_socket_address(host, listener)}"
 
 
 def _create_http_server(
@@ -120,35 +122,37 @@ def _create_http_server(
 ) -> HttpServer:
     if tls is None or tls_socket is None:
         return HttpServer(settings)
-    return HttpServer(settings, lambda create_connection: _over_tls(create_connection, tls_socket, tls))
+    return HttpServer(
+        settings, lambda create_connection: _listen_with_tls(create_connection, tls_socket, tls)
+    )
 
 
-def _uvicorn_config(
+def _build_uvicorn_config(
     config: Config,
     application: Callable[..., Any],
     quotas: Quotas,
-    quick: Quick | None = None,
-    ws: Any = "none",
+    fast_path_app: Quick | None = None,
+    create_websocket: Any = "none",
 ) -> uvicorn.Config:
-    """`quick`: see `connection_class`; `ws` makes the connection of a request that asks for a WebSocket."""
-    bodies = Bodies(config.limits.bodies_bytes)
-    limits = ConnectionLimits(config.http.header_timeout_s, config.limits.sockets, bodies, quotas)
+    """Build uvicorn's settings. `fast_path_app` enables the fast path, and `create_websocket` handles upgrades."""
+    body_budget = Bodies(config.limits.bodies_bytes)
+    limits = ConnectionLimits(config.http.header_timeout_s, config.limits.sockets, body_budget, quotas)
     create_connection: Any = (
         partial(HttpConnection, limits)
-        if quick is None
-        else partial(FastPathConnection, FastPath(quick), limits)
+        if fast_path_app is None
+        else partial(FastPathConnection, FastPath(fast_path_app), limits)
     )
     return uvicorn.Config(
         application,
         http=create_connection,
-        ws=ws,
+        ws=create_websocket,
         lifespan="off",
         log_config=None,
         access_log=False,
         server_header=False,
         proxy_headers=False,
         timeout_graceful_shutdown=3,
-        timeout_keep_alive=config.http.keep_alive_s,  # type: ignore[arg-type]  # a float does as well
+        timeout_keep_alive=config.http.keep_alive_s,  # type: ignore[arg-type]  # a float works too
     )
 
 
@@ -156,20 +160,20 @@ def _uvicorn_config(
 async def stream_ports(
     config: Config, server: StreamServer, workers: Workers | None, tls: Certificate | None
 ) -> AsyncIterator[tuple[str, str]]:
-    """The stream port and, with `tls`, the one over it, until the block ends; where they are, "" where there is none.
+    """Open the stream port, and its TLS port if `tls` is given, and yield their addresses ("" without TLS).
 
-    `workers` serve the first where there are any, `server` all else.
+    If there are `workers`, they serve the plain port, and `server` serves only the TLS port.
 
     Raises:
-        OSError: a port can't be opened.
-        EngineError: a worker ended as it began.
+        OSError: A port cannot be opened.
+        EngineError: A worker process exited during its start.
     """
     async with contextlib.AsyncExitStack() as stack:
-        secure = ""
+        tls_address = ""
         if tls is not None:
-            bound = stack.enter_context(_bound(tls.config.host, tls.config.stream_port))
-            secure = _address(tls.config.host, bound)
-            listener = await _over_tls(lambda: Connection(server), bound, tls)
+            tls_socket = stack.enter_context(_bind_socket(tls.config.host, tls.config.stream_port))
+            tls_address = _format_socket_address(tls.config.host, tls_socket)
+            listener = await _listen_with_tls(lambda: Connection(server), tls_socket, tls)
             stack.callback(listener.close)
         if workers is None:
             stack.push_async_callback(server.close)
@@ -179,33 +183,37 @@ async def stream_ports(
             ports = await workers.start()
             stack.push_async_callback(server.close)
             await server.start(sockets=[])
-        yield _at(config.stream.host, ports[0]), secure
+        yield _at(config.stream.host, ports[0]), tls_address
 
 
-async def _over_tls(
-    protocol: Callable[[], asyncio.Protocol], bound: socket.socket, tls: Certificate
+async def _listen_with_tls(
+    create_connection: Callable[[], asyncio.Protocol], listener: socket.socket, tls: Certificate
 ) -> asyncio.Server:
-    """Listen there, with a bound on the handshake."""
+    """Accept TLS connections on a bound socket, with a timeout for the handshake."""
     return await asyncio.get_running_loop().create_server(
-        protocol, sock=bound, ssl=tls.context, ssl_handshake_timeout=tls.config.handshake_s, backlog=_BACKLOG
+        create_connection,
+        sock=listener,
+        ssl=tls.context,
+        ssl_handshake_timeout=tls.config.handshake_s,
+        backlog=_LISTEN_BACKLOG,
     )
 
 
-def _bound(host: str, port: int) -> socket.socket:
+def _bind_socket(host: str, port: int) -> socket.socket:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    return socket.create_server((host, port), backlog=_BACKLOG, family=family)
+    return socket.create_server((host, port), backlog=_LISTEN_BACKLOG, family=family)
 
 
-def _listening(config: Config, http: list[socket.socket], websockets: list[Server]) -> Listening:
-    places = [_address(config.http.host, http[0])]
-    places.append(_address(config.websocket.host, websockets[0].sockets[0]))
-    places += [_address(config.tls.host, secure) for secure in http[1:]]
-    places += [_address(config.tls.host, server.sockets[0]) for server in websockets[1:]]
-    return Listening(*places)
+def _listening(config: Config, http_sockets: list[socket.socket], websockets: list[Server]) -> Listening:
+    addresses = [_format_socket_address(config.http.host, http_sockets[0])]
+    addresses.append(_format_socket_address(config.websocket.host, websockets[0].sockets[0]))
+    addresses += [_format_socket_address(config.tls.host, tls_socket) for tls_socket in http_sockets[1:]]
+    addresses += [_format_socket_address(config.tls.host, server.sockets[0]) for server in websockets[1:]]
+    return Listening(*addresses)
 
 
-def _address(host: str, bound: socket.socket) -> str:
-    return _at(host, bound.getsockname()[1])
+def _format_socket_address(host: str, listener: socket.socket) -> str:
+    return _at(host, listener.getsockname()[1])
 
 
 def _at(host: str, port: int) -> str:

@@ -1,4 +1,4 @@
-"""Sets up the process of a broker, a relay or a tracker: logging, the event loop, and signals."""
+"""The process setup that the broker, the relay and the tracker share: logging, the event loop and signals."""
 
 from __future__ import annotations
 
@@ -18,71 +18,78 @@ from triplewire.broker.telemetry.logs import configure
 
 log = logging.getLogger("triplewire.broker.programs")
 
-_R = TypeVar("_R", bound="Running")
-# Their lines tell what ours tell already, request by request.
-_TALKATIVE = ("uvicorn", "httpx", "httpcore", "urllib3")
-# A request passes several threads, and each may wait so long for Python's lock while the core works on something large.
-_SWITCH_S = 0.0005
+# These libraries log every request, which the broker's own log already does.
+_VERBOSE_LOGGERS = ("uvicorn", "httpx", "httpcore", "urllib3")
+# A request passes through several threads, and each may wait this long for the GIL while the core is busy.
+_GIL_SWITCH_INTERVAL_S = 0.0005
 
 
 class Running(Protocol):
-    """A program that answers."""
+    """A server program that has started."""
 
     @property
     def reread(self) -> Callable[[], None]:
-        """Reads its certificate and permissions again."""
+        """The function that reloads the program's certificate and permissions."""
+
+
+_Program = TypeVar("_Program", bound=Running)
 
 
 def prepare(log: LogConfig) -> None:
-    """Configure logging, allow as many open files as the system does, and let threads take turns quickly."""
+    """Configure logging, raise the limit on open files to its maximum, and shorten the GIL's switch interval."""
     configure(log.level, log.format)
-    for name in _TALKATIVE:
+    for name in _VERBOSE_LOGGERS:
         logging.getLogger(name).setLevel(logging.WARNING)
-    sys.setswitchinterval(_SWITCH_S)
+    sys.setswitchinterval(_GIL_SWITCH_INTERVAL_S)
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft < hard:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
-def run(program: AbstractAsyncContextManager[_R], announcement: Callable[[_R], Iterable[str]]) -> None:
-    """Run it until SIGTERM or SIGINT, on a fast event loop where there is one; SIGHUP has it read its files again.
+def run(
+    program: AbstractAsyncContextManager[_Program], format_banner: Callable[[_Program], Iterable[str]]
+) -> None:
+    """Run a program until SIGTERM or SIGINT, on uvloop if it is available. SIGHUP makes the program reload its files.
 
-    When it answers, its `announcement` is on standard output.
+    When the program is ready, the lines from `format_banner` are printed to standard output.
     """
     give_back()
-    with asyncio.Runner(loop_factory=_event_loop()) as runner, contextlib.suppress(asyncio.CancelledError):
-        runner.run(_serve(program, announcement))
+    with (
+        asyncio.Runner(loop_factory=_get_loop_factory()) as runner,
+        contextlib.suppress(asyncio.CancelledError),
+    ):
+        runner.run(_serve(program, format_banner))
 
 
 async def _serve(
-    program: AbstractAsyncContextManager[_R], announcement: Callable[[_R], Iterable[str]]
+    program: AbstractAsyncContextManager[_Program], format_banner: Callable[[_Program], Iterable[str]]
 ) -> None:
-    loop, stop, beginning = asyncio.get_running_loop(), asyncio.Event(), asyncio.current_task()
-    assert beginning is not None
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stop.set)
+    loop, stop, main_task = asyncio.get_running_loop(), asyncio.Event(), asyncio.current_task()
+    assert main_task is not None
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(signal_number, stop.set)
 
-    async def give_up() -> None:
-        """It may still wait for what it needs."""
+    async def cancel_startup_on_signal() -> None:
+        """Cancel the start when a signal arrives, because the program may wait indefinitely for another server."""
         await stop.wait()
-        log.info("= told to stop before it was ready")
-        beginning.cancel()
+        log.info("stopped before the start was complete")
+        main_task.cancel()
 
-    giving_up = asyncio.create_task(give_up())
-    async with program as running:  # where it can't start, the runner cancels the task
-        giving_up.cancel()
+    cancel_task = asyncio.create_task(cancel_startup_on_signal())
+    async with program as running:  # if the start fails, the runner cancels `cancel_task`
+        cancel_task.cancel()
         settle()
         loop.add_signal_handler(signal.SIGHUP, running.reread)
-        for line in announcement(running):
-            print(line, flush=True)  # noqa: T201 - the start's own protocol
+        for line in format_banner(running):
+            print(line, flush=True)  # noqa: T201 - other programs read these lines
         await stop.wait()
-        log.info("= draining")
-    log.info("= ended")
+        log.info("draining")
+    log.info("ended")
 
 
-def _event_loop() -> Any:
+def _get_loop_factory() -> Any:
     try:
-        import uvloop  # noqa: PLC0415 - not on every platform
+        import uvloop  # noqa: PLC0415 - not available on every platform
     except ImportError:
         return None
     return uvloop.new_event_loop

@@ -1,6 +1,6 @@
-"""`triplewire relay`: streams that other processes have as well, for consumers near here; no store, no queries.
+"""`triplewire relay`: a server without a store that replicates streams for nearby consumers.
 
-What is published here goes to the others, and theirs comes here while somebody follows.
+Events published here are sent to the other relays. Their events are received while this relay has consumers.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ _STREAMS_TOLD = 8
 
 
 class Relay:
-    """The streams with `overlay`, their node and their port; on the running event loop."""
+    """A relay: the streams that have `overlay` set, their overlay node and their port. Create it on the event loop."""
 
     def __init__(self, config: Config, tls: Certificate | None, authority: Authority) -> None:
-        """Raises ConfigError where the settings can't be followed."""
+        """Create the node and the port. Raise ConfigError if the settings are invalid."""
         check(config)
         self._config = config
         self._tls = tls
-        self._started = time.time()
+        self._started_at = time.time()
         self._streams: dict[str, Stream] = {}
         self._feeds: dict[str, OverlayFeed] = {}
         self._overlay = OverlayNode(config, tls, authority, self.health)
@@ -44,49 +44,51 @@ class Relay:
 
     @property
     def names(self) -> list[str]:
-        """Of its streams."""
+        """The names of the relayed streams."""
         return [name for name, stream in self._config.streams.items() if stream.overlay]
 
     @property
     def node(self) -> str:
-        """Its name among the others."""
+        """The name of this relay in the overlay."""
         return self._overlay.node.node
 
     @contextlib.asynccontextmanager
     async def served(self) -> AsyncIterator[StreamPlaces]:
-        """Its ports, until the block ends; then what was published leaves, and consumers go to others.
+        """Open the streams and ports, and yield their addresses.
+
+        When the block ends, published events are still forwarded, and consumers move to other relays.
 
         Raises:
-            StoreError: what a stream keeps can't be read.
-            OSError: a port can't be opened.
-            EngineError: a worker ended as it began.
+            StoreError: The history of a stream cannot be read.
+            OSError: A port cannot be opened.
+            EngineError: A worker process exited during its start.
         """
         try:
             self._open()
-            async with self._port.served(self._tls) as (plain, secure):
-                links = await self._overlay.begin(self._port.reached)
-                yield StreamPlaces(plain, secure, links)
+            async with self._port.served(self._tls) as (plain_address, tls_address):
+                links_url = await self._overlay.begin(self._port.reached)
+                yield StreamPlaces(plain_address, tls_address, links_url)
                 self._port.refuse()
                 await self._end()
         finally:
             await self._end()
 
     def health(self) -> dict[str, Any]:
-        """What it holds, and what happens."""
+        """Return the status and counters of the relay, for /health."""
         streams = {
             **totals(self._streams.values()),
             "not_kept": sum(bool(stream.history.trouble) for stream in self._streams.values()),
             "of": {
                 name: {"followers": feed.followers, "not_carried": feed.behind, **asdict(feed.counts)}
-                | ({"not_kept": trouble} if (trouble := feed.history.trouble) else {})
+                | ({"not_kept": history_error} if (history_error := feed.history.trouble) else {})
                 for name, feed in self._feeds.items()
             },
         }
         relay = self._overlay.node.health()
-        is_well = not (streams["not_kept"] or relay["tracker_trouble"])
+        is_healthy = not (streams["not_kept"] or relay["tracker_trouble"])
         return {
-            "status": "ok" if is_well else "degraded",
-            "uptime_s": round(time.time() - self._started, 1),
+            "status": "ok" if is_healthy else "degraded",
+            "uptime_s": round(time.time() - self._started_at, 1),
             "streams": streams | self._port.health(),
             "relay": relay,
         }
@@ -95,8 +97,8 @@ class Relay:
         loop = asyncio.get_running_loop()
         for name in self.names:
             config = self._config.streams[name]
-            folder, silence_s = folder_of(self._config, config), silence_of(self._config, config)
-            stream = open_stream(name, config, loop, folder=folder, silence_s=silence_s)
+            folder, heartbeat_s = folder_of(self._config, config), silence_of(self._config, config)
+            stream = open_stream(name, config, loop, folder=folder, silence_s=heartbeat_s)
             self._streams[name] = stream
             self._feeds[name] = replicated(stream, stream, self._overlay.node, self._config.relay, folder)
 
@@ -108,9 +110,9 @@ class Relay:
 
 
 def check(config: Config) -> None:
-    """Raises ConfigError where there is nothing to relay, or a stream would need a store."""
+    """Raise ConfigError if there is no tracker or no stream to relay, or if a stream would need a store."""
     if not config.relay.trackers:
-        raise ConfigError("relay.trackers: somebody has to know the others (--tracker URL)")
+        raise ConfigError("relay.trackers: a relay needs at least one tracker (--tracker URL)")
     names = [name for name, stream in config.streams.items() if stream.overlay]
     if not names:
         raise ConfigError("streams: none has overlay = true (--stream NAME)")
@@ -121,7 +123,7 @@ def check(config: Config) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """A relay that answers: where, its name, its streams, and how its certificate and permissions are read again."""
+    """A relay that is serving: its addresses, name and streams, and the function that reloads its files."""
 
     places: StreamPlaces
     node: str
@@ -131,43 +133,43 @@ class Running:
 
 @contextlib.asynccontextmanager
 async def running(config: Config) -> AsyncIterator[Running]:
-    """A relay that answers until the block ends.
+    """Run a relay for the duration of the block.
 
     Raises:
-        ConfigError: the certificate, something of security, or of the relay itself can't be used.
-        StoreError: what a stream keeps can't be read.
-        OSError: a port can't be opened.
-        EngineError: a worker ended as it began.
+        ConfigError: The certificate, a security setting or a relay setting is invalid.
+        StoreError: The history of a stream cannot be read.
+        OSError: A port cannot be opened.
+        EngineError: A worker process exited during its start.
     """
     tls = Certificate(config.tls) if config.tls.certificate else None
-    judged = judging(config.security)
+    access_control = judging(config.security)
 
-    def reread() -> None:
+    def reload() -> None:
         if tls is not None:
             tls.reread()
-        judged.reread()
+        access_control.reread()
 
-    relay = Relay(config, tls, judged.authority)
-    async with relay.served() as places:
-        yield Running(places, relay.node, relay.names, reread)
+    relay = Relay(config, tls, access_control.authority)
+    async with relay.served() as addresses:
+        yield Running(addresses, relay.node, relay.names, reload)
 
 
 def announcement(config: Config, relay: Running) -> list[str]:
-    """One line for each URL, then `ready`."""
+    """Return the lines to print at the start: one for each URL, then `ready`."""
     names = relay.streams[:_STREAMS_TOLD]
     if len(relay.streams) > _STREAMS_TOLD:
         names.append(f"and {len(relay.streams) - _STREAMS_TOLD} more")
-    places = relay.places
-    secure = f" and https://{places.stream_tls}/" if places.stream_tls else ""
+    addresses = relay.places
+    tls_suffix = f" and https://{addresses.stream_tls}/" if addresses.stream_tls else ""
     return [
-        f"streams    http://{places.stream}/{secure}   ({', '.join(names)})",
-        f"links      {places.links}   (the node {relay.node})",
+        f"streams    http://{addresses.stream}/{tls_suffix}   ({', '.join(names)})",
+        f"links      {addresses.links}   (the node {relay.node})",
         f"trackers   {', '.join(config.relay.trackers)}",
         "ready",
     ]
 
 
 def run(config: Config) -> None:
-    """Serve until told to stop; raises as `running`."""
+    """Set up the process and run a relay until it is stopped. The errors are those of `serve_relay`."""
     programs.prepare(config.log)
     programs.run(running(config), lambda relay: announcement(config, relay))

@@ -1,4 +1,4 @@
-"""Tells operators how a broker is: its health, its problems, its metrics, and the lines that it prints at its start."""
+"""A broker's reports to its operators: health, problems, metrics, and the banner that it prints at its start."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from triplewire.gates.web.metrics import Metrics
 
 _STREAMS_TOLD = 8
-_PASSWORD = re.compile(r"//[^/?#]*@")  # with its name, in a URL
-_BEHIND_S = 5.0  # a follower that is further behind its leader does not follow
+_URL_CREDENTIALS = re.compile(r"//[^/?#]*@")
+_MAX_HEALTHY_LAG_S = 5.0  # a follower that lags further behind its leader is reported as a problem
 
 
 class BrokerParts(Protocol):
@@ -44,21 +44,21 @@ class BrokerParts(Protocol):
 
 
 class Status:
-    """Collects what the parts of a broker know of themselves."""
+    """The collector of health information and metrics from the parts of a broker."""
 
     def __init__(self, broker: BrokerParts) -> None:
         self._broker = broker
-        self._started = time.time()
+        self._started_at = time.time()
         self._clock = Clock()
-        self.well = Health(self._problems)
+        self.well = Health(self._find_problems)
 
     def health(self) -> dict[str, Any]:
-        """Whether the core answers, and what the broker holds."""
+        """Return the status and counters of the broker, for /health."""
         broker = self._broker
         scheduler, statistics = broker.scheduler, broker.scheduler.statistics
-        found: dict[str, Any] = {
+        health: dict[str, Any] = {
             **self.well.told(),
-            "uptime_s": round(time.time() - self._started, 1),
+            "uptime_s": round(time.time() - self._started_at, 1),
             "subscriptions": len(broker.subscriptions) - scheduler.away.subscriptions,
             "away": scheduler.away.subscriptions,
             "units": broker.subscriptions.units,
@@ -75,73 +75,75 @@ class Status:
             "refused": statistics.refused,
             "failed": statistics.failed,
         }
-        found |= broker.store.health() | broker.connectors.health()
-        if broker.journal is not None and "journal" in found:
-            found["journal"]["followers"] = broker.journal.followers
-            found["journal"]["followers_behind"] = broker.journal.behind
+        health |= broker.store.health() | broker.connectors.health()
+        if broker.journal is not None and "journal" in health:
+            health["journal"]["followers"] = broker.journal.followers
+            health["journal"]["followers_behind"] = broker.journal.behind
         if broker.follower is not None:
-            found["following"] = broker.follower.health()
-        found["streams"] = broker.streams.health()
-        if (relaying := broker.streams.relaying()) is not None:
-            found["relay"] = relaying
-        return found
+            health["following"] = broker.follower.health()
+        health["streams"] = broker.streams.health()
+        if (relay_health := broker.streams.relaying()) is not None:
+            health["relay"] = relay_health
+        return health
 
     def metrics(self) -> Metrics:
-        """The same for Prometheus, and how long things take."""
-        from triplewire.gates.web.metrics import Metrics  # noqa: PLC0415 - Prometheus' client is slow to load
+        """Create the Prometheus metrics: the counters of `health`, and histograms of durations."""
+        from triplewire.gates.web.metrics import Metrics  # noqa: PLC0415 - the Prometheus client is slow to import
 
         scheduler = self._broker.scheduler
         return Metrics(self.health, (scheduler.waited, scheduler.worked, scheduler.answered, *metrics.ALL))
 
-    def _problems(self) -> dict[str, str]:
-        """What does not work at this moment, and why; see `Health`."""
+    def _find_problems(self) -> dict[str, str]:
+        """Return a description of the current problem of each part that has one."""
         broker = self._broker
         scheduler, timeout_s = broker.scheduler, broker.config.scheduler.timeout_s
-        found = {"clock": self._clock.trouble(), "files": files(), "streams": broker.streams.trouble()}
+        problems = {"clock": self._clock.trouble(), "files": files(), "streams": broker.streams.trouble()}
         if isinstance(broker.store, EmbeddedStore):
-            found |= broker.store.dataset.problems()
-            found["queries"] = broker.store.readers.trouble if broker.store.readers is not None else ""
+            problems |= broker.store.dataset.problems()
+            problems["queries"] = broker.store.readers.trouble if broker.store.readers is not None else ""
         else:
-            found["endpoint"] = broker.store.trouble
+            problems["endpoint"] = broker.store.trouble
         if scheduler.busy_s() > timeout_s:
-            found["core"] = f"one request has kept it for {scheduler.busy_s():.0f} s"
+            problems["core"] = f"one request has occupied the core for {scheduler.busy_s():.0f} s"
         elif scheduler.unanswered_s() > timeout_s:
-            found["core"] = f"nothing has been answered for {scheduler.unanswered_s():.0f} s"
-        if broker.follower is not None and (lag_s := broker.follower.state.lag_s) > _BEHIND_S:
-            found["leader"] = f"what is here is {lag_s:.0f} s old: {broker.follower.trouble}"
-        if (relaying := broker.streams.relaying()) is not None:
-            found["trackers"] = relaying["tracker_trouble"]
-        found |= broker.connectors.problems()
-        return {part: reason for part, reason in found.items() if reason}
+            problems["core"] = f"nothing has been answered for {scheduler.unanswered_s():.0f} s"
+        if broker.follower is not None and (lag_s := broker.follower.state.lag_s) > _MAX_HEALTHY_LAG_S:
+            problems["leader"] = f"the local data is {lag_s:.0f} s old: {broker.follower.trouble}"
+        if (relay_health := broker.streams.relaying()) is not None:
+            problems["trackers"] = relay_health["tracker_trouble"]
+        problems |= broker.connectors.problems()
+        return {part: reason for part, reason in problems.items() if reason}
 
 
-def announcement(config: Config, listening: Listening) -> list[str]:
-    """One line for each URL, what the data is kept in, then `ready`."""
-    paths, http = config.paths, listening.http
+def announcement(config: Config, addresses: Listening) -> list[str]:
+    """Return the lines to print at the start: one for each URL, one for the location of the data, then `ready`."""
+    paths, http = config.paths, addresses.http
     lines = [
         f"page       http://{http}/",
         f"sparql     http://{http}{paths.sparql}   ({paths.query}, {paths.update}, {paths.graph_store})",
-        f"subscribe  ws://{listening.websocket}{paths.subscribe}   (events at http://{http}{paths.subscribe})",
+        f"subscribe  ws://{addresses.websocket}{paths.subscribe}   (events at http://{http}{paths.subscribe})",
     ]
-    if listening.https:
-        lines.append(f"tls        https://{listening.https}/ and wss://{listening.wss}{paths.subscribe}")
+    if addresses.https:
+        lines.append(f"tls        https://{addresses.https}/ and wss://{addresses.wss}{paths.subscribe}")
     names = [name for name, stream in config.streams.items() if stream.kind != "none"]
     if len(names) > _STREAMS_TOLD:
         names[_STREAMS_TOLD:] = [f"and {len(names) - _STREAMS_TOLD} more"]
-    secure = f" and https://{listening.stream_tls}/" if listening.stream_tls else ""
-    lines.append(f"streams    http://{listening.stream}/{secure}   ({', '.join(names) or 'there are none'})")
-    if listening.links:
-        lines.append(f"links      {listening.links}   (trackers: {', '.join(config.relay.trackers)})")
-    lines.append(f"data       {_where_data_is(config)}")
+    tls_suffix = f" and https://{addresses.stream_tls}/" if addresses.stream_tls else ""
+    lines.append(
+        f"streams    http://{addresses.stream}/{tls_suffix}   ({', '.join(names) or 'there are none'})"
+    )
+    if addresses.links:
+        lines.append(f"links      {addresses.links}   (trackers: {', '.join(config.relay.trackers)})")
+    lines.append(f"data       {_describe_data_location(config)}")
     if not config.security.enabled:
-        at = "" if http.endswith(":8000") else f" --url http://{http}"
-        lines.append(f"try        triplewire subscribe{at} 'SELECT * {{ ?s ?p ?o }}'")
+        url_option = "" if http.endswith(":8000") else f" --url http://{http}"
+        lines.append(f"try        triplewire subscribe{url_option} 'SELECT * {{ ?s ?p ?o }}'")
     return [*lines, "ready"]
 
 
-def _where_data_is(config: Config) -> str:
+def _describe_data_location(config: Config) -> str:
     if config.store.query_endpoint:
-        return f"at {_PASSWORD.sub('//', config.store.query_endpoint)}"
+        return f"at {_URL_CREDENTIALS.sub('//', config.store.query_endpoint)}"
     if config.follow.url:
         return f"at {config.follow.url}, which this broker follows"
     if config.journal.kafka:

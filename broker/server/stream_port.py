@@ -1,4 +1,4 @@
-"""The stream port and all that is behind it but the streams themselves: who serves, filters and lists them."""
+"""Assembly of the stream port: its server, worker processes, filters and directory."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from triplewire.gates.tls import Certificate
 
 from .ports import stream_ports
 
-_ANY = frozenset({"0.0.0.0", "[::]", ""})  # noqa: S104 - nothing is bound here
+_WILDCARD_HOSTS = frozenset({"0.0.0.0", "[::]", ""})  # noqa: S104 - nothing is bound here
 
 
 class StreamPort:
-    """Serves `feeds`, which may come and go; made on the running event loop."""
+    """The port that serves `feeds`, a mapping that may change over time. Create it on the event loop."""
 
     def __init__(
         self, config: Config, feeds: Mapping[str, Feed], authority: Authority, quotas: Quotas
@@ -43,7 +43,7 @@ class StreamPort:
             settings,
             select=self._selections.of,
             prepare=self._selections.prepare,
-            directory=self._listed,
+            directory=self._render_directory,
             accounts=OwnAccounts(quotas, limits),
         )
         self._workers: Workers | None = None
@@ -55,62 +55,62 @@ class StreamPort:
 
     @contextlib.asynccontextmanager
     async def served(self, tls: Certificate | None) -> AsyncIterator[tuple[str, str]]:
-        """The port and, with `tls`, the one over it, until the block ends; where they are.
+        """Open the port, and its TLS port if `tls` is given, and yield their addresses.
 
         Raises:
-            OSError: a port can't be opened.
-            EngineError: a worker ended as it began.
+            OSError: A port cannot be opened.
+            EngineError: A worker process exited during its start.
         """
-        async with stream_ports(self._config, self._server, self._workers, tls) as places:
-            self._at, self._at_tls = places
-            yield places
+        async with stream_ports(self._config, self._server, self._workers, tls) as addresses:
+            self._at, self._at_tls = addresses
+            yield addresses
 
     def refresh(self) -> None:
-        """Feeds have come or gone."""
+        """Inform the worker processes that feeds were added or removed."""
         if self._workers is not None:
             self._workers.refresh()
 
     def refuse(self) -> None:
-        """Take nobody in any more."""
+        """Reject all further clients."""
         self._server.refuse()
         if self._workers is not None:
             self._workers.refuse()
 
     @property
     def reached(self) -> str:
-        """Where other machines find it, as far as it can be known here: the port over TLS, where there is one.
+        """The best known URL of this port for other machines, with TLS if it is available.
 
-        All addresses of this machine are told by its name.
+        If the port listens on all addresses, the URL contains this machine's host name.
         """
         return self.origin(socket.gethostname(), "https" if self._at_tls else "http")
 
     def origin(self, hostname: str | None, scheme: str) -> str:
-        """Where the stream port is, as `http://localhost:8001`, for one who calls this machine by that name.
+        """Return the origin of the stream port, such as `http://localhost:8001`, for a client that used `hostname`.
 
-        Who has come by `https` is sent to the port over TLS: browsers let a page from there go to no other.
+        A client that used `https` gets the TLS port, because browsers block plain requests from secure pages.
         """
         if self._config.stream.url:
             return self._config.stream.url.rstrip("/")
-        secure = scheme == "https" and self._at_tls != ""
-        host, _, port = (self._at_tls if secure else self._at).rpartition(":")
-        if host in _ANY and hostname:
+        uses_tls = scheme == "https" and self._at_tls != ""
+        host, _, port = (self._at_tls if uses_tls else self._at).rpartition(":")
+        if host in _WILDCARD_HOSTS and hostname:
             host = f"[{hostname}]" if ":" in hostname else hostname
-        return f"{'https' if secure else 'http'}://{host}:{port}"
+        return f"{'https' if uses_tls else 'http'}://{host}:{port}"
 
     def health(self) -> dict[str, Any]:
-        """Who follows; of workers, as of a second ago."""
+        """Return the counters of consumers, for /health. Those from worker processes may be a second old."""
         workers = self._workers
-        serving = [each for each in (self._server, workers) if each is not None]
+        servers = [server for server in (self._server, workers) if server is not None]
         return {
-            "consumers": sum(each.consumers for each in serving),
-            "shed": sum(each.shed for each in serving),
-            "skipped": sum(each.skipped for each in serving),
-            "lanes": sum(each.lanes for each in serving),
+            "consumers": sum(server.consumers for server in servers),
+            "shed": sum(server.shed for server in servers),
+            "skipped": sum(server.skipped for server in servers),
+            "lanes": sum(server.lanes for server in servers),
             "selections": len(self._selections),
             "workers": len(workers.pids) if workers is not None else 0,
             "replaced": workers.replaced if workers is not None else 0,
         }
 
-    def _listed(self, host: str, scheme: str, accept: str, access: Access) -> tuple[bytes, str]:
-        """The directory, as the stream port shows it."""
+    def _render_directory(self, host: str, scheme: str, accept: str, access: Access) -> tuple[bytes, str]:
+        """Return the body and media type of the stream directory."""
         return self.directory.page(self.origin(urlsplit(f"//{host}").hostname, scheme), accept, access)

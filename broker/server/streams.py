@@ -1,4 +1,4 @@
-"""The streams of a broker and all that serves them, put together as the settings have it."""
+"""Assembly of a broker's streams, their port and their overlay node from the settings."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 
 
 class Streams:
-    """Serves a broker's streams; made on the running event loop.  `writes` takes what is to be stored."""
+    """The streams of a broker and the components that serve them. Create it on the event loop."""
 
-    PATH: Final = PATH  # of the directory, which looks for itself at who asks
+    PATH: Final = PATH  # the directory checks the client's rights itself
 
     def __init__(
         self,
@@ -35,7 +35,10 @@ class Streams:
         authority: Authority,
         quotas: Quotas | None = None,
     ) -> None:
-        """`quotas`: those of all ports together; without any, those of the settings for the stream port alone."""
+        """Create the streams. `writes` applies the events that are to be stored.
+
+        `quotas` are shared with the other ports. By default, the stream port has its own.
+        """
         self._config = config
         self._authority = authority
         self._hub = Hub(config, scheduler, writes)
@@ -45,60 +48,60 @@ class Streams:
 
     @contextlib.asynccontextmanager
     async def served(self, tls: Certificate | None) -> AsyncIterator[StreamPlaces]:
-        """The streams, and their ports, until the block ends; where those are.
+        """Open the streams and their ports, and yield the addresses of the ports.
 
         Raises:
-            ConfigError: a stream's query, filter or URL can't be used, or what is told to trackers.
-            StoreError: what a stream keeps can't be read.
-            OSError: a port can't be opened.
-            EngineError: a worker ended as it began.
+            ConfigError: A stream's query, filter or URL, or a setting for the trackers, is invalid.
+            StoreError: The history of a stream cannot be read.
+            OSError: A port cannot be opened.
+            EngineError: A worker process exited during its start.
         """
         if self._config.relay.trackers:
-            self._overlay = OverlayNode(self._config, tls, self._authority, self._state)
+            self._overlay = OverlayNode(self._config, tls, self._authority, self._get_link_port_health)
         try:
             self._hub.open(self._overlay.node if self._overlay is not None else None)
-            async with self._port.served(tls) as (plain, secure):
-                links = "" if self._overlay is None else await self._overlay.begin(self._port.reached)
-                yield StreamPlaces(plain, secure, links)
+            async with self._port.served(tls) as (plain_address, tls_address):
+                links_url = "" if self._overlay is None else await self._overlay.begin(self._port.reached)
+                yield StreamPlaces(plain_address, tls_address, links_url)
         finally:
             await self._end()
 
     async def close(self) -> None:
-        """End all streams: what waits leaves, and what is to be stored is stored."""
+        """Close all streams, after sending and storing their pending events."""
         self._port.refuse()
         await self._end()
 
     async def _end(self) -> None:
         if self._overlay is not None:
-            # Nobody is sent here any more before those who are here have to look for another.
+            # Leave the overlay first, so that no new consumers are sent here while the current ones move away.
             await self._hub.leave()
             await self._overlay.node.close()
         await self._hub.close()
 
     def routes(self) -> APIRouter:
-        """What is on the HTTP port: the directory, and streams made and ended by administrators."""
-        from triplewire.gates.stream.administration import StreamAdministration  # noqa: PLC0415 - it brings FastAPI along
+        """Create the routes on the HTTP port: the stream directory, and the administration of streams."""
+        from triplewire.gates.stream.administration import StreamAdministration  # noqa: PLC0415 - avoids loading FastAPI at the start
 
         return StreamAdministration(self._hub, self._port.directory, self._port.origin).router()
 
     def origin(self, hostname: str | None, scheme: str) -> str:
-        """Where the stream port is; see `StreamPort`."""
+        """Return the origin of the stream port for a client that used `hostname` and `scheme`."""
         return self._port.origin(hostname, scheme)
 
     def health(self) -> dict[str, Any]:
-        """What happens to streams, and who follows; of workers, as of a second ago."""
+        """Return the counters of streams and consumers, for /health. Those from worker processes may be a second old."""
         return self._hub.health() | self._port.health()
 
     def trouble(self) -> str:
-        """The first stream that is not as it should be, and why; empty where all are."""
+        """Describe the first stream that has a problem, or return "" if none has."""
         return self._hub.trouble()
 
-    def _state(self) -> dict[str, Any]:
-        """For the port of links; the HTTP port tells of the broker as well."""
-        relaying = self.relaying()
-        is_well = not (self.trouble() or (relaying and relaying["tracker_trouble"]))
-        return {"status": "ok" if is_well else "degraded", "streams": self.health(), "relay": relaying}
+    def _get_link_port_health(self) -> dict[str, Any]:
+        """Return the health for the link port, which, unlike that of the HTTP port, covers only streams and relaying."""
+        relay_health = self.relaying()
+        is_healthy = not (self.trouble() or (relay_health and relay_health["tracker_trouble"]))
+        return {"status": "ok" if is_healthy else "degraded", "streams": self.health(), "relay": relay_health}
 
     def relaying(self) -> dict[str, Any] | None:
-        """What happens between this process and the others that have its streams; None where there are no others."""
+        """Return the state of this process's overlay node, or None if it is not part of an overlay."""
         return self._overlay.node.health() if self._overlay is not None else None

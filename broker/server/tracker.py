@@ -1,4 +1,4 @@
-"""`triplewire tracker`: arranges the nodes that serve streams; a small program of its own, without a store."""
+"""`triplewire tracker`: a small server without a store that arranges relays into overlays."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from .ports import tracker_port
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """A tracker that answers: its base `url`, and how its certificate and permissions are read again."""
+    """A tracker that is serving: its base URL, and the function that reloads its certificate and permissions."""
 
     url: str
     reread: Callable[[], None]
@@ -32,27 +32,27 @@ class Running:
 
 @contextlib.asynccontextmanager
 async def running(config: Config, *, clock: Callable[[], float] = time.monotonic) -> AsyncIterator[Running]:
-    """A tracker that answers until the block ends.
+    """Run a tracker for the duration of the block.
 
     Raises:
-        ConfigError: the key, the certificate, the registry's URL or something of security can't be used.
-        OSError: the port can't be opened.
+        ConfigError: The key, the certificate, the registry's URL or a security setting is invalid.
+        OSError: The port cannot be opened.
     """
     settings = config.tracker
     tls = Certificate(config.tls) if config.tls.certificate else None
-    judged = judging(config.security)
+    access_control = judging(config.security)
     registry = Registry(settings, config.paths)
-    access = TrackerAccess(judged.authority, registry)
+    access = TrackerAccess(access_control.authority, registry)
     key = TrackerKey.open(Path(settings.data) if settings.data else None)
     quotas = Quotas(config.limits, clock)
 
-    def reread() -> None:
+    def reload() -> None:
         if tls is not None:
             tls.reread()
-        judged.reread()
+        access_control.reread()
 
     async with registry.followed():
-        # The time in which nodes only tell what they have begins now, when they can
+        # The initial period, in which nodes only report their existing links, starts now that they can connect.
         tracking = Tracking(settings, key, now=clock(), judge=access, degree=registry.degree)
         tracker = Tracker(
             config,
@@ -69,31 +69,31 @@ async def running(config: Config, *, clock: Callable[[], float] = time.monotonic
             tracker_port(config, tracker.app, tls, quotas) as url,
         ):
             try:
-                yield Running(url, reread)
+                yield Running(url, reload)
             finally:
                 tracker.close()
 
 
 def announcement(config: Config, url: str) -> list[str]:
-    """Where it is, where its key is, then `ready`."""
-    data = config.tracker.data
-    kept = (
-        f"in {data}"
-        if data
+    """Return the lines to print at the start: the tracker's URL, the location of its key, then `ready`."""
+    data_directory = config.tracker.data
+    key_location = (
+        f"in {data_directory}"
+        if data_directory
         else "in memory only: after a restart nodes have to learn a new one (--data DIR keeps it)"
     )
-    lines = [f"tracker    {url}/", f"key        {kept}"]
+    lines = [f"tracker    {url}/", f"key        {key_location}"]
     if config.tracker.registry:
         lines.append(f"registry   {config.tracker.registry}")
     return [*lines, "ready"]
 
 
 def run(config: Config) -> None:
-    """Configure logging, raise the limit of open files, and serve.
+    """Set up the process and run a tracker until it is stopped.
 
     Raises:
-        ConfigError: a setting can't be followed.
-        OSError: the port can't be opened.
+        ConfigError: A setting is invalid.
+        OSError: The port cannot be opened.
     """
     programs.prepare(config.log)
     programs.run(running(config), lambda tracker: announcement(config, tracker.url))

@@ -1,4 +1,4 @@
-"""Puts the parts of one broker together, as its settings say: the only file that knows everybody."""
+"""Assembly of a broker from its settings. This is the only module that knows all its parts."""
 
 from __future__ import annotations
 
@@ -49,15 +49,19 @@ if TYPE_CHECKING:
     from triplewire.broker.telemetry.trace_export import Tracer
 
 
-_UNITS_TOLD = 100  # queries that stand, for the page
-_ENDPOINT_AWAY_S = 600.0  # subscriptions outlive a remote endpoint that is away for less
+_MAX_LISTED_QUERIES = 100  # subscribed queries shown in the web interface
+_MAX_ENDPOINT_OUTAGE_S = 600.0  # subscriptions survive a shorter outage of a remote endpoint
 
 
 @dataclass(frozen=True, slots=True)
 class Admission:
-    """Who may come in.  The `authority` judges tokens, `routes` are the authorization server's.
+    """The security components of a broker. The defaults allow everything.
 
-    `open_paths` need no token.  `reread` reads the permissions again, and says whether they are now the file's.
+    Attributes:
+        authority: Validates tokens.
+        routes: The routes of the authorization server.
+        open_paths: The paths that need no token.
+        reload: Reloads the permissions file, and returns whether that succeeded.
     """
 
     authority: Authority = field(default_factory=OpenAuthority)
@@ -68,83 +72,91 @@ class Admission:
 
 @contextlib.contextmanager
 def admission(config: Config) -> Iterator[Admission]:
-    """What the settings under [security] come to, until the block ends.
+    """Set up the access control that the [security] settings specify, for the duration of the block.
 
     Raises:
-        ConfigError: they can't be followed.
+        ConfigError: The settings are invalid.
     """
     if not config.security.enabled:
         yield Admission()
         return
-    from .authorization import authorization  # noqa: PLC0415 - a broker that asks nobody needs nothing of it
+    from .authorization import authorization  # noqa: PLC0415 - needed only if security is enabled
 
-    with authorization(config) as admitted:
-        yield admitted
+    with authorization(config) as access_control:
+        yield access_control
 
 
 class Broker:
-    """The parts of one broker, put together on the running event loop."""
+    """All parts of one broker, connected to each other. Create it on the event loop."""
 
-    def __init__(self, config: Config, store: EmbeddedStore | EndpointStore, admission: Admission) -> None:
+    def __init__(
+        self, config: Config, store: EmbeddedStore | EndpointStore, access_control: Admission
+    ) -> None:
         self.config = config
         self.store = store
-        self.admission = admission
+        self.admission = access_control
         self.quotas = Quotas(config.limits)
         timetable = Timetable(every_s=config.scheduler.revisit_s)
-        beside, at_once = None, config.scheduler.evaluators
+        background, max_concurrent = None, config.scheduler.evaluators
         if isinstance(store, EmbeddedStore):
-            self.subscriptions = Subscriptions(config.limits, analyse=self._analysis(), timetable=timetable)
+            self.subscriptions = Subscriptions(
+                config.limits, analyse=self._choose_analyzer(), timetable=timetable
+            )
             if store.evaluators is not None:
-                beside = BackgroundEvaluation(store, self.subscriptions, config.limits.query_s, at_once)
+                background = BackgroundEvaluation(
+                    store, self.subscriptions, config.limits.query_s, max_concurrent
+                )
         else:
-            from triplewire.broker.remote_store.patience import PatientSpu  # noqa: PLC0415 - it brings an HTTP client along
+            from triplewire.broker.remote_store.patience import PatientSpu  # noqa: PLC0415 - avoids loading an HTTP client
 
             self.subscriptions = Subscriptions(
-                config.limits, PatientSpu, self._analysis(), exact=False, timetable=timetable
+                config.limits, PatientSpu, self._choose_analyzer(), exact=False, timetable=timetable
             )
             store.routed_by(self.subscriptions.touched)
-            beside = BackgroundEvaluation(store, self.subscriptions, _ENDPOINT_AWAY_S, at_once)
-        core = Core(store, self.subscriptions, beside)
+            background = BackgroundEvaluation(
+                store, self.subscriptions, _MAX_ENDPOINT_OUTAGE_S, max_concurrent
+            )
+        core = Core(store, self.subscriptions, background)
         self.scheduler = Scheduler(core, store, config.scheduler, config.limits)
         self.status = Status(self)
         self.watch = Watch(self.status.metrics)
-        self.tracing = _tracing(config.tracing)
+        self.tracing = _create_tracer(config.tracing)
         self.journal: JournalGate | None = None
         self.follower: Follower | Replica | None = None
         self.forwarder: Forwarder | SharedWrites
-        self.replica: Replica | None = None  # where several brokers share the dataset
+        self.replica: Replica | None = None  # set if brokers share a journal in Kafka
         if config.follow.url and isinstance(store, EmbeddedStore):
-            from triplewire.broker.replication.follower import Follower  # noqa: PLC0415 - few brokers are followers
-            from triplewire.broker.replication.forwarder import Forwarder  # noqa: PLC0415 - as Follower
+            from triplewire.broker.replication.follower import Follower  # noqa: PLC0415 - needed only by followers
+            from triplewire.broker.replication.forwarder import Forwarder  # noqa: PLC0415 - needed only by followers
 
             self.follower = Follower(config.follow, config.paths, store.dataset)
             self.forwarder = Forwarder(
                 config.follow, config.paths, self.follower.auth, self.follower.arrivals
             )
         if config.journal.kafka and isinstance(store, EmbeddedStore):
-            self.follower = self.replica = _replica(config, store, self.scheduler)
+            self.follower = self.replica = _create_replica(config, store, self.scheduler)
             self.forwarder = self.replica.writes
-        self.streams = Streams(config, self.scheduler, self.writes, admission.authority, self.quotas)
+        self.streams = Streams(config, self.scheduler, self.writes, access_control.authority, self.quotas)
         self.connectors = Connectors(config, self.scheduler, self.writes)
 
-    def _analysis(self) -> Callable[[Query], Analysis] | None:
-        """What is known of a query; nothing where all are to be evaluated after each update."""
+    def _choose_analyzer(self) -> Callable[[Query], Analysis] | None:
+        """Return the function that analyzes queries, or None if every query must be evaluated after each update."""
         sparql, store = self.config.sparql, self.config.store
         if isinstance(self.store, EmbeddedStore):
-            known = partial(analyse, union_default_graph=sparql.union_default_graph)
+            analyze = partial(analyse, union_default_graph=sparql.union_default_graph)
         elif store.endpoint_routing:
-            known = partial(analyse_foreign, graphs_apart=store.endpoint_graphs_apart)
+            analyze = partial(analyse_foreign, graphs_apart=store.endpoint_graphs_apart)
         else:
             return None
-        return partial(known, base_iri=sparql.base_iri, prefixes=sparql.prefixes)
+        return partial(analyze, base_iri=sparql.base_iri, prefixes=sparql.prefixes)
 
     @property
     def writes(self) -> update.Writes:
-        """Who carries out what writes."""
+        """The component that applies writes: the local scheduler, or the forwarder to another broker."""
         return self.scheduler if self.follower is None else self.forwarder
 
     async def close(self) -> None:
-        """Finish what was admitted, and refuse what comes."""
+        """Finish the accepted requests, and reject new ones."""
         await self.streams.close()
         if self.journal is not None:
             self.journal.close()
@@ -153,70 +165,74 @@ class Broker:
             await asyncio.to_thread(self.tracing.close)
 
     def router(self) -> Router:
-        """The application of the HTTP port."""
+        """Create the ASGI application of the HTTP port."""
         config, paths = self.config, self.config.paths
-        admission, authority = self.admission, self.admission.authority
-        # The directory looks for itself at who asks: it is not for administrators alone
-        is_open = open_paths() | admission.open_paths | {Streams.PATH}
-        pages = Deferred(self._pages)
-        router = Router(config.http, config.limits, authority, pages, is_open, self.quotas)
-        queries = query.QueryGate(self.scheduler, config.limits)
-        updates = update.UpdateGate(self.writes)
-        union = config.sparql.union_default_graph
-        graphs = graph_store.GraphStoreGate(
-            self.scheduler, self.writes, queries, paths.graph_store, union=union
+        access_control, authority = self.admission, self.admission.authority
+        # The stream directory is not only for administrators, and checks the client's rights itself.
+        public_paths = open_paths() | access_control.open_paths | {Streams.PATH}
+        pages = Deferred(self._create_web_application)
+        router = Router(config.http, config.limits, authority, pages, public_paths, self.quotas)
+        query_gate = query.QueryGate(self.scheduler, config.limits)
+        update_gate = update.UpdateGate(self.writes)
+        union_default_graph = config.sparql.union_default_graph
+        graph_store_gate = graph_store.GraphStoreGate(
+            self.scheduler, self.writes, query_gate, paths.graph_store, union=union_default_graph
         )
-        events = sse.EventGate(
+        events_gate = sse.EventGate(
             self.scheduler, config.limits, authority, config.http.event_ping_s, self.watch.connections
         )
-        # Where the scope depends on the operation, the gate asks for it
-        traced = self._traced
-        router.add(paths.graph_store, traced(graphs), graph_store.METHODS, None, below=True)
-        router.add(paths.subscribe, events, sse.METHODS, Scope.SUBSCRIBE)
+        # A scope of None means that the gate checks the scope of each operation.
+        traced = self._wrap_with_tracing
+        router.add(paths.graph_store, traced(graph_store_gate), graph_store.METHODS, None, with_subpaths=True)
+        router.add(paths.subscribe, events_gate, sse.METHODS, Scope.SUBSCRIBE)
         if isinstance(self.store, EmbeddedStore):
             self.journal = JournalGate(self.store.dataset, config.journal, authority)
             router.add(paths.journal, self.journal, journal_feed.METHODS, Scope.ADMIN)
             router.add(f"{paths.journal}/snapshot", self.journal, journal_feed.METHODS, Scope.ADMIN)
-        if self.replica is not None:  # for the others: what is carried out here or nowhere
-            updates_here = update.UpdateGate(self.scheduler)
-            router.add(f"{paths.journal}/update", updates_here, update.METHODS, Scope.ADMIN)
-            graphs_at = f"{paths.journal}/graphs"
-            graphs_here = graph_store.GraphStoreGate(self.scheduler, self.scheduler, queries, graphs_at)
-            router.add(graphs_at, graphs_here, graph_store.METHODS, Scope.ADMIN)
-        explaining = Explaining(config, self.scheduler, self._analysis())
-        router.add(explain.PATH, explain.ExplainGate(explaining.explain), explain.METHODS, Scope.SUBSCRIBE)
+        if (
+            self.replica is not None
+        ):  # for writes that other replicas forward, which must not be forwarded again
+            local_update_gate = update.UpdateGate(self.scheduler)
+            router.add(f"{paths.journal}/update", local_update_gate, update.METHODS, Scope.ADMIN)
+            local_graphs_path = f"{paths.journal}/graphs"
+            local_graph_store_gate = graph_store.GraphStoreGate(
+                self.scheduler, self.scheduler, query_gate, local_graphs_path
+            )
+            router.add(local_graphs_path, local_graph_store_gate, graph_store.METHODS, Scope.ADMIN)
+        explainer = Explaining(config, self.scheduler, self._choose_analyzer())
+        router.add(explain.PATH, explain.ExplainGate(explainer.explain), explain.METHODS, Scope.SUBSCRIBE)
         router.add(echo.PATH, echo.EchoGate(), echo.METHODS, None)
-        router.add(paths.query, queries, query.METHODS, Scope.QUERY)
-        router.add(paths.update, traced(updates), update.METHODS, Scope.UPDATE)
-        both = traced(endpoint.EndpointGate(queries, updates))
-        router.add(paths.sparql, both, endpoint.METHODS, None)
+        router.add(paths.query, query_gate, query.METHODS, Scope.QUERY)
+        router.add(paths.update, traced(update_gate), update.METHODS, Scope.UPDATE)
+        endpoint_gate = traced(endpoint.EndpointGate(query_gate, update_gate))
+        router.add(paths.sparql, endpoint_gate, endpoint.METHODS, None)
         if paths.query == paths.update:
-            router.add(paths.query, both, endpoint.METHODS, None)
+            router.add(paths.query, endpoint_gate, endpoint.METHODS, None)
         return router
 
-    def _pages(self) -> AsgiApplication:
-        """What FastAPI serves: made when it is first asked for, as it takes as long as all the rest of the start."""
-        from triplewire.gates.web.pages import application, operation_routes  # noqa: PLC0415 - see above
+    def _create_web_application(self) -> AsgiApplication:
+        """Create the FastAPI application. This happens at its first request, because it would double the startup time."""
+        from triplewire.gates.web.pages import application, operation_routes  # noqa: PLC0415 - FastAPI is slow to import
 
         operations = operation_routes(self.watch, self.subscriptions.held_by)
         return application(
             self.config.paths,
             self.status.health,
             self.status.metrics(),
-            units=partial(self.subscriptions.told, _UNITS_TOLD),
+            units=partial(self.subscriptions.told, _MAX_LISTED_QUERIES),
             streams=self.streams.origin,
             routers=(*self.admission.routes, self.streams.routes(), operations),
         )
 
-    def _traced(self, gate: Gate) -> Gate:
+    def _wrap_with_tracing(self, gate: Gate) -> Gate:
         return gate if self.tracing is None else TracedGate(gate, self.tracing)
 
     @contextlib.asynccontextmanager
     async def following(self) -> AsyncIterator[None]:
-        """Where this broker follows another: begin with its dataset, then follow until the block ends.
+        """Load the leader's dataset, then replicate its updates for the duration of the block. Do nothing without a leader.
 
         Raises:
-            StoreError: the leader can't be followed.
+            StoreError: The leader cannot be followed.
         """
         if self.follower is None:
             yield
@@ -234,9 +250,9 @@ class Broker:
             await self.follower.close()
 
 
-def _replica(config: Config, store: EmbeddedStore, scheduler: Scheduler) -> Replica:
+def _create_replica(config: Config, store: EmbeddedStore, scheduler: Scheduler) -> Replica:
     try:
-        from triplewire.broker.replication.replica import Replica  # noqa: PLC0415 - most brokers are alone
+        from triplewire.broker.replication.replica import Replica  # noqa: PLC0415 - needs the optional Kafka client
     except ModuleNotFoundError as error:
         raise ConfigError(
             f"journal.kafka needs a client of Kafka ({error.name} is missing): pip install 'triplewire[kafka]'"
@@ -244,11 +260,11 @@ def _replica(config: Config, store: EmbeddedStore, scheduler: Scheduler) -> Repl
     return Replica(config, store, scheduler)
 
 
-def _tracing(config: TracingConfig) -> Tracer | None:
+def _create_tracer(config: TracingConfig) -> Tracer | None:
     if not config.endpoint:
         return None
     try:
-        from triplewire.broker.telemetry.trace_export import Tracer  # noqa: PLC0415 - without tracing nothing of it is loaded
+        from triplewire.broker.telemetry.trace_export import Tracer  # noqa: PLC0415 - needs the optional OpenTelemetry packages
     except ModuleNotFoundError as error:
         raise ConfigError(
             f"tracing.endpoint needs OpenTelemetry ({error.name} is missing): pip install 'triplewire[tracing]'"

@@ -1,1 +1,1 @@
-"""What all gates on the HTTP port share: reading requests, writing responses, the router, the connection."""
+"""The HTTP server that the gates of the HTTP port share: connections, routing, requests and responses."""

@@ -9,12 +9,12 @@ from triplewire.broker.errors import UnsupportedMediaType
 from .request import BodyReader, ClientGone
 
 
-async def whole_body(request: Request, most_bytes: int, timeout_s: float, setting: str = "") -> bytes:
+async def whole_body(request: Request, max_bytes: int, timeout_s: float, setting: str = "") -> bytes:
     """Read the complete, uncompressed body of a Starlette request.
 
     Args:
         request: The request.
-        most_bytes: Maximum size of the body.
+        max_bytes: Maximum size of the body.
         timeout_s: Maximum time for the body to arrive.
         setting: The name of the setting behind the maximum size, for the error message.
 
@@ -26,6 +26,6 @@ async def whole_body(request: Request, most_bytes: int, timeout_s: float, settin
     if request.headers.get("content-encoding", "identity").strip().lower() != "identity":
         raise UnsupportedMediaType("Content-Encoding is not supported here; send the body uncompressed")
     try:
-        return await BodyReader(request.scope, request.receive, most_bytes, setting).read(timeout_s)
+        return await BodyReader(request.scope, request.receive, max_bytes, setting).read(timeout_s)
     except ClientGone as error:
         raise ClientDisconnect from error

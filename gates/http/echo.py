@@ -1,4 +1,4 @@
-"""A request as it came here, as SEPA's /echo has it: what a client sends, and what proxies make of it."""
+"""SEPA's /echo endpoint, which shows a request as it reached the broker, including any changes by proxies."""
 
 from __future__ import annotations
 
@@ -11,24 +11,28 @@ from .response import JSON_TYPE, HttpResponse
 
 PATH = "/echo"
 METHODS = ("GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS")
-_MOST_BYTES = 64 * 1024
-# A proxy may add its own, which its clients are not to know
-_SECRET = frozenset({"authorization", "cookie", "proxy-authorization"})
+_MAX_BODY_BYTES = 64 * 1024
+# A proxy may add its own credentials, which its clients must not see.
+_HIDDEN_HEADERS = frozenset({"authorization", "cookie", "proxy-authorization"})
 
 
 class EchoGate:
-    """Serves the path."""
+    """The gate of the /echo path."""
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Answer with the request.  Raises RequestTooLarge."""
+        """Respond with the method, headers and body of the request as JSON.
+
+        Raises:
+            RequestTooLarge: The body exceeds 64 KiB.
+        """
         body = await request.body()
-        if len(body) > _MOST_BYTES:
-            raise RequestTooLarge(f"{PATH} takes {_MOST_BYTES} bytes")
+        if len(body) > _MAX_BODY_BYTES:
+            raise RequestTooLarge(f"{PATH} accepts at most {_MAX_BODY_BYTES} bytes")
         names = dict.fromkeys(name.decode("latin-1") for name, _ in request.scope["headers"])
-        told = {
+        description = {
             "method": request.method,
             "protocol": "HTTP",
-            "headers": {name: request.header(name) for name in names if name not in _SECRET},
+            "headers": {name: request.header(name) for name in names if name not in _HIDDEN_HEADERS},
             "body": body.decode("utf-8", "replace"),
         }
-        await response.send(200, JSON_TYPE, json.dumps(told).encode())
+        await response.send(200, JSON_TYPE, json.dumps(description).encode())

@@ -1,24 +1,26 @@
 """The HTTP fast path: serving short SPARQL requests without ASGI.
 
 An ASGI call needs a scope, a task and several turns of the event loop, and at least doubles the processor time of a
-short query or update. The fast path serves such a request inside `data_received`. A client cannot tell the difference:
-`tests/gates/http/test_fast_path.py` compares its responses with those of the general path in `connection.py`.
+short query or update. The fast path serves such a request inside `data_received`. A client cannot tell the
+difference: `tests/gates/http/test_fast_path.py` compares its responses with those of the general path in
+`connection.py`.
 
 Theory of operation
 -------------------
 
-A request's *head* is its request line and headers. Clients send the same head again and again with different bodies,
-so everything that follows from the head is computed once. The application *prepares* a handler for it, which then only
-has to check the token and the quotas and execute the body (see `prepared.py`). A request takes one of three routes:
+A request's *head* is its request line and headers. Clients send the same head again and again with different
+bodies, so everything that follows from the head is computed once. The application *prepares* a handler for it,
+which then only has to check the token and the quotas and execute the body (see `prepared.py`). A request takes one
+of three routes:
 
 1. Cached head. The received bytes are exactly one request, and its head is in the cache, byte for byte. The HTTP
    parser does not run.
-2. New head. The parser runs, but the ASGI call is held back. If the complete body is short and arrived with the head,
-   the application prepares a handler, which is called and cached.
-3. Fallback. Anything else goes to the ASGI application: a head for which there is no handler, a body that is long or
-   arrives in parts, or a request behind an unfinished response. A handler may also *decline* a request, for example a
-   query that is more than a lookup. It has then changed nothing, except that it may have counted the request against
-   the rate limits, which the ASGI application must not do again.
+2. New head. The parser runs, but the ASGI call is held back. If the complete body is short and arrived with the
+   head, the application prepares a handler, which is called and cached.
+3. Fallback. Anything else goes to the ASGI application: a head for which there is no handler, a body that is long
+   or arrives in parts, or a request behind an unfinished response. A handler may also *decline* a request, for
+   example a query that is more than a lookup. It has then changed nothing, except that it may have counted the
+   request against the rate limits, which the ASGI application must not do again.
 
 Three details keep the first route common and cheap:
 
@@ -220,7 +222,7 @@ class FastPathConnection(HttpConnection):
     def _call_new_handler(self, body: bytes) -> Written | Declined:
         """Prepare a handler for the head that was just parsed, cache it, and call it with `body`."""
         scope = self._get_simple_request_scope() if len(body) <= _MAX_BODY_BYTES else None
-        handler = None if scope is None else self._fast_path.application.prepared(scope)
+        handler = None if scope is None else self._fast_path.application.prepare(scope)
         if handler is None:
             return Declined.UNCOUNTED
         self._cache_head(handler, len(body))

@@ -1,9 +1,9 @@
-"""Who asks, and by which URL, where a proxy stands between: as it says in Forwarded (RFC 7239) or X-Forwarded-*.
+"""Support for reverse proxies: the client's address and URL from Forwarded (RFC 7239) or X-Forwarded-* headers.
 
-X-Forwarded-Prefix is the path below which the proxy has the broker, and which it takes away.
+X-Forwarded-Prefix is the path under which the proxy serves the broker, and which the proxy strips from requests.
 
-Anybody can send these headers, so only those of trusted addresses are read, from the last hop on: what stands before the
-first one that is not trusted is what a stranger says.
+Any client can send these headers, so they are read only from trusted addresses. Hops are read from last to first,
+and reading stops at the first untrusted address, because everything before it may be forged.
 """
 
 from __future__ import annotations
@@ -16,55 +16,62 @@ from typing import Any
 from .prepared import Answering
 from .router import Router
 
-_QUOTED = r'"(?:[^"\\]|\\.)*"'
-_HOPS = re.compile(rf'(?:[^,"]|{_QUOTED})+')
-_PAIR = re.compile(rf'\s*([A-Za-z]+)=({_QUOTED}|[^;,"\s]+)\s*(?:;|$)')
-_PREFIX = re.compile(r"(?:/[A-Za-z0-9._~-]+)+")
+_QUOTED_STRING = r'"(?:[^"\\]|\\.)*"'
+_HOP = re.compile(rf'(?:[^,"]|{_QUOTED_STRING})+')
+_HOP_PARAMETER = re.compile(rf'\s*([A-Za-z]+)=({_QUOTED_STRING}|[^;,"\s]+)\s*(?:;|$)')
+_PATH_PREFIX = re.compile(r"(?:/[A-Za-z0-9._~-]+)+")
 _SCHEMES = frozenset({"http", "https"})
 
 
 class Forwarded:
-    """An ASGI application that tells the one behind it who the client is."""
+    """ASGI middleware that replaces the client, scheme and host of a request with those that a trusted proxy reports."""
 
-    def __init__(self, application: Router, trusted: Iterable[str]) -> None:
-        """`trusted` are addresses and networks."""
+    def __init__(self, application: Router, trusted_proxies: Iterable[str]) -> None:
+        """Wrap `application`. `trusted_proxies` are IP addresses or networks."""
         self._application = application
-        self._trusted = [ipaddress.ip_network(each, strict=False) for each in trusted]
+        self._trusted_networks = [ipaddress.ip_network(proxy, strict=False) for proxy in trusted_proxies]
 
     async def __call__(self, scope: dict[str, Any], receive: Any, send: Any) -> None:
-        """One request."""
+        """Apply the headers of a trusted proxy to the scope, then call the application."""
         client = scope.get("client")
-        if client is not None and self._trusts(client[0]):
-            self._read(scope)
+        if client is not None and self._is_trusted(client[0]):
+            self._apply_proxy_headers(scope)
         await self._application(scope, receive, send)
 
-    def prepared(self, scope: Any) -> Answering | None:
-        """See `Quick`.  Such answers do not depend on the URL that the proxy was asked by."""
-        answer = self._application.prepared(scope)
-        if answer is None:
+    def prepare(self, scope: Any) -> Answering | None:
+        """Return the application's fast-path handler, wrapped to use the client address that a trusted proxy reports.
+
+        Only the address matters, because responses on the fast path do not depend on the request's URL.
+        """
+        handler = self._application.prepare(scope)
+        if handler is None:
             return None
-        said = {"headers": scope["headers"]}
-        self._read(said)
-        if "client" not in said:
-            return answer
-        behind = said["client"][0]
-        return lambda body, address, waiting: answer(
-            body, behind if address is not None and self._trusts(address) else address, waiting
+        forwarded_scope = {"headers": scope["headers"]}
+        self._apply_proxy_headers(forwarded_scope)
+        if "client" not in forwarded_scope:
+            return handler
+        forwarded_address = forwarded_scope["client"][0]
+        return lambda body, address, wait_policy: handler(
+            body,
+            forwarded_address if address is not None and self._is_trusted(address) else address,
+            wait_policy,
         )
 
-    def _trusts(self, address: str) -> bool:
+    def _is_trusted(self, address: str) -> bool:
         try:
-            found = ipaddress.ip_address(address)
+            ip_address = ipaddress.ip_address(address)
         except ValueError:
             return False
-        return any(found in network for network in self._trusted)
+        return any(ip_address in network for network in self._trusted_networks)
 
-    def _read(self, scope: dict[str, Any]) -> None:
+    def _apply_proxy_headers(self, scope: dict[str, Any]) -> None:
         headers = scope["headers"]
-        prefix = _joined(headers, b"x-forwarded-prefix").strip().rstrip("/")
-        if _PREFIX.fullmatch(prefix) is not None:
+        prefix = _join_header_values(headers, b"x-forwarded-prefix").strip().rstrip("/")
+        if _PATH_PREFIX.fullmatch(prefix) is not None:
             scope["root_path"] = prefix
-        hops = _hops(_joined(headers, b"forwarded")) or _older_hops(headers)
+        hops = _parse_forwarded_hops(_join_header_values(headers, b"forwarded")) or _parse_x_forwarded_hops(
+            headers
+        )
         for hop in reversed(hops):
             if hop.get("proto", "").lower() in _SCHEMES:
                 scope["scheme"] = hop["proto"].lower()
@@ -77,35 +84,35 @@ class Forwarded:
             if address is None:
                 return
             scope["client"] = (address, 0)
-            if not self._trusts(address):
+            if not self._is_trusted(address):
                 return
 
 
-def _joined(headers: Iterable[tuple[bytes, bytes]], name: bytes) -> str:
+def _join_header_values(headers: Iterable[tuple[bytes, bytes]], name: bytes) -> str:
     return ",".join(value.decode("latin-1") for key, value in headers if key == name)
 
 
-def _hops(header: str) -> list[dict[str, str]]:
+def _parse_forwarded_hops(header: str) -> list[dict[str, str]]:
     return [
-        {name.lower(): value.strip('"') for name, value in _PAIR.findall(hop)}
-        for hop in _HOPS.findall(header)
+        {name.lower(): value.strip('"') for name, value in _HOP_PARAMETER.findall(hop)}
+        for hop in _HOP.findall(header)
     ]
 
 
-def _older_hops(headers: Iterable[tuple[bytes, bytes]]) -> list[dict[str, str]]:
-    """The first proxy says by which URL it was asked, and each adds who asked it."""
+def _parse_x_forwarded_hops(headers: Iterable[tuple[bytes, bytes]]) -> list[dict[str, str]]:
+    """Convert X-Forwarded-* headers to hops. Each proxy appends its client, but there is only one scheme and host."""
     headers = list(headers)
-    clients = [part.strip() for part in _joined(headers, b"x-forwarded-for").split(",")]
+    clients = [part.strip() for part in _join_header_values(headers, b"x-forwarded-for").split(",")]
     hops = [{"for": client} for client in clients]
     for name, header in (("proto", b"x-forwarded-proto"), ("host", b"x-forwarded-host")):
-        said = _joined(headers, header).rpartition(",")[2].strip()
-        if said:
-            hops[-1][name] = said
+        value = _join_header_values(headers, header).rpartition(",")[2].strip()
+        if value:
+            hops[-1][name] = value
     return hops
 
 
 def _address(node: str) -> str | None:
-    """The address of a node, which may have a port, and brackets around IPv6; None where it hides, or is none."""
+    """Return the IP address of an RFC 7239 node without its port and brackets, or None if it is obfuscated or invalid."""
     address = node.partition("]")[0].removeprefix("[") if node.startswith("[") else node
     if address.count(":") == 1:
         address = address.partition(":")[0]

@@ -1,4 +1,4 @@
-"""The bound on the bodies of all requests together (limits.bodies_bytes)."""
+"""The limit on the total size of all request bodies in memory (limits.bodies_bytes)."""
 
 from __future__ import annotations
 
@@ -10,10 +10,13 @@ from triplewire.broker.errors import TooManyRequests
 
 @dataclass(slots=True)
 class Bodies:
-    """The bodies of all requests that are not answered yet: each is within its limit, and many of them would be a lot.
+    """The memory budget that the bodies of all unfinished requests share.
 
-    What has to be inflated or decoded piece by piece, waits for its `turn`: between the pieces of one body others have
-    theirs, and those of many would add up.
+    Attributes:
+        max_bytes: Maximum total size of the bodies.
+        reserved_bytes: Current total size of the bodies.
+        decoding_lock: Held while a body is decompressed or decoded in chunks. Other requests are served between
+            the chunks of one body, but the chunks of many bodies would add up to a long delay.
     """
 
     most: int
@@ -21,10 +24,10 @@ class Bodies:
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def hold(self, size: int) -> None:
-        """So much more; a body that is alone is let through whatever its size.
+        """Reserve `size` more bytes. The reservation always succeeds if no bytes are reserved yet.
 
         Raises:
-            TooManyRequests: all together would be over `most`.
+            TooManyRequests: The total would exceed `max_bytes`.
         """
         if self.size and self.size + size > self.most:
             raise TooManyRequests(

@@ -1,6 +1,7 @@
-"""A compressed body, piece by piece: what it inflates to is counted before there is more of it (RFC 9110, 8.4.1).
+"""Incremental decompression of request bodies (RFC 9110, 8.4.1).
 
-A kilobyte can become a megabyte, so nothing is ever inflated that has not been asked for.
+One kilobyte can decompress to a megabyte. Output is therefore produced one chunk at a time, so that the caller can
+check the size before it asks for more.
 """
 
 from __future__ import annotations
@@ -11,65 +12,69 @@ from collections.abc import Iterator
 from triplewire.broker.errors import MalformedRequest, UnsupportedMediaType
 
 PIECE = 256 * 1024
-_GZIP = 16 + zlib.MAX_WBITS
-_CODINGS = {"gzip": _GZIP, "x-gzip": _GZIP, "deflate": zlib.MAX_WBITS}
-# A file may be several gzip members one after the other (RFC 1952, 2.2); each costs, even where it is empty.
-_MEMBERS = 1000
+_GZIP_WBITS = 16 + zlib.MAX_WBITS
+_WBITS_BY_CODING = {"gzip": _GZIP_WBITS, "x-gzip": _GZIP_WBITS, "deflate": zlib.MAX_WBITS}
+# A gzip file may consist of several members (RFC 1952, 2.2). Each takes time, even if it is empty.
+_MAX_GZIP_MEMBERS = 1000
 
 
 class Inflating:
-    """One body's content coding undone."""
+    """The decompressor of one request body."""
 
     def __init__(self, coding: str) -> None:
-        """Raises UnsupportedMediaType: the coding is not one that is read here, or several."""
+        """Select the format by the value of the Content-Encoding header.
+
+        Raises:
+            UnsupportedMediaType: The value is not exactly one of gzip and deflate.
+        """
         name = coding.strip().lower()
-        if name not in _CODINGS:
+        if name not in _WBITS_BY_CODING:
             raise UnsupportedMediaType(
-                f"Content-Encoding {coding:.100} is not read here: one of gzip and deflate is, or none"
+                f"Content-Encoding {coding:.100} is not supported: use gzip, deflate, or no coding"
             )
-        self._name = name
-        self._bits = _CODINGS[name]
+        self._coding = name
+        self._wbits = _WBITS_BY_CODING[name]
         self._stream: zlib._Decompress | None = None
         self._members = 0
 
     def pieces(self, data: bytes) -> Iterator[bytes]:
-        """What `data`, the next bytes of the body, inflate to, at most PIECE at a time.
+        """Decompress the next bytes of the body, and yield chunks of at most `MAX_CHUNK_BYTES`.
 
         Raises:
-            MalformedRequest: they are not of the coding.
+            MalformedRequest: The data is not valid in the content coding.
         """
-        piece = b""
-        # What fills a piece may leave more of it inside the stream when all the data is read
-        while data or (self._stream is not None and len(piece) == PIECE):
-            stream = self._stream or self._begin(data)
+        chunk = b""
+        # After a full chunk, zlib may hold more output even though it has consumed all input.
+        while data or (self._stream is not None and len(chunk) == PIECE):
+            stream = self._stream or self._start_member(data)
             try:
-                piece = stream.decompress(data, PIECE)
+                chunk = stream.decompress(data, PIECE)
             except zlib.error as error:
-                raise MalformedRequest(f"the body is not {self._name}: {error}") from error
+                raise MalformedRequest(f"the body is not {self._coding}: {error}") from error
             data = stream.unused_data if stream.eof else stream.unconsumed_tail
             if stream.eof:
                 self._stream = None
-            yield piece
+            yield chunk
 
     @staticmethod
-    def is_full(piece: bytes) -> bool:
-        """Whether there can be more of the same data: a quarter of a millisecond's work is done."""
-        return len(piece) == PIECE
+    def is_full(chunk: bytes) -> bool:
+        """Return whether `chunk` has the maximum size, which takes about 0.25 ms to produce and may be followed by more."""
+        return len(chunk) == PIECE
 
     def finish(self) -> None:
-        """The body has no more bytes; raises MalformedRequest where it should have."""
+        """Check that the compressed data was complete. Raise MalformedRequest if it was truncated."""
         if self._stream is not None or not self._members:
-            raise MalformedRequest(f"the body is not {self._name}: it ends in the middle")
+            raise MalformedRequest(f"the body is not {self._coding}: it ends in the middle")
 
-    def _begin(self, data: bytes) -> zlib._Decompress:
-        if self._members and self._bits != _GZIP:
-            raise MalformedRequest(f"the body is not {self._name}: something follows its end")
-        if self._members == _MEMBERS:
-            raise MalformedRequest(f"the body has more than {_MEMBERS} gzip members")
+    def _start_member(self, data: bytes) -> zlib._Decompress:
+        if self._members and self._wbits != _GZIP_WBITS:
+            raise MalformedRequest(f"the body is not {self._coding}: something follows its end")
+        if self._members == _MAX_GZIP_MEMBERS:
+            raise MalformedRequest(f"the body has more than {_MAX_GZIP_MEMBERS} gzip members")
         self._members += 1
-        bits = self._bits
-        # `deflate` is zlib's format, but some clients send the bare stream: RFC 9110, 8.4.1.2
-        if bits != _GZIP and data[0] & 0x0F != zlib.DEFLATED:
-            bits = -zlib.MAX_WBITS
-        self._stream = zlib.decompressobj(bits)
+        wbits = self._wbits
+        # `deflate` means the zlib format, but some clients send a raw deflate stream (RFC 9110, 8.4.1.2).
+        if wbits != _GZIP_WBITS and data[0] & 0x0F != zlib.DEFLATED:
+            wbits = -zlib.MAX_WBITS
+        self._stream = zlib.decompressobj(wbits)
         return self._stream

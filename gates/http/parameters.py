@@ -1,7 +1,8 @@
-"""Parses the parameters of a URL or a form; long ones in turns, so that others need not wait.
+"""Parsing of URL parameters and URL-encoded forms.
 
-Python needs a tenth of a microsecond a byte to undo percent-encoding, and a body has millions.  Between two pieces the
-event loop rests: threads that answer queries wait for Python's lock as long as it does not.
+Percent-decoding takes about 0.1 microseconds per byte, and a body may have millions of bytes. Long forms are
+therefore decoded in chunks. The event loop sleeps between chunks, because the threads that evaluate queries cannot
+get the GIL while it is busy.
 """
 
 from __future__ import annotations
@@ -14,22 +15,22 @@ from triplewire.broker.errors import MalformedRequest
 
 PIECE = 8 * 1024
 REST_S = 0.001
-_ESCAPE = len(b"%XX")
+_ESCAPE_LENGTH = len(b"%XX")
 _MAX_FIELDS = 1000
 
 
 @dataclass(frozen=True, slots=True)
 class Parameters:
-    """Parameters of a URL or form, in order; names may repeat."""
+    """The parameters of a URL or form, in their original order. A name may occur more than once."""
 
     pairs: tuple[tuple[str, str], ...]
 
     @classmethod
-    def parse(cls, data: bytes, where: str) -> Parameters:
-        """Percent-decoded once, strictly.
+    def parse(cls, data: bytes, source: str) -> Parameters:
+        """Parse and percent-decode `data`. Error messages call it `source`, for example "the URL".
 
         Raises:
-            MalformedRequest: they are not UTF-8, or there are too many.
+            MalformedRequest: The parameters are not UTF-8, or there are too many.
         """
         if not data:
             return _NO_PARAMETERS
@@ -39,42 +40,44 @@ class Parameters:
                 tuple(parse_qsl(text, keep_blank_values=True, errors="strict", max_num_fields=_MAX_FIELDS))
             )
         except UnicodeDecodeError as error:
-            raise MalformedRequest(f"the parameters of {where} are not UTF-8") from error
+            raise MalformedRequest(f"the parameters of {source} are not UTF-8") from error
         except ValueError as error:
-            raise _too_many(where) from error
+            raise _too_many_parameters_error(source) from error
 
     @classmethod
-    async def parse_in_turns(cls, data: bytes, where: str) -> Parameters:
-        """The same of a long text, while others have their turn.
+    async def parse_in_turns(cls, data: bytes, source: str) -> Parameters:
+        """Parse a long form like `parse`, but yield to the event loop between chunks.
 
         Raises:
-            MalformedRequest: see `parse`.
+            MalformedRequest: The parameters are not UTF-8, or there are too many.
         """
         fields = data.split(b"&", _MAX_FIELDS)
         if len(fields) > _MAX_FIELDS:
-            raise _too_many(where)
+            raise _too_many_parameters_error(source)
         pairs = []
         try:
-            for name, _, value in (one.partition(b"=") for one in fields if one):
+            for name, _, value in (field.partition(b"=") for field in fields if field):
                 pairs.append(((await unescaped(name)).decode(), (await unescaped(value)).decode()))
         except UnicodeDecodeError as error:
-            raise MalformedRequest(f"the parameters of {where} are not UTF-8") from error
+            raise MalformedRequest(f"the parameters of {source} are not UTF-8") from error
         return cls(tuple(pairs))
 
     def all(self, name: str) -> tuple[str, ...]:
-        """Every value of a parameter."""
+        """Return all values of the parameter `name`."""
         return tuple(value for key, value in self.pairs if key == name) if self.pairs else ()
 
     def one(self, name: str) -> str | None:
-        """The value of a parameter that may be there once.
+        """Return the value of the parameter `name`, or None if it is absent.
 
         Raises:
-            MalformedRequest: it is there more than once.
+            MalformedRequest: The parameter occurs more than once.
         """
-        found = self.all(name)
-        if len(found) > 1:
-            raise MalformedRequest(f"the parameter {name} is given {len(found)} times; once is right")
-        return found[0] if found else None
+        values = self.all(name)
+        if len(values) > 1:
+            raise MalformedRequest(
+                f"the parameter {name} is given {len(values)} times; it is allowed only once"
+            )
+        return values[0] if values else None
 
     def __contains__(self, name: str) -> bool:
         return bool(self.all(name))
@@ -83,26 +86,26 @@ class Parameters:
 _NO_PARAMETERS = Parameters(())
 
 
-def _too_many(where: str) -> MalformedRequest:
-    return MalformedRequest(f"{where} has more than {_MAX_FIELDS} parameters")
+def _too_many_parameters_error(source: str) -> MalformedRequest:
+    return MalformedRequest(f"{source} has more than {_MAX_FIELDS} parameters")
 
 
 async def unescaped(data: bytes) -> bytes:
-    """What the value of a form's field says; others have their turn while a long one is decoded."""
-    end = _before_an_escape(data, PIECE)
-    parts = [_decoded(data[:end])]
+    """Percent-decode the name or value of a form field, yielding to the event loop between chunks."""
+    end = _find_chunk_end(data, PIECE)
+    chunks = [_unquote_chunk(data[:end])]
     while end < len(data):
         await asyncio.sleep(REST_S)
-        start, end = end, _before_an_escape(data, end + PIECE)
-        parts.append(_decoded(data[start:end]))
-    return b"".join(parts)
+        start, end = end, _find_chunk_end(data, end + PIECE)
+        chunks.append(_unquote_chunk(data[start:end]))
+    return b"".join(chunks)
 
 
-def _decoded(piece: bytes) -> bytes:
-    return unquote_to_bytes(piece.replace(b"+", b" "))
+def _unquote_chunk(chunk: bytes) -> bytes:
+    return unquote_to_bytes(chunk.replace(b"+", b" "))
 
 
-def _before_an_escape(data: bytes, end: int) -> int:
-    """`end`, or the beginning of the escape that it would cut."""
-    found = data.find(b"%", end - _ESCAPE + 1, end)
-    return end if found < 0 else found
+def _find_chunk_end(data: bytes, end: int) -> int:
+    """Return `end`, or the start of the percent escape that a split at `end` would cut in two."""
+    escape_start = data.find(b"%", end - _ESCAPE_LENGTH + 1, end)
+    return end if escape_start < 0 else escape_start

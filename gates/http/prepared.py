@@ -1,8 +1,8 @@
-"""Requests that are answered as they come, without an ASGI call or a task.
+"""The interface between the HTTP fast path and the gates. `fast_path.py` has the theory of operation.
 
-Clients send the same head again and again with other bodies.  So all that follows from a head is worked out once: by
-the router and by the gate of its path.  What is left for each request is to ask whether its token is still good, to count
-it, and to do what its body says.  Whatever is wrong with a head is told by the longer way, through ASGI.
+For each distinct request head, the router and the gate of its path prepare a handler once. For each request, the
+handler only checks that the token is still valid, counts the request against the quotas, and executes the body. An
+invalid head gets no handler, so the general path reports its error.
 """
 
 from __future__ import annotations
@@ -26,92 +26,101 @@ _T = TypeVar("_T")
 
 
 class Later(NamedTuple, Generic[_T]):
-    """What `result` returns, or raises, once `done` is."""
+    """A response that is not ready yet. When `future` is done, `get_result` returns the response or raises an error."""
 
     done: asyncio.Future[Any]
     result: Callable[[], _T]
 
 
 class Waiting(Enum):
-    """Whether a response may come `Later`."""
+    """Whether, and how, a prepared handler may wait for the core thread and return a `PendingResult`."""
 
     NEVER = auto()
-    ALONE = auto()  # the last request that came this way was of the same connection
-    WITH_OTHERS = auto()  # what comes in one turn of the event loop is better done together
+    ALONE = auto()  # the previous request on the fast path came from the same connection
+    WITH_OTHERS = auto()  # the requests of one event loop iteration should be executed as a batch
 
 
 class Declined(Enum):
-    """A request has to take the longer way; nothing has changed."""
+    """The result of a prepared handler that leaves the request to the general path, without having changed any data."""
 
     UNCOUNTED = auto()
-    COUNTED = auto()  # by the quotas
+    COUNTED = auto()  # the request was already counted against the rate limits
 
 
 class Operation(NamedTuple):
-    """What a gate does with the bodies behind one head, for clients that have the `scope`.
+    """A gate's operation for all requests that have the same head.
 
-    `answer` takes a body, who has sent it, and whether the reply may come `Later`.  It returns None where the request has
-    to take the longer way, and nothing has changed; it raises what the sender is told.
+    Attributes:
+        scope: The scope that the client needs.
+        execute: Takes the request body, the client's access and a wait policy, and returns the reply. Returns None,
+            without having changed any data, if the request needs the general path. Exceptions become error responses.
     """
 
     scope: Scope
     answer: Callable[[bytes, Access, Waiting], Reply | Later[Reply] | None]
 
 
-# Takes a body, its sender's address, and whether the response may come `Later`.
+# Takes the request body, the client's address and a wait policy.
 Answering: TypeAlias = "Callable[[bytes, str | None, Waiting], Written | Later[Written] | Declined]"
 
 
 class Quick(Protocol):
-    """An ASGI application that can answer some requests without being called."""
+    """An ASGI application that can also serve some requests without an ASGI call."""
 
-    def prepared(self, scope: AsgiScope) -> Answering | None:
-        """What answers requests with this method, URL and headers, whoever sends them; None where that takes a call."""
+    def prepare(self, scope: AsgiScope) -> Answering | None:
+        """Return a handler for requests with this method, URL and headers, or None if they need the general path.
+
+        The handler is shared by all connections, so it must not depend on the client's address.
+        """
 
 
 class PreparedHead:
-    """One head, with what its gate does."""
+    """A request head with its prepared operation, to which it adds authorization, quotas and error responses."""
 
     def __init__(
         self,
         request: HttpRequest,
         operation: Operation,
-        scope: Scope | None,
+        route_scope: Scope | None,
         authority: Authority,
         quotas: Quotas,
     ) -> None:
-        """`scope` is what its path needs.  Raises Unauthorized where the token is not written as one."""
+        """Read the token from the head. `route_scope` is the scope that the path requires, if any.
+
+        Raises:
+            Unauthorized: The Authorization header is malformed.
+        """
         self._request = request
         self._token = request.token() or ""
-        self._needed = frozenset({operation.scope, scope or operation.scope})
+        self._required_scopes = frozenset({operation.scope, route_scope or operation.scope})
         self._answer = operation.answer
         self._is_query = operation.scope is Scope.QUERY
         self._authority = authority
         self._quotas = quotas
 
     def answer(
-        self, body: bytes, address: str | None, waiting: Waiting
+        self, body: bytes, address: str | None, wait_policy: Waiting
     ) -> Written | Later[Written] | Declined:
-        """See `Answering`."""
-        # An authority that has to look closer at a token, or at there being none, may take its time
+        """Serve one request that has this head, or decline it."""
+        # Only cached tokens are accepted here, because verifying a new or missing token may take time.
         access = self._authority.known(self._token)
-        if access is None or not self._needed <= access.scopes:
+        if access is None or not self._required_scopes <= access.scopes:
             return Declined.UNCOUNTED
         try:
             if access.client or self._quotas.limits_addresses:
-                reply = self._within_quotas(body, access, address, waiting)
+                reply = self._execute_within_quotas(body, access, address, wait_policy)
             else:
-                reply = self._answer(body, access, waiting)
-        except Exception as error:  # noqa: BLE001 - it is told, and logged
+                reply = self._answer(body, access, wait_policy)
+        except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
             reply = reply_to(error, self._request, access.client or address)
         if reply is None:
             return Declined.COUNTED
         if isinstance(reply, Later):
-            return Later(reply.done, partial(self._finished, reply, access.client or address))
+            return Later(reply.done, partial(self._encode_pending_reply, reply, access.client or address))
         return written(self._request, reply)
 
-    def _within_quotas(
-        self, body: bytes, access: Access, address: str | None, waiting: Waiting
+    def _execute_within_quotas(
+        self, body: bytes, access: Access, address: str | None, wait_policy: Waiting
     ) -> Reply | Later[Reply] | None:
         quotas, client = self._quotas, access.client
         is_declined = False
@@ -120,18 +129,18 @@ class PreparedHead:
             quotas.request(client, None)
             if self._is_query:
                 with quotas.holding("queries", client, address):
-                    reply = self._answer(body, access, waiting)
+                    reply = self._answer(body, access, wait_policy)
             else:
-                reply = self._answer(body, access, waiting)
+                reply = self._answer(body, access, wait_policy)
             is_declined = reply is None
             return reply
         finally:
-            if not is_declined:  # the longer way counts its bytes
+            if not is_declined:  # the general path counts the bytes of a declined request
                 quotas.received(client, address, len(body))
 
-    def _finished(self, later: Later[Reply], sender: str | None) -> Written:
+    def _encode_pending_reply(self, pending: Later[Reply], sender: str | None) -> Written:
         try:
-            reply = later.result()
-        except Exception as error:  # noqa: BLE001 - it is told, and logged
+            reply = pending.result()
+        except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
             reply = reply_to(error, self._request, sender)
         return written(self._request, reply)

@@ -1,4 +1,4 @@
-"""What the sender of a request that fails is told; it is logged and counted here, too."""
+"""Conversion of exceptions to HTTP error replies, with logging and metrics."""
 
 from __future__ import annotations
 
@@ -14,19 +14,29 @@ log = logging.getLogger("triplewire.gates.http")
 
 
 def reply_to(error: Exception, request: HttpRequest, sender: str | None) -> Reply:
-    """`sender` is the client's name, or its address.  Of an error that is not ours, the sender learns nothing."""
-    asked = request.method, request.path
+    """Log and count an exception, and return the error reply for the client.
+
+    The details of an unexpected exception appear only in the log. `sender` is the client's ID or address.
+    """
+    method_and_path = request.method, request.path
     if isinstance(error, BrokerError):
-        told = error
-        log.info("! %s %s from %s: %d %s: %.200s", *asked, sender, told.status, told.code, told.description)
-    elif isinstance(error, OSError):  # the machine has no descriptor, or no room: its name for that says all
-        told = StoreError(f"the system refused it: {error.strerror}")
-        log.error("! %s %s: %s", *asked, error)
+        public_error = error
+        log.info(
+            "%s %s from %s: %d %s: %.200s",
+            *method_and_path,
+            sender,
+            public_error.status,
+            public_error.code,
+            public_error.description,
+        )
+    elif isinstance(error, OSError):  # out of file descriptors or disk space; the system's message is enough
+        public_error = StoreError(f"the system refused it: {error.strerror}")
+        log.error("%s %s failed: %s", *method_and_path, error)
     elif isinstance(error, MemoryError):
-        told = StoreError("there is not enough memory for it")
-        log.error("! %s %s: out of memory", *asked)
+        public_error = StoreError("there is not enough memory for it")
+        log.error("%s %s failed: out of memory", *method_and_path)
     else:
-        told = EngineError("internal error")
-        log.error("! %s %s", *asked, exc_info=error)
-    metrics.refused("http", told.status)
-    return error_reply(told)
+        public_error = EngineError("internal error")
+        log.error("%s %s failed", *method_and_path, exc_info=error)
+    metrics.refused("http", public_error.status)
+    return error_reply(public_error)

@@ -1,4 +1,4 @@
-"""Reading an HTTP request: its parts as text, its body within the limits."""
+"""HTTP requests: access to their headers and parameters, and reading their bodies within the limits."""
 
 from __future__ import annotations
 
@@ -26,52 +26,52 @@ from .inflating import Inflating
 from .parameters import PIECE, REST_S, Parameters
 
 FORM = "application/x-www-form-urlencoded"
-_HOST = re.compile(r"[A-Za-z0-9._~%:\[\]-]+")
-_LARGE_BYTES = 4 * 1024 * 1024  # to copy so much takes the event loop some milliseconds
-_UTF_8 = frozenset({"utf-8", "utf8", "us-ascii"})
-_BULK = re.compile(r"(?:^|,)\s*u=[567]\s*(?:,|;|$)")
+_HOST_AND_PORT = re.compile(r"[A-Za-z0-9._~%:\[\]-]+")
+_MAX_INLINE_COPY_BYTES = 4 * 1024 * 1024  # copying more would block the event loop for milliseconds
+_UTF_8_CHARSETS = frozenset({"utf-8", "utf8", "us-ascii"})
+_LOW_URGENCY = re.compile(r"(?:^|,)\s*u=[567]\s*(?:,|;|$)")
 
 
 class ClientGone(Exception):
-    """The client hung up before its request was whole."""
+    """The client disconnected before its request was served."""
 
 
-class Head:
-    """What the headers and the URL of a request say, each read once."""
+class RequestHead:
+    """The headers and URL parameters of a request, each parsed at most once."""
 
     def __init__(self, scope: AsgiScope) -> None:
         self.fields: dict[str, str] = {}
         for key, value in scope["headers"]:
             name, text = key.decode("latin-1"), value.decode("latin-1")
             self.fields[name] = f"{self.fields[name]}, {text}" if name in self.fields else text
-        self._query = scope.get("query_string", b"")
+        self._query_string = scope.get("query_string", b"")
 
     @cached_property
     def media_type(self) -> str:
-        """The body's, without parameters."""
+        """The media type of the body, without parameters."""
         return essence(self.fields.get("content-type"))
 
     @cached_property
     def foreign_charset(self) -> str | None:
-        """What the body is written in, where that is not UTF-8."""
+        """The declared charset of the body, or None if it is UTF-8 or not declared."""
         content_type = self.fields.get("content-type", "")
         charset = parameter(content_type, "charset") if ";" in content_type else None
-        return None if charset is None or charset.lower() in _UTF_8 else charset
+        return None if charset is None or charset.lower() in _UTF_8_CHARSETS else charset
 
     @cached_property
     def is_bulk(self) -> bool:
-        """See `HttpRequest`."""
+        """Whether the Priority header gives the request a low urgency."""
         priority = self.fields.get("priority")
-        return priority is not None and _BULK.search(priority) is not None
+        return priority is not None and _LOW_URGENCY.search(priority) is not None
 
     @cached_property
     def parameters(self) -> Parameters:
-        """Those in the URL.  Raises MalformedRequest."""
-        return Parameters.parse(self._query, "the URL")
+        """The parameters in the URL. Raises MalformedRequest if they are invalid."""
+        return Parameters.parse(self._query_string, "the URL")
 
     @cached_property
     def token(self) -> str | None:
-        """See `bearer_of`.  Raises Unauthorized."""
+        """The bearer token, if there is one. Raises Unauthorized if the Authorization header is malformed."""
         return bearer_of(self.fields.get("authorization"))
 
 
@@ -148,7 +148,7 @@ class BodyReader:
                         await asyncio.sleep(REST_S)  # a little compressed data can be a lot of work
         if decompressor is not None:
             decompressor.finish()
-        if self._decoded_bytes <= _LARGE_BYTES:
+        if self._decoded_bytes <= _MAX_INLINE_COPY_BYTES:
             return b"".join(chunks)
         return await asyncio.to_thread(b"".join, chunks)  # joining releases the GIL
 
@@ -169,7 +169,7 @@ def _get_decoding_lock(scope: AsgiScope) -> AbstractAsyncContextManager[None]:
 
 @dataclass(slots=True)
 class HttpRequest:
-    """One request of the ASGI server."""
+    """An HTTP request, as a gate receives it."""
 
     scope: AsgiScope
     receive: Receive
@@ -178,22 +178,22 @@ class HttpRequest:
     limits: LimitsConfig
     access: Access = OPEN
     quotas: Quotas | None = None
-    expects_query: bool = False  # then no body of the size of an update is read
-    is_counted: bool = False  # by the quotas
-    head: Head = field(init=False)
+    expects_query: bool = False  # if so, the smaller size limit for queries applies to the body
+    is_counted: bool = False  # whether the fast path already counted the request against the rate limits
+    head: RequestHead = field(init=False)
     _body_reader: BodyReader | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
-        self.head = Head(self.scope)
+        self.head = RequestHead(self.scope)
 
     @property
     def most_bytes(self) -> int:
-        """What its body may have."""
+        """The maximum size of this request's body."""
         if not self.expects_query:
             return self.limits.body_bytes
-        # A character is four bytes at most, and each of them three in a form.
-        each = 12 if self.media_type == FORM else 4
-        return min(each * self.limits.query_chars + PIECE, self.limits.body_bytes)
+        # A character takes up to four bytes in UTF-8, and a form may percent-encode each byte as three.
+        bytes_per_char = 12 if self.media_type == FORM else 4
+        return min(bytes_per_char * self.limits.query_chars + PIECE, self.limits.body_bytes)
 
     @property
     def received_body_bytes(self) -> int:
@@ -202,7 +202,7 @@ class HttpRequest:
 
     @property
     def method(self) -> str:
-        """GET, POST, ..."""
+        """The HTTP method, such as GET or POST."""
         return str(self.scope["method"])
 
     @property
@@ -212,35 +212,39 @@ class HttpRequest:
 
     @property
     def address(self) -> str | None:
-        """The client's address, as `Quotas` counts it; None where there is none."""
+        """The client's IP address, or None if it is unknown."""
         client = self.scope.get("client")
         return client[0] if client else None
 
     def header(self, name: str) -> str | None:
-        """A header's value; several of the same name are joined by commas (RFC 9110, 5.3)."""
+        """Return the value of a header by its lowercase name, joining repeated headers with commas (RFC 9110, 5.3)."""
         return self.head.fields.get(name)
 
     def token(self) -> str | None:
-        """See `bearer_of`.  Raises Unauthorized."""
+        """Return the bearer token, or None if the request has none.
+
+        Raises:
+            Unauthorized: The Authorization header is malformed.
+        """
         return self.head.token
 
     @property
     def is_bulk(self) -> bool:
-        """Whether the client has all others go first: an urgency of 5 to 7 (RFC 9218, 4.1)."""
+        """Whether the client lets other requests go first, by setting an urgency of 5 to 7 (RFC 9218, 4.1)."""
         return self.head.is_bulk
 
     @property
     def url(self) -> str:
-        """The request's own URI without its query, as the client wrote it.
+        """The URL of the request as the client wrote it, without the query string.
 
         Raises:
-            MalformedRequest: host and path do not make one.
+            MalformedRequest: The host and path do not form a valid IRI.
         """
         host = self.header("host") or _address(self.scope)
-        if _HOST.fullmatch(host) is None:
+        if _HOST_AND_PORT.fullmatch(host) is None:
             raise MalformedRequest(f"the Host header {host!r:.100} is not a host and port")
-        raw = self.scope.get("raw_path") or self.path.encode()
-        path = f"{self.scope.get('root_path', '')}{raw.decode('ascii', 'replace')}"
+        raw_path = self.scope.get("raw_path") or self.path.encode()
+        path = f"{self.scope.get('root_path', '')}{raw_path.decode('ascii', 'replace')}"
         url = f"{self.scope.get('scheme', 'http')}://{host}{path}"
         try:
             return NamedNode(url).value
@@ -248,59 +252,64 @@ class HttpRequest:
             raise MalformedRequest(f"the request's URL {url!r:.200} is not an IRI: {error}") from error
 
     def parameters(self) -> Parameters:
-        """The parameters in the URL.
+        """Return the parameters in the URL.
 
         Raises:
-            MalformedRequest: they are not UTF-8.
+            MalformedRequest: The parameters are not UTF-8, or there are too many.
         """
         return self.head.parameters
 
     async def body(self) -> bytes:
-        """The whole body.
+        """Read the complete body, and decompress it if it has a content coding.
 
         Raises:
-            RequestTooLarge: it is over limits.body_bytes, as sent or as what it inflates to.
-            DeadlineExceeded: it did not come within http.body_timeout_s.
-            TooManyRequests: the bodies of all requests are over limits.bodies_bytes.
-            UnsupportedMediaType: it has a content coding that is not read here.
-            MalformedRequest: it is not of its content coding.
-            ClientGone: the client hung up.
+            RequestTooLarge: The body exceeds `max_body_bytes`, as sent or decompressed.
+            DeadlineExceeded: The body did not arrive within http.body_timeout_s.
+            TooManyRequests: The bodies of all requests together exceed limits.bodies_bytes.
+            UnsupportedMediaType: The content coding is not supported.
+            MalformedRequest: The body cannot be decompressed.
+            ClientDisconnected: The client disconnected.
         """
         coding = self.header("content-encoding")
-        plain = not coding or coding.strip().lower() == "identity"
-        inflating = None if plain else Inflating(coding or "")
+        is_uncompressed = not coding or coding.strip().lower() == "identity"
+        decompressor = None if is_uncompressed else Inflating(coding or "")
         max_bytes = self.most_bytes
         setting = "limits.body_bytes" if max_bytes == self.limits.body_bytes else "limits.query_chars"
-        reader = self._body_reader = BodyReader(self.scope, self.receive, max_bytes, setting, inflating)
+        reader = self._body_reader = BodyReader(self.scope, self.receive, max_bytes, setting, decompressor)
         length = self.header("content-length")
         if length is not None and length.isdigit():
             reader.check_size(int(length))
         return await reader.read(self.http.body_timeout_s)
 
-    def holding(self, what: Opened) -> AbstractContextManager[object]:
-        """For a `with` in which the sender has one more of them open; at its start it may raise TooManyRequests."""
-        return self.quotas.holding(what, self.access.client, self.address) if self.quotas else nullcontext()
+    def holding(self, resource: Opened) -> AbstractContextManager[object]:
+        """Return a context manager that counts one `resource` against the client's quota.
+
+        Entering it raises TooManyRequests if the quota is exhausted.
+        """
+        return (
+            self.quotas.holding(resource, self.access.client, self.address) if self.quotas else nullcontext()
+        )
 
     async def text(self) -> str:
-        """The whole body as UTF-8 text.
+        """Read the complete body as UTF-8 text.
 
         Raises:
-            UnsupportedMediaType, MalformedRequest: see `decoded`.
+            BrokerError: The body cannot be read or decoded; see `read_body` and `decode_body`.
         """
-        self._check_charset()  # before anything is read
+        self._check_charset()  # fail before reading the body
         body = await self.body()
-        if len(body) > _LARGE_BYTES:
-            pieces = (body[at : at + PIECE] for at in range(0, len(body), PIECE))
+        if len(body) > _MAX_INLINE_COPY_BYTES:
+            chunks = (body[offset : offset + PIECE] for offset in range(0, len(body), PIECE))
             with suppress(UnicodeDecodeError):
-                return await asyncio.to_thread(joined, codecs.iterdecode(pieces, "utf-8"))
+                return await asyncio.to_thread(joined, codecs.iterdecode(chunks, "utf-8"))
         return self.decoded(body)
 
     def decoded(self, body: bytes) -> str:
-        """A body as text.
+        """Decode a request body to text.
 
         Raises:
-            UnsupportedMediaType: another charset than UTF-8 is named.
-            MalformedRequest: it is not UTF-8.
+            UnsupportedMediaType: The request declares a charset other than UTF-8.
+            MalformedRequest: The body is not valid UTF-8.
         """
         self._check_charset()
         try:
@@ -317,14 +326,14 @@ class HttpRequest:
 
     @property
     def media_type(self) -> str:
-        """The body's media type without parameters."""
+        """The media type of the body, without parameters."""
         return self.head.media_type
 
     async def form(self) -> Parameters:
-        """The parameters of a form body.
+        """Read the body and parse it as a URL-encoded form.
 
         Raises:
-            MalformedRequest: they are not UTF-8.
+            MalformedRequest: The fields are not UTF-8, or there are too many.
         """
         data = (await self.text()).encode()
         if len(data) > PIECE:
@@ -333,25 +342,26 @@ class HttpRequest:
         return Parameters.parse(data, "the form")
 
     def form_in(self, body: bytes) -> Parameters:
-        """The parameters of a short form whose body is here.
+        """Parse a short body that has already been received as a URL-encoded form.
 
         Raises:
-            UnsupportedMediaType, MalformedRequest: see `decoded`; or there are too many.
+            UnsupportedMediaType: The request declares a charset other than UTF-8.
+            MalformedRequest: The fields are not UTF-8, or there are too many.
         """
         return Parameters.parse(self.decoded(body).encode(), "the form")
 
     async def gone(self) -> None:
-        """Wait until the client hangs up."""
+        """Wait until the client disconnects."""
         while (await self.receive())["type"] != "http.disconnect":
             pass
 
     def abort(self) -> None:
-        """Cut the connection: an answer that can't be finished must not look finished."""
+        """Reset the connection, so that the client does not take an unfinished response for a complete one."""
         abort = get_extension(self.scope, asgi.ABORT)
         if abort is not None:
             abort()
 
 
 def _address(scope: AsgiScope) -> str:
-    name, port = scope.get("server") or ("localhost", 80)
-    return f"[{name}]:{port}" if ":" in name else f"{name}:{port}"
+    host, port = scope.get("server") or ("localhost", 80)
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

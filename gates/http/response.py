@@ -1,4 +1,4 @@
-"""Writing an HTTP response: whole, in chunks, or an error in SEPA's form; CORS on each."""
+"""HTTP responses: complete, streamed, or an error in SEPA's format. All of them carry CORS headers."""
 
 from __future__ import annotations
 
@@ -16,40 +16,40 @@ from triplewire.broker.wire.subscribe import encode_failure, utf8
 from .asgi import DISABLE_CHUNKING, SEND_COMPLETE_RESPONSE, get_extension
 from .request import HttpRequest
 
-# A browser must not take an answer for a script or a page that somebody put into the data.
+# A browser must not interpret a response as a script or page that an attacker stored in the dataset.
 NO_SNIFFING = ("X-Content-Type-Options", "nosniff")
-SEQUENCE = "Triplewire-Sequence"  # the number of an update's record in the journal
+SEQUENCE = "Triplewire-Sequence"  # the sequence number of an update's journal record
 REPLAYED = "Idempotent-Replayed"  # marks the response to a repeated request
 _SEQUENCE_LINE = f"{SEQUENCE.lower()}: %d\r\n".encode()
 _EXPOSED = f"Location, Retry-After, Content-Encoding, WWW-Authenticate, {SEQUENCE}, {REPLAYED}"
 JSON_TYPE = "application/json; charset=utf-8"
 _GZIP = re.compile(r"(?:^|,)\s*(?:x-)?(gzip|\*)\s*(?:;\s*q\s*=\s*([0-9.]+))?\s*(?=,|$)", re.IGNORECASE)
-_CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
+_CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 _GZIP_LEVEL = 4
-_INLINE_BYTES = 256 * 1024  # longer ones are compressed on a thread
+_INLINE_BYTES = 256 * 1024  # larger bodies are compressed in a thread
 
 
 def accepts_gzip(request: HttpRequest) -> bool:
-    """Whether the client takes gzip (RFC 9110, 12.5.3)."""
-    found = _GZIP.findall(request.header("accept-encoding") or "")
-    quality: dict[str, str] = {name.lower(): quality for name, quality in reversed(found)}
-    # Its own name counts more than *; no quality is 1
-    wanted = quality.get("gzip", quality.get("*", "0"))
-    return wanted == "" or wanted.strip("0.") != ""
+    """Return whether the client accepts a gzip-compressed response (RFC 9110, 12.5.3)."""
+    matches = _GZIP.findall(request.header("accept-encoding") or "")
+    quality: dict[str, str] = {name.lower(): quality for name, quality in reversed(matches)}
+    # An entry for gzip takes precedence over `*`. A missing quality value means 1.
+    gzip_quality = quality.get("gzip", quality.get("*", "0"))
+    return gzip_quality == "" or gzip_quality.strip("0.") != ""
 
 
 class Reply(NamedTuple):
-    """A whole response, before it is known who gets it."""
+    """A gate's complete reply, before compression and the headers that depend on the client are applied."""
 
     status: int
     content_type: str | None
     body: bytes = b""
     headers: Iterable[tuple[str, str]] = ()
-    sequence: int | None = None  # see SEQUENCE
+    sequence: int | None = None  # the value of the Triplewire-Sequence header
 
 
 class Written(NamedTuple):
-    """A whole response as it is sent; `fields` are the lines of its headers."""
+    """A complete response, with its headers and body as the bytes to send."""
 
     status: int
     fields: bytes
@@ -57,36 +57,36 @@ class Written(NamedTuple):
 
 
 def written(request: HttpRequest, reply: Reply) -> Written:
-    """With its length and what all responses have; larger bodies are compressed for those who take it."""
+    """Encode a reply with its length and the common headers, compressing a large body if the client accepts gzip."""
     status, content_type, body, headers, sequence = reply
-    fields = _fields(request.head.fields.get("origin"), content_type, *headers)
+    header_lines = _encode_headers(request.head.fields.get("origin"), content_type, *headers)
     if sequence is not None:
-        fields += _SEQUENCE_LINE % sequence
+        header_lines += _SEQUENCE_LINE % sequence
     if len(body) >= request.http.gzip_bytes:
-        fields += b"vary: Accept-Encoding\r\n"
+        header_lines += b"vary: Accept-Encoding\r\n"
         if accepts_gzip(request):
             body = gzip.compress(body, _GZIP_LEVEL, mtime=0)
-            fields += b"content-encoding: gzip\r\n"
+            header_lines += b"content-encoding: gzip\r\n"
     if status not in {204, 304}:
-        fields += b"content-length: %d\r\n" % len(body)
-    return Written(status, fields, b"" if request.scope["method"] == "HEAD" else body)
+        header_lines += b"content-length: %d\r\n" % len(body)
+    return Written(status, header_lines, b"" if request.scope["method"] == "HEAD" else body)
 
 
 @lru_cache(maxsize=256)
-def _fields(origin: str | None, content_type: str | None, *headers: tuple[str, str]) -> bytes:
-    """Raises RuntimeError where a header could end before its end."""
-    typed = [("Content-Type", content_type)] if content_type else []
-    return b"".join(map(_line, (*typed, *headers, NO_SNIFFING, *cors(origin))))
+def _encode_headers(origin: str | None, content_type: str | None, *headers: tuple[str, str]) -> bytes:
+    """Encode the header lines of a response. Raise RuntimeError if a value contains a control character."""
+    type_header = [("Content-Type", content_type)] if content_type else []
+    return b"".join(map(_encode_header_line, (*type_header, *headers, NO_SNIFFING, *cors(origin))))
 
 
-def _line(field: tuple[str, str]) -> bytes:
-    if _CONTROL.search(field[1]):
+def _encode_header_line(header: tuple[str, str]) -> bytes:
+    if _CONTROL_CHARACTER.search(header[1]):
         raise RuntimeError("Invalid HTTP header value.")
-    return f"{field[0].lower()}: {field[1]}\r\n".encode("latin-1", "replace")
+    return f"{header[0].lower()}: {header[1]}\r\n".encode("latin-1", "replace")
 
 
 class HttpResponse:
-    """The response to one request."""
+    """The writer of the response to one request."""
 
     def __init__(self, request: HttpRequest) -> None:
         self._request = request
@@ -100,60 +100,60 @@ class HttpResponse:
         headers: Iterable[tuple[str, str]] = (),
         sequence: int | None = None,
     ) -> None:
-        """A whole response, see `Reply`; a HEAD gets no body."""
+        """Send a complete response. The body is omitted for a HEAD request."""
         reply = Reply(status, content_type, body, headers, sequence)
         if len(body) > _INLINE_BYTES:
-            found = await asyncio.to_thread(written, self._request, reply)
+            encoded = await asyncio.to_thread(written, self._request, reply)
         else:
-            found = written(self._request, reply)
-        whole = get_extension(self._request.scope, SEND_COMPLETE_RESPONSE)
-        if whole is not None and self._request.method != "HEAD" and whole(found):
+            encoded = written(self._request, reply)
+        send_complete = get_extension(self._request.scope, SEND_COMPLETE_RESPONSE)
+        if send_complete is not None and self._request.method != "HEAD" and send_complete(encoded):
             self.started = True
             return
-        await self._start(found.status, found.fields)
-        await self._write(found.body)
+        await self._start(encoded.status, encoded.fields)
+        await self._write(encoded.body)
 
     async def start(
         self, status: int, content_type: str | None, headers: Iterable[tuple[str, str]] = ()
     ) -> None:
-        """Status and headers; the body follows by `chunk` and `end`."""
-        await self._start(status, _fields(self._request.header("origin"), content_type, *headers))
+        """Send the status and headers of a streamed response. Continue with `send_chunk` and `end`."""
+        await self._start(status, _encode_headers(self._request.header("origin"), content_type, *headers))
 
-    async def _start(self, status: int, fields: bytes) -> None:
-        headers = [tuple(line.split(b": ", 1)) for line in fields.splitlines()]
+    async def _start(self, status: int, header_lines: bytes) -> None:
+        headers = [tuple(line.split(b": ", 1)) for line in header_lines.splitlines()]
         self.started = True
-        self._unframed(0)
+        self._disable_chunking(0)
         await self._request.send({"type": "http.response.start", "status": status, "headers": headers})
 
     async def chunk(self, data: bytes) -> None:
-        """Some of the body; waits while the client is slow."""
+        """Send a chunk of a streamed body, waiting if the client reads slowly."""
         if self._request.method != "HEAD":
-            self._unframed(len(data))
+            self._disable_chunking(len(data))
             await self._request.send({"type": "http.response.body", "body": data, "more_body": True})
 
     async def end(self) -> None:
-        """The body is whole."""
+        """Finish a streamed response."""
         await self._write(b"")
 
     async def _write(self, body: bytes) -> None:
-        self._unframed(len(body))
+        self._disable_chunking(len(body))
         await self._request.send({"type": "http.response.body", "body": body, "more_body": False})
 
-    def _unframed(self, size: int) -> None:
-        """On HTTP/1.0 the body has no chunks and ends with the connection (RFC 9112, 6.1)."""
-        unframed = get_extension(self._request.scope, DISABLE_CHUNKING)
-        if unframed is not None:
-            unframed(size)
+    def _disable_chunking(self, size: int) -> None:
+        """Send the next `size` bytes unframed if the client uses HTTP/1.0, which has no chunks (RFC 9112, 6.1)."""
+        disable_chunking = get_extension(self._request.scope, DISABLE_CHUNKING)
+        if disable_chunking is not None:
+            disable_chunking(size)
 
 
 def error_reply(error: BrokerError) -> Reply:
-    """SEPA's flat error object, with the status as HTTP's."""
+    """Build the reply for an error: SEPA's flat JSON error object, with the error's HTTP status."""
     body = encode_failure(Failure(error.code, error.status, error.description))
     return Reply(error.status, JSON_TYPE, utf8(body), error_headers(error))
 
 
 def error_headers(error: BrokerError) -> list[tuple[str, str]]:
-    """What tells a client how to go on: when, by which methods, with which token."""
+    """Return the headers that tell a client how to recover from an error: Retry-After, Allow or WWW-Authenticate."""
     if isinstance(error, Overloaded):
         return [("Retry-After", str(error.retry_after_s))]
     if isinstance(error, MethodNotAllowed):
@@ -166,7 +166,7 @@ def error_headers(error: BrokerError) -> list[tuple[str, str]]:
 
 
 def cors(origin: str | None) -> list[tuple[str, str]]:
-    """The headers that let a page of any origin read the response."""
+    """Return the CORS headers that let a page from `origin` read the response. Every origin is allowed."""
     if origin is None:
         return []
     return [
@@ -176,13 +176,13 @@ def cors(origin: str | None) -> list[tuple[str, str]]:
     ]
 
 
-async def preflight(request: HttpRequest, allow: tuple[str, ...]) -> None:
-    """OPTIONS: the methods there are, and for a browser the CORS answer (any origin, method and header)."""
-    headers = [("Allow", ", ".join(allow))]
+async def preflight(request: HttpRequest, allowed_methods: tuple[str, ...]) -> None:
+    """Respond to OPTIONS with the allowed methods. A CORS preflight is granted for any origin, method and header."""
+    headers = [("Allow", ", ".join(allowed_methods))]
     method = request.header("access-control-request-method")
     if request.header("origin") is not None and method is not None:
         headers += [("Access-Control-Allow-Methods", method), ("Access-Control-Max-Age", "600")]
-        wanted = request.header("access-control-request-headers")
-        if wanted:
-            headers.append(("Access-Control-Allow-Headers", wanted))
+        requested_headers = request.header("access-control-request-headers")
+        if requested_headers:
+            headers.append(("Access-Control-Allow-Headers", requested_headers))
     await HttpResponse(request).send(204, None, headers=headers)

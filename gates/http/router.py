@@ -1,9 +1,10 @@
-"""The HTTP port's front: a path leads to its gate by one look-up, everything else to the FastAPI application.
+"""Routing on the HTTP port: one dictionary lookup finds the gate for a path, and FastAPI serves all other paths.
 
-FastAPI's routing costs about as much as an update itself; the SPARQL paths go past it.
+The SPARQL paths bypass FastAPI because its routing costs about as much as an update.
 
-Before anything else of a request is looked at, its token is.  Each gate has a scope that its clients need; of the rest,
-what is not named as open needs the scope admin, also what is not there: without a token, nobody learns what is.
+The token is checked before anything else. Each gate names the scope that its clients need. Every other path needs
+the admin scope unless it is listed as open. That includes paths that do not exist, so a client without a token
+cannot discover which ones do.
 """
 
 from __future__ import annotations
@@ -28,13 +29,18 @@ from .response import NO_SNIFFING, HttpResponse, cors, preflight
 if TYPE_CHECKING:
     from triplewire.broker.telemetry.trace_export import Tracer
 
-ACCESS = "triplewire.access"  # where the FastAPI application finds the sender's `Access`
+ACCESS = "triplewire.access"  # the key of the client's `Access` in the ASGI scope, for FastAPI routes
 _SECURE = "/secure"
-_REST_METHODS = ("GET", "HEAD", "POST", "DELETE", "OPTIONS")
+_FALLBACK_METHODS = ("GET", "HEAD", "POST", "DELETE", "OPTIONS")
 
 
-def authorized(asgi_scope: Mapping[str, Any], needed: Scope) -> Access:
-    """For routes of the FastAPI application: the sender's `Access`.  Raises Unauthorized or Forbidden."""
+def authorized(asgi_scope: Mapping[str, Any], required_scope: Scope) -> Access:
+    """Return the access of the client of a FastAPI route, after checking that it includes `required_scope`.
+
+    Raises:
+        Unauthorized: The request has no valid token.
+        Forbidden: The token lacks the scope.
+    """
     access = asgi_scope.get(ACCESS)
     if not isinstance(access, Access):
         raise Unauthorized(
@@ -42,42 +48,42 @@ def authorized(asgi_scope: Mapping[str, Any], needed: Scope) -> Access:
             code="invalid_request",
             challenge='Bearer realm="triplewire"',
         )
-    access.need(needed)
+    access.need(required_scope)
     return access
 
 
 class Gate(Protocol):
-    """What serves a path."""
+    """The handler of the requests to one path."""
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Answer; a BrokerError raised before the response has started is sent in SEPA's form."""
+        """Serve a request. A BrokerError raised before the response starts is sent as an error in SEPA's format."""
 
 
-class QuickGate(Gate, Protocol):
-    """One that can answer some requests without waiting for anybody."""
+class FastPathGate(Gate, Protocol):
+    """A gate that can also serve some requests on the fast path."""
 
-    def prepared(self, request: HttpRequest) -> Operation | None:
-        """What answers requests with this head, whoever sends them; None where that takes `serve`.
+    def prepare(self, request: HttpRequest) -> Operation | None:
+        """Return the operation for all requests with the head of `request`, or None if they need `serve`.
 
         Raises:
-            BrokerError: something is wrong with the head.
+            BrokerError: The head is invalid.
         """
 
 
 class TracedGate:
-    """Traces the writes of a gate: the trace of the request's headers goes on (W3C Trace Context)."""
+    """A wrapper that traces the writes of a gate, continuing the trace in the request's headers (W3C Trace Context)."""
 
-    def __init__(self, gate: Gate, tracing: Tracer) -> None:
+    def __init__(self, gate: Gate, tracer: Tracer) -> None:
         self._gate = gate
-        self._tracing = tracing
+        self._tracer = tracer
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """See `Gate`."""
-        course = self._tracing.begin(request.header("traceparent"), request.header("tracestate"))
-        if course is None:
+        """Serve a request through the wrapped gate, and record its trace and any failure."""
+        trace = self._tracer.begin(request.header("traceparent"), request.header("tracestate"))
+        if trace is None:
             await self._gate.serve(request, response)
             return
-        before = COURSE.set(course)
+        context_token = COURSE.set(trace)
         failure: tuple[str, int] | None = None
         try:
             await self._gate.serve(request, response)
@@ -90,25 +96,25 @@ class TracedGate:
             failure = type(error).__name__, 500
             raise
         finally:
-            COURSE.reset(before)
-            self._tracing.end(course, failure)
+            COURSE.reset(context_token)
+            self._tracer.end(trace, failure)
 
 
 class Deferred:
-    """An ASGI application that is made at its first request: what few requests need must not hold up the start.
+    """An ASGI application that is created at its first request, so that it does not delay the server's start.
 
-    It is made on a thread, so that nobody waits who does not ask for it.
+    It is created in a thread, so requests to other paths do not wait for it.
     """
 
-    def __init__(self, make: Callable[[], AsgiApplication]) -> None:
-        self._make = make
+    def __init__(self, create_application: Callable[[], AsgiApplication]) -> None:
+        self._create_application = create_application
         self._made: asyncio.Future[AsgiApplication] | None = None
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
-        """One request; those that come while it is being made wait for the same, and what failed is tried again."""
+        """Serve a request, creating the application first if it does not exist yet or its creation failed."""
         if self._made is None or (self._made.done() and self._made.exception() is not None):
-            self._made = asyncio.ensure_future(asyncio.to_thread(self._make))
-        # Whoever hangs up must not end it for the others
+            self._made = asyncio.ensure_future(asyncio.to_thread(self._create_application))
+        # A client that disconnects must not cancel the creation for other waiting clients.
         application = await asyncio.shield(self._made)
         await application(scope, receive, send)
 
@@ -117,50 +123,70 @@ class _Route(NamedTuple):
     gate: Gate
     methods: tuple[str, ...]
     scope: Scope | None
-    prepared: Callable[[HttpRequest], Operation | None] | None  # see `QuickGate`
+    prepare: Callable[[HttpRequest], Operation | None] | None  # None unless the gate is a `FastPathGate`
 
 
 class Router:
-    """The ASGI application of the HTTP port."""
+    """The ASGI application of the HTTP port, which authorizes each request and passes it to the gate for its path.
 
-    def __init__(  # noqa: PLR0913, PLR0917 - all that it depends on
+    Args:
+        http: The settings of the HTTP port.
+        limits: The limits on requests.
+        authority: Validates tokens.
+        fallback_app: The ASGI application for paths without a gate. Only administrators may use it, except
+            for `open_paths`.
+        open_paths: The paths of `fallback_app` that need no token.
+        quotas: The quotas shared with the other ports. By default, the router has its own.
+    """
+
+    def __init__(  # noqa: PLR0913, PLR0917 - one argument for each dependency
         self,
         http: HttpConfig,
         limits: LimitsConfig,
         authority: Authority,
-        rest: Any,
+        fallback_app: Any,
         open_paths: frozenset[str] = frozenset(),
         quotas: Quotas | None = None,
     ) -> None:
-        """`rest` serves what no gate does: to everybody at the `open_paths`, elsewhere to administrators."""
         self._quotas = quotas or Quotas(limits)
         self._http = http
         self._limits = limits
         self._authority = authority
-        self._rest = rest
+        self._rest = fallback_app
         self._open = open_paths
-        self._gates: dict[str, _Route] = {}
-        self._below: list[tuple[str, _Route]] = []
+        self._routes: dict[str, _Route] = {}
+        self._prefix_routes: list[tuple[str, _Route]] = []
 
     def add(
-        self, path: str, gate: Gate, methods: tuple[str, ...], scope: Scope | None, *, below: bool = False
+        self,
+        path: str,
+        gate: Gate,
+        methods: tuple[str, ...],
+        scope: Scope | None,
+        *,
+        with_subpaths: bool = False,
     ) -> None:
-        """Serve `path`, with `below` all paths below it too; also under /secure.
+        """Route `path`, and the same path under /secure, to `gate`.
 
-        Clients need the `scope`; with None a good token, and the gate asks for the scope itself.
+        Args:
+            path: The path to serve.
+            gate: The handler of its requests.
+            methods: The methods to list in the response to OPTIONS.
+            scope: The scope that clients need. If None, any valid token is accepted, and the gate checks the scope.
+            with_subpaths: Whether to route all paths below `path` too.
         """
-        route = self._gates[path] = _Route(gate, methods, scope, getattr(gate, "prepared", None))
-        if below:
-            self._below.append((f"{path}/", route))
+        route = self._routes[path] = _Route(gate, methods, scope, getattr(gate, "prepare", None))
+        if with_subpaths:
+            self._prefix_routes.append((f"{path}/", route))
 
-    def prepared(self, scope: AsgiScope) -> Answering | None:
-        """See `Quick`."""
-        route = self._gates.get(scope["path"])
-        if route is None or route.prepared is None:
+    def prepare(self, scope: AsgiScope) -> Answering | None:
+        """Return a fast-path handler for requests with this head, or None if they need the general path."""
+        route = self._routes.get(scope["path"])
+        if route is None or route.prepare is None:
             return None
-        request = HttpRequest(scope, _nothing_more, _nothing_more, self._http, self._limits)
+        request = HttpRequest(scope, _reject_asgi_call, _reject_asgi_call, self._http, self._limits)
         try:
-            operation = route.prepared(request) if request.header("content-encoding") is None else None
+            operation = route.prepare(request) if request.header("content-encoding") is None else None
             if operation is None:
                 return None
             return PreparedHead(request, operation, route.scope, self._authority, self._quotas).answer
@@ -168,15 +194,15 @@ class Router:
             return None
 
     async def __call__(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
-        """One request."""
-        route = self._find(str(scope["path"]))
+        """Serve one request, and count it against the quotas."""
+        route = self._find_route(str(scope["path"]))
         request = HttpRequest(scope, receive, send, self._http, self._limits, quotas=self._quotas)
         request.is_counted = scope.pop(COUNTED, False)
         try:
             if not request.is_counted:
                 self._quotas.request("", request.address)
         except BrokerError as error:
-            await _refuse(request, HttpResponse(request), error)
+            await _send_error(request, HttpResponse(request), error)
         else:
             await self._serve(request, route)
         finally:
@@ -184,93 +210,95 @@ class Router:
 
     async def _serve(self, request: HttpRequest, route: _Route | None) -> None:
         if request.method == "OPTIONS":
-            await preflight(request, route.methods if route else _REST_METHODS)
+            await preflight(request, route.methods if route else _FALLBACK_METHODS)
         elif route is None:
-            await self._serve_rest(request)
-        elif await self._admitted(request, route.scope):
-            await _serve(route.gate, request)
+            await self._serve_fallback(request)
+        elif await self._authorize(request, route.scope):
+            await _run_gate(route.gate, request)
 
-    def _find(self, path: str) -> _Route | None:
-        found = self._gates.get(path)
-        if found is not None:
-            return found
+    def _find_route(self, path: str) -> _Route | None:
+        route = self._routes.get(path)
+        if route is not None:
+            return route
         path = path.removeprefix(_SECURE)
-        found = self._gates.get(path.rstrip("/"))
-        if found is not None:
-            return found
-        return next((route for start, route in self._below if path.startswith(start)), None)
+        route = self._routes.get(path.rstrip("/"))
+        if route is not None:
+            return route
+        return next((route for prefix, route in self._prefix_routes if path.startswith(prefix)), None)
 
-    async def _serve_rest(self, request: HttpRequest) -> None:
+    async def _serve_fallback(self, request: HttpRequest) -> None:
         if request.path.removeprefix(_SECURE) in self._open:
-            access = await self._recognized(request)
-        elif await self._admitted(request, Scope.ADMIN):
+            access = await self._authenticate_optionally(request)
+        elif await self._authorize(request, Scope.ADMIN):
             access = request.access
         else:
             return
         if access is not None:
             request.scope[ACCESS] = access
-        if below := request.scope.get("root_path"):
-            request.scope["path"] = below + request.path  # as ASGI has it
-        await self._rest(request.scope, request.receive, _with_cors(request))
+        if root_path := request.scope.get("root_path"):
+            request.scope["path"] = root_path + request.path  # in ASGI, the path includes the root path
+        await self._rest(request.scope, request.receive, _wrap_send_with_cors(request))
 
-    async def _recognized(self, request: HttpRequest) -> Access | None:
-        """What the sender may do, where that matters little: None without a good token."""
+    async def _authenticate_optionally(self, request: HttpRequest) -> Access | None:
+        """Return the client's access, or None if the request has no valid token."""
         try:
-            return await self._access(request)
+            return await self._authenticate(request)
         except BrokerError:
             return None
 
-    async def _admitted(self, request: HttpRequest, scope: Scope | None) -> bool:
-        """Find out what the sender may do; False where that is not this, and it has been told so."""
+    async def _authorize(self, request: HttpRequest, scope: Scope | None) -> bool:
+        """Set `request.access` and return True if the client has `scope`. Otherwise send an error and return False."""
         try:
-            request.access = await self._access(request)
+            request.access = await self._authenticate(request)
             if not request.is_counted:
                 self._quotas.request(request.access.client, None)
             if scope is not None:
                 request.access.need(scope)
-        except Exception as error:  # noqa: BLE001 - it is told, and logged
-            await _refuse(request, HttpResponse(request), error)
+        except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
+            await _send_error(request, HttpResponse(request), error)
         else:
             return True
         return False
 
-    async def _access(self, request: HttpRequest) -> Access:
+    async def _authenticate(self, request: HttpRequest) -> Access:
         return await access_of(self._authority, request.token())
 
 
-def _with_cors(request: HttpRequest) -> Send:
-    fields = [
+def _wrap_send_with_cors(request: HttpRequest) -> Send:
+    """Return an ASGI `send` function that adds the CORS and nosniff headers to the response."""
+    extra_headers = [
         (name.lower().encode(), value.encode("latin-1", "replace"))
         for name, value in (NO_SNIFFING, *cors(request.header("origin")))
     ]
 
     async def send(event: MutableMapping[str, Any]) -> None:
         if event["type"] == "http.response.start":
-            event["headers"] = [*event["headers"], *fields]
+            event["headers"] = [*event["headers"], *extra_headers]
         await request.send(event)
 
     return send
 
 
-async def _serve(gate: Gate, request: HttpRequest) -> None:
+async def _run_gate(gate: Gate, request: HttpRequest) -> None:
     response = HttpResponse(request)
     try:
         await gate.serve(request, response)
     except ClientGone:
         return
     except asyncio.CancelledError:
-        # The broker ends and this client keeps it waiting; uvicorn would log our end as its error
+        # This client is delaying the shutdown. uvicorn would log the cancellation as an application error.
         request.abort()
         await request.gone()
-    except Exception as error:  # noqa: BLE001 - it is told, and logged
-        await _refuse(request, response, error)
+    except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
+        await _send_error(request, response, error)
 
 
-async def _nothing_more(*_: object) -> Any:
-    raise AssertionError("the request is whole, and its answer is returned")
+async def _reject_asgi_call(*_: object) -> Any:
+    raise AssertionError("the fast path neither receives nor sends ASGI events")
 
 
-async def _refuse(request: HttpRequest, response: HttpResponse, error: Exception) -> None:
+async def _send_error(request: HttpRequest, response: HttpResponse, error: Exception) -> None:
+    """Send the error response for `error`, or abort the connection if the response has already started."""
     reply = reply_to(error, request, request.access.client or request.address)
     if response.started:
         request.abort()

@@ -1,1 +1,1 @@
-"""The authorization server's ways in: registration, tokens, revocation, metadata, administration of clients."""
+"""The OAuth authorization server: client registration, tokens, revocation, metadata and administration."""

@@ -1,4 +1,4 @@
-"""Makes the authorization server's responses: JSON that no cache keeps, errors in SEPA's flat form, which is RFC 6749's as well."""
+"""The JSON responses of the authorization server. Errors use SEPA's flat format, which also conforms to RFC 6749."""
 
 from __future__ import annotations
 
@@ -22,35 +22,35 @@ NO_STORE = "no-store"  # RFC 6749, 5.1
 
 
 def answer(document: dict[str, Any], status: int = 200, cache: str = NO_STORE) -> Response:
-    """A JSON document; `cache` is the value of Cache-Control."""
+    """Build a JSON response, which by default must not be cached."""
     headers = {"Content-Type": JSON_TYPE, "Cache-Control": cache}
-    # Not ensure_ascii: what came with half a surrogate pair goes as an escape
+    # A lone surrogate from the request cannot be encoded in UTF-8, so it is written as an escape.
     body = json.dumps(document, ensure_ascii=False).encode("utf-8", "backslashreplace")
     return Response(body, status, headers)
 
 
 def token_answer(grant: Grant, status: int) -> Response:
-    """A token in both shapes: flat as RFC 6749, 5.1 has it, and wrapped, as SEPA's clients read it."""
-    flat = {
+    """Build a response that has the token both at the top level (RFC 6749, 5.1) and under `token`, for SEPA's clients."""
+    token_fields = {
         "access_token": grant.issued.token,
         "token_type": "bearer",
         "expires_in": grant.expires_in,
         "scope": " ".join(sorted(scope.value for scope in grant.issued.scopes)),
     }
-    return answer({**flat, "token": flat}, status)
+    return answer({**token_fields, "token": token_fields}, status)
 
 
 def refusal(error: BrokerError) -> Response:
-    """An error, with what its status asks for in the headers."""
+    """Build the response for an error, with the headers that its status requires."""
     headers = {"Content-Type": JSON_TYPE, "Cache-Control": NO_STORE, **dict(error_headers(error))}
     body = encode_failure(Failure(error.code, error.status, error.description))
     return Response(body.encode("utf-8", "backslashreplace"), error.status, headers)
 
 
 def refused(log: logging.Logger, request: Request, error: BrokerError) -> Response:
-    """The same, and it is logged, not what was sent: an error of ours with its traceback."""
+    """Log an error, with a traceback if it is internal, and build its response. The request's content is not logged."""
     if isinstance(error, EngineError):
-        log.error("! %s %s", request.method, request.url.path, exc_info=error)
+        log.error("%s %s failed", request.method, request.url.path, exc_info=error)
     else:
         log.info(
             "%s %s %d %s: %.200s",
@@ -63,18 +63,18 @@ def refused(log: logging.Logger, request: Request, error: BrokerError) -> Respon
     return refusal(error)
 
 
-def answering(serve: Callable[[Request], Awaitable[Response]]) -> Callable[[Request], Awaitable[Response]]:
-    """What a path does, with its errors as answers.  Neither secrets nor tokens are logged: not what was sent."""
+def answering(handler: Callable[[Request], Awaitable[Response]]) -> Callable[[Request], Awaitable[Response]]:
+    """Wrap a route handler so that its exceptions become error responses. Secrets and tokens are never logged."""
 
     async def endpoint(request: Request) -> Response:
         try:
-            return await serve(request)
+            return await handler(request)
         except ClientDisconnect:
-            return Response(status_code=400)  # nobody is there to read it
+            return Response(status_code=400)  # the client will not read this
         except BrokerError as error:
             return refused(log, request, error)
         except Exception:
-            log.exception("! %s %s", request.method, request.url.path)
+            log.exception("%s %s failed", request.method, request.url.path)
             return refusal(EngineError("internal error"))
 
     return endpoint

@@ -1,4 +1,4 @@
-"""The endpoints register (SEPA), token (SEPA, RFC 6749) and revoke (RFC 7009); `answers.py` builds token responses."""
+"""The OAuth endpoints for clients: register (SEPA), token (SEPA and RFC 6749) and revoke (RFC 7009)."""
 
 from __future__ import annotations
 
@@ -22,72 +22,75 @@ from .answers import answer, token_answer
 from .server import AuthorizationServer, Login
 
 GRANT_TYPE = "client_credentials"
-_OF_PROXIES = ("forwarded", "via", "x-forwarded-for", "x-real-ip")
-_SCOPES = {scope.value: scope for scope in Scope}
+_PROXY_HEADERS = ("forwarded", "via", "x-forwarded-for", "x-real-ip")
+_SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
 BODY_BYTES = 64 * 1024
-_CHALLENGE = 'Basic realm="triplewire", charset="UTF-8"'
+_BASIC_CHALLENGE = 'Basic realm="triplewire", charset="UTF-8"'
 
 
 class Endpoints:
-    """The paths that clients call."""
+    """The route handlers that clients call to register and to obtain and revoke tokens."""
 
     def __init__(self, server: AuthorizationServer) -> None:
         self._server = server
-        self._timeout_s = server.parts.body_timeout_s
+        self._body_timeout_s = server.parts.body_timeout_s
 
     async def register(self, request: Request) -> Response:
-        """An identity becomes a client: 201 with its client_id and its secret, which is told this once."""
-        form = is_form(request)
-        body = await body_of(request, self._timeout_s)
-        if form:
+        """Register an identity as a client. Respond 201 with its client_id and its secret, which is shown only once."""
+        has_form = is_form(request)
+        body = await body_of(request, self._body_timeout_s)
+        if has_form:
             raise RequestError(
-                "a registration is application/json; tokens are had elsewhere", code="content_type_error"
+                "a registration must be application/json; request tokens at the token endpoint",
+                code="content_type_error",
             )
-        if has_basic(request) and _registration_in(body) is None:
-            return await self._sepa_token(request)
-        return await self._register(request, json_of(body))
+        if has_basic(request) and _find_registration(body) is None:
+            return await self._issue_sepa_token(request)
+        return await self._register_client(request, json_of(body))
 
-    async def _register(self, request: Request, document: Any) -> Response:
-        asked = document.get("register") if isinstance(document, dict) else None
-        if not isinstance(asked, dict) or not isinstance(asked.get("client_identity"), str):
+    async def _register_client(self, request: Request, document: Any) -> Response:
+        registration = document.get("register") if isinstance(document, dict) else None
+        if not isinstance(registration, dict) or not isinstance(registration.get("client_identity"), str):
             raise RequestError(
                 'expected {"register": {"client_identity": "...", "grant_types": ["client_credentials"]}}',
                 code="invalid_client_metadata",
             )
-        types = asked.get("grant_types")
-        if not isinstance(types, list) or GRANT_TYPE not in types:
+        grant_types = registration.get("grant_types")
+        if not isinstance(grant_types, list) or GRANT_TYPE not in grant_types:
             raise RequestError(f"grant_types must have {GRANT_TYPE}: there is no other", code="invalid_grant")
         client_id, secret = await self._server.register(
-            asked["client_identity"], _address_of(request), local=_is_local(request)
+            registration["client_identity"], _get_client_address(request), local=_is_local(request)
         )
         signature = await self._server.desk.run(self._server.parts.keys.for_sepa)
         credentials = {"client_id": client_id, "client_secret": secret, "signature": signature}
         return answer({"credentials": credentials}, 201)
 
     async def token(self, request: Request) -> Response:
-        """A client that shows its secret gets a token: by a form, 200 (RFC 6749); else as SEPA has it, 201."""
-        form = is_form(request)
-        body = await body_of(request, self._timeout_s)
-        if form:
-            return await self._standard_token(request, form_of(body))
-        # SEPA's Python client mixes the two paths up when its first call is a query
-        document = _registration_in(body)
-        return await (self._sepa_token(request) if document is None else self._register(request, document))
+        """Issue a token to a client that presents its secret. Respond 200 to a form (RFC 6749), else 201 (SEPA)."""
+        has_form = is_form(request)
+        body = await body_of(request, self._body_timeout_s)
+        if has_form:
+            return await self._issue_standard_token(request, form_of(body))
+        # SEPA's Python client confuses the two paths if its first call is a query.
+        document = _find_registration(body)
+        return await (
+            self._issue_sepa_token(request) if document is None else self._register_client(request, document)
+        )
 
-    async def _standard_token(self, request: Request, form: Parameters) -> Response:
+    async def _issue_standard_token(self, request: Request, form: Parameters) -> Response:
         grant_type = field_of(form, "grant_type")
         if grant_type is None:
             raise RequestError("the form has no grant_type", code="invalid_request")
-        asked = _scopes(field_of(form, "scope"))
-        login = await self._form_login(request, form)
+        requested_scopes = _parse_scopes(field_of(form, "scope"))
+        login = await self._authenticate_form_request(request, form)
         if grant_type != GRANT_TYPE:
             raise RequestError(
                 f"grant_type must be {GRANT_TYPE}: there is no other", code="unsupported_grant_type"
             )
-        return token_answer(await self._server.grant(login, asked), 200)
+        return token_answer(await self._server.grant(login, requested_scopes), 200)
 
-    async def _sepa_token(self, request: Request) -> Response:
-        login = await self._server.login(basic_of(request), _address_of(request))
+    async def _issue_sepa_token(self, request: Request) -> Response:
+        login = await self._server.login(basic_of(request), _get_client_address(request))
         if login is None:
             raise RequestError(
                 "the client is not registered, or its secret is wrong", code="unauthorized_client"
@@ -95,10 +98,10 @@ class Endpoints:
         return token_answer(await self._server.grant(login), 201)
 
     async def revoke(self, request: Request) -> Response:
-        """A client's own token is not good any more; 200 also where it was not before (RFC 7009, 2.2)."""
+        """Revoke one of the client's own tokens. Respond 200 even if the token was already invalid (RFC 7009, 2.2)."""
         form = await self._form(request)
         token = field_of(form, "token")
-        login = await self._form_login(request, form)
+        login = await self._authenticate_form_request(request, form)
         if token is None:
             raise RequestError("the form has no token", code="invalid_request")
         await self._server.revoke_token(login, token)
@@ -107,37 +110,38 @@ class Endpoints:
     async def _form(self, request: Request) -> Parameters:
         if not is_form(request):
             raise RequestError("the body must be a form", code="invalid_request")
-        return form_of(await body_of(request, self._timeout_s))
+        return form_of(await body_of(request, self._body_timeout_s))
 
-    async def _form_login(self, request: Request, form: Parameters) -> Login:
-        """Who asks, by one of the two ways of RFC 6749, 2.3.1."""
+    async def _authenticate_form_request(self, request: Request, form: Parameters) -> Login:
+        """Authenticate the client by the Authorization header or by the form's fields (RFC 6749, 2.3.1)."""
         client_id, secret = field_of(form, "client_id"), field_of(form, "client_secret")
         if has_basic(request):
-            readings = _basic(request)
-            if secret is not None or client_id not in {None, *(name for name, _ in readings)}:
+            candidates = _parse_standard_basic_credentials(request)
+            if secret is not None or client_id not in {None, *(name for name, _ in candidates)}:
                 raise RequestError(
-                    "the client shows itself in the form and in the Authorization header: one is right",
+                    "credentials are in both the form and the Authorization header: only one is allowed",
                     code="invalid_request",
                 )
         elif client_id is not None and secret is not None:
-            readings = [(client_id, secret)]
+            candidates = [(client_id, secret)]
         else:
-            raise wrong_client()
-        login = await self._server.login(readings, _address_of(request))
+            raise invalid_client_error()
+        login = await self._server.login(candidates, _get_client_address(request))
         if login is None:
-            raise wrong_client()
+            raise invalid_client_error()
         return login
 
 
-def _basic(request: Request) -> list[tuple[str, str]]:
+def _parse_standard_basic_credentials(request: Request) -> list[tuple[str, str]]:
     try:
         return basic_of(request)
     except Unauthorized as error:
-        # RFC 6749 has one code for what SEPA has three
+        # RFC 6749 has one error code where SEPA has three.
         raise Unauthorized(error.description, code="invalid_client", challenge=error.challenge) from error
 
 
-def _registration_in(body: bytes) -> dict[str, Any] | None:
+def _find_registration(body: bytes) -> dict[str, Any] | None:
+    """Return the body as JSON if it is a registration request, and otherwise None."""
     try:
         document = json_of(body)
     except RequestError:
@@ -145,30 +149,30 @@ def _registration_in(body: bytes) -> dict[str, Any] | None:
     return document if isinstance(document, dict) and "register" in document else None
 
 
-def _scopes(text: str | None) -> frozenset[Scope] | None:
+def _parse_scopes(text: str | None) -> frozenset[Scope] | None:
     if text is None:
         return None
     names = text.split(" ")
-    if not set(names) <= _SCOPES.keys():
-        raise RequestError(f"the scopes there are: {' '.join(sorted(_SCOPES))}", code="invalid_scope")
-    return frozenset(_SCOPES[name] for name in names)
+    if not set(names) <= _SCOPES_BY_NAME.keys():
+        raise RequestError(f"the valid scopes are: {' '.join(sorted(_SCOPES_BY_NAME))}", code="invalid_scope")
+    return frozenset(_SCOPES_BY_NAME[name] for name in names)
 
 
 def _is_local(request: Request) -> bool:
-    """Whether it comes from this machine, and not through a proxy on it that speaks for others."""
-    if any(name in request.headers for name in _OF_PROXIES):
+    """Return whether the request comes from this machine, and was not forwarded by a local proxy."""
+    if any(name in request.headers for name in _PROXY_HEADERS):
         return False
     try:
-        return ipaddress.ip_address(_address_of(request)).is_loopback
+        return ipaddress.ip_address(_get_client_address(request)).is_loopback
     except ValueError:
         return False
 
 
-def _address_of(request: Request) -> str:
-    """Where a request comes from.
+def _get_client_address(request: Request) -> str:
+    """Return the IP address of the client.
 
     Raises:
-        MalformedRequest: the server does not tell; without it nothing would bound the attempts.
+        MalformedRequest: The address is unknown, so failed attempts could not be limited.
     """
     if request.client is None:
         raise MalformedRequest("the request has no address")
@@ -176,19 +180,21 @@ def _address_of(request: Request) -> str:
 
 
 async def body_of(request: Request, timeout_s: float) -> bytes:
-    """The whole body, of at most BODY_BYTES.  Raises as `whole_body` does."""
+    """Read a request body of at most `MAX_BODY_BYTES`. The errors are those of `read_starlette_body`."""
     return await whole_body(request, BODY_BYTES, timeout_s)
 
 
 def is_form(request: Request) -> bool:
-    """Whether the body is a form, as RFC 6749 has it; else it is JSON, as SEPA has it.
+    """Return True if the body is a form, as in RFC 6749, and False if it is JSON, as in SEPA, or has no declared type.
 
     Raises:
-        RequestError: it is neither.  Where nothing is said of it, or the answer may be of any kind, that is no error.
+        RequestError: The body has another media type, or the client does not accept a JSON response.
     """
     accept = request.headers.get("accept", "*/*").lower()
-    if not any(range_ in accept for range_ in ("json", "*/*", "application/*")) and accept.strip():
-        raise RequestError("the answer is application/json, which Accept does not name", code="accept_error")
+    if not any(media_range in accept for media_range in ("json", "*/*", "application/*")) and accept.strip():
+        raise RequestError(
+            "the response is application/json, which Accept does not name", code="accept_error"
+        )
     media_type = essence(request.headers.get("content-type"))
     if media_type == FORM:
         return True
@@ -200,19 +206,19 @@ def is_form(request: Request) -> bool:
 
 
 def json_of(body: bytes) -> Any:
-    """A JSON document, also one that was encoded twice, as SEPA's JavaScript client does.
+    """Parse a JSON body, which may be encoded twice, as SEPA's JavaScript client does.
 
     Raises:
-        RequestError: it is not one, or nested too deep; invalid_client_metadata.
+        RequestError: The body is not JSON or is nested too deeply (invalid_client_metadata).
     """
-    found = _json_of(body)
-    return _json_of(found.encode("utf-8", "surrogatepass")) if isinstance(found, str) else found
+    document = _decode_json(body)
+    return _decode_json(document.encode("utf-8", "surrogatepass")) if isinstance(document, str) else document
 
 
-def _json_of(body: bytes) -> Any:
+def _decode_json(body: bytes) -> Any:
     try:
         return json.loads(body.decode("utf-8-sig"))
-    # Python's reader itself goes some hundred levels deep, no more
+    # Python's parser raises RecursionError after some hundred levels of nesting.
     except (ValueError, RecursionError) as error:
         raise RequestError(
             "the body is not JSON, or nested too deep", code="invalid_client_metadata"
@@ -220,10 +226,10 @@ def _json_of(body: bytes) -> Any:
 
 
 def form_of(body: bytes) -> Parameters:
-    """The fields of a form.
+    """Parse the fields of a URL-encoded form.
 
     Raises:
-        RequestError: it is not one; invalid_request (RFC 6749, 5.2).
+        RequestError: The form is malformed (invalid_request; RFC 6749, 5.2).
     """
     try:
         return Parameters.parse(body, "the form")
@@ -232,10 +238,10 @@ def form_of(body: bytes) -> Parameters:
 
 
 def field_of(form: Parameters, name: str) -> str | None:
-    """A field that may be there once; without a value it is as if it were not there (RFC 6749, 3.2).
+    """Return the value of a form field, or None if it is absent or empty (RFC 6749, 3.2).
 
     Raises:
-        RequestError: it is there more than once; invalid_request.
+        RequestError: The field occurs more than once (invalid_request).
     """
     try:
         return form.one(name) or None
@@ -244,40 +250,44 @@ def field_of(form: Parameters, name: str) -> str | None:
 
 
 def has_basic(request: Request) -> bool:
-    """Whether the client shows its secret in the Authorization header."""
+    """Return whether the Authorization header uses the Basic scheme."""
     return request.headers.get("authorization", "").split(" ", 1)[0].lower() == "basic"
 
 
 def basic_of(request: Request) -> list[tuple[str, str]]:
-    """The client_id and secret of the Authorization header, in each way that they can be read.
+    """Return the possible interpretations of the Basic credentials as pairs of client_id and secret.
 
-    As SEPA's clients write them, with the last colon between the two; then percent-encoded, as RFC 6749, 2.3.1 has it.
+    The first splits at the last colon without decoding, as SEPA's clients require. The second, if it differs, is
+    also percent-decoded (RFC 6749, 2.3.1).
 
     Raises:
-        Unauthorized: they are not there, unauthorized_client; not base64, invalid_request; in one, invalid_client.
+        Unauthorized: The credentials are missing (unauthorized_client), are not base64 (invalid_request), or
+            have no colon (invalid_client).
     """
     if not has_basic(request):
-        raise _refused(
+        raise _unauthorized_error(
             "the Authorization header must be Basic, of client_id:client_secret", "unauthorized_client"
         )
     encoded = request.headers["authorization"][len("basic") :].strip()
     try:
         text = base64.b64decode(encoded, validate=True).decode("utf-8")
     except (binascii.Error, ValueError) as error:
-        raise _refused("the credentials are not UTF-8 in base64", "invalid_request") from error
+        raise _unauthorized_error("the credentials are not UTF-8 in base64", "invalid_request") from error
     client_id, colon, secret = text.rpartition(":")
     if not colon:
-        raise _refused("the credentials have no colon between client_id and secret", "invalid_client")
-    readings = [(client_id, secret)]
+        raise _unauthorized_error(
+            "the credentials have no colon between client_id and secret", "invalid_client"
+        )
+    candidates = [(client_id, secret)]
     if "%" in text or "+" in text:
-        readings.append((unquote_plus(client_id), unquote_plus(secret)))
-    return readings
+        candidates.append((unquote_plus(client_id), unquote_plus(secret)))
+    return candidates
 
 
-def wrong_client() -> Unauthorized:
-    """What RFC 6749 has for a client that is not known or shows a wrong secret: the same for both."""
-    return _refused("the client or its secret is wrong", "invalid_client")
+def invalid_client_error() -> Unauthorized:
+    """Return the error of RFC 6749 for an unknown client or a wrong secret, which does not distinguish the two."""
+    return _unauthorized_error("the client or its secret is wrong", "invalid_client")
 
 
-def _refused(description: str, code: str) -> Unauthorized:
-    return Unauthorized(description, code=code, challenge=_CHALLENGE)
+def _unauthorized_error(description: str, code: str) -> Unauthorized:
+    return Unauthorized(description, code=code, challenge=_BASIC_CHALLENGE)

@@ -1,4 +1,4 @@
-"""Puts the authorization server on the HTTP port: the clients' endpoints, its metadata, and its administration."""
+"""The FastAPI routes of the authorization server: the endpoints for clients, the metadata, and the administration."""
 
 from __future__ import annotations
 
@@ -23,22 +23,23 @@ from .server import AuthorizationServer
 
 log = logging.getLogger("triplewire.gates.oauth")
 
-_PAGE = 1000
-_AUTHENTICATION = ("client_secret_basic", "client_secret_post")
-# Whoever meets a key that it does not know asks anew; this is how long a key that is gone may still be believed.
-_CACHE = "public, max-age=300"
+_CLIENTS_PER_PAGE = 1000
+_AUTH_METHODS = ("client_secret_basic", "client_secret_post")
+# A verifier fetches the keys again when it meets an unknown key. This limits how long it may still trust a removed
+# key.
+_PUBLIC_CACHE_CONTROL = "public, max-age=300"
 _SECURE = "/secure"
 _WELL_KNOWN = "/.well-known/oauth-authorization-server"
-# RFC 8414, 5 lets others look for it there: brokers whose provider this one is.
-_OPENID = "/.well-known/openid-configuration"
-_FORM = {
+# Brokers that use this one as their identity provider look for the metadata here (RFC 8414, 5).
+_OPENID_METADATA_PATH = "/.well-known/openid-configuration"
+_FORM_SCHEMA = {
     "type": "object",
     "properties": {
         name: {"type": "string"}
         for name in ("grant_type", "client_id", "client_secret", "scope", "token", "token_type_hint")
     },
 }
-_REGISTER = {
+_REGISTER_SCHEMA = {
     "type": "object",
     "required": ["register"],
     "properties": {
@@ -52,14 +53,15 @@ _REGISTER = {
         }
     },
 }
-_FORM_BODY = {"application/x-www-form-urlencoded": {"schema": _FORM}}
-_ANY_JSON: dict[str, Any] = {"application/json": {"schema": {}}}
+_FORM_BODY = {"application/x-www-form-urlencoded": {"schema": _FORM_SCHEMA}}
+_ANY_JSON_BODY: dict[str, Any] = {"application/json": {"schema": {}}}
 
 
-class Administration:
-    """Lets administrators see and revoke clients, and have a new key sign.
+class OAuthAdministration:
+    """The route handlers with which administrators list and revoke clients and rotate the signing key.
 
-    It needs the scope admin; who asks was found out by the router, and where it was not, nobody may.
+    All need the admin scope. They rely on the router to authenticate the request, and reject it if the router did
+    not.
     """
 
     def __init__(self, server: AuthorizationServer) -> None:
@@ -67,35 +69,35 @@ class Administration:
         self._parts = server.parts
 
     async def list(self, request: Request) -> Response:
-        """Up to a thousand clients by their ids; `next` is what to give as `after` for those that follow."""
+        """List up to 1000 clients, ordered by ID. To get the next page, pass the value of `next` as `after`."""
         authorized(request.scope, Scope.ADMIN)
         after = request.query_params.get("after", "")
-        clients = await self._server.desk.run(self._parts.clients.page, after, _PAGE)
-        more = clients[-1].client_id if len(clients) == _PAGE else None
-        return answer({"clients": [_shown(client) for client in clients], "next": more})
+        clients = await self._server.desk.run(self._parts.clients.page, after, _CLIENTS_PER_PAGE)
+        next_cursor = clients[-1].client_id if len(clients) == _CLIENTS_PER_PAGE else None
+        return answer({"clients": [_shown(client) for client in clients], "next": next_cursor})
 
     async def revoke(self, request: Request) -> Response:
-        """A client, its secret and its tokens; with `jti` that token only; with `readmit=true` it may register again."""
-        who = authorized(request.scope, Scope.ADMIN).client
+        """Revoke a client and its tokens, or only the token `jti`. With `readmit=true`, it may register again."""
+        administrator = authorized(request.scope, Scope.ADMIN).client
         client_id = request.path_params["client_id"]
         jti = request.query_params.get("jti")
         if jti is not None:
-            await self._server.revoke_jti(client_id, _checked(jti), time.time() + self._parts.longest_s)
+            await self._server.revoke_jti(client_id, _validate_jti(jti), time.time() + self._parts.longest_s)
         else:
             readmit = request.query_params.get("readmit", "false").lower() == "true"
             await self._server.revoke_client(client_id, readmit=readmit)
-        log.info("= %r revoked that", who)
+        log.info("%r requested the revocation for client %r", administrator, client_id)
         return Response(status_code=204)
 
     async def rotate(self, request: Request) -> Response:
-        """A new key signs from now on; the old ones verify until what they signed has expired."""
-        who = authorized(request.scope, Scope.ADMIN).client
+        """Start signing with a new key. The old keys remain valid until the tokens that they signed have expired."""
+        administrator = authorized(request.scope, Scope.ADMIN).client
         key = await self._server.desk.run(self._parts.keys.rotate)
-        log.info("= %r had a new key made: %s", who, key.kid)
+        log.info("%r rotated the signing key: %s", administrator, key.kid)
         return answer({"kid": key.kid}, 201)
 
 
-def _checked(jti: str) -> str:
+def _validate_jti(jti: str) -> str:
     if not jti or len(jti) > 256 or not jti.isprintable():
         raise MalformedRequest("jti must be the identifier of a token")
     return jti
@@ -105,42 +107,42 @@ def _shown(client: Client) -> dict[str, Any]:
     return {
         "client_id": client.client_id,
         "identity": client.identity,
-        "registered_at": _time(client.registered_at),
-        "revoked_at": None if client.revoked_at is None else _time(client.revoked_at),
+        "registered_at": _format_timestamp(client.registered_at),
+        "revoked_at": None if client.revoked_at is None else _format_timestamp(client.revoked_at),
     }
 
 
-def _time(moment: float) -> str:
-    text = datetime.fromtimestamp(moment, UTC).isoformat(timespec="milliseconds")
+def _format_timestamp(timestamp: float) -> str:
+    text = datetime.fromtimestamp(timestamp, UTC).isoformat(timespec="milliseconds")
     return text.replace("+00:00", "Z")
 
 
-class Metadata:
-    """The documents that anybody may read; URLs are made from the issuer, never from what a request says."""
+class OAuthMetadata:
+    """The route handlers for the public documents. Their URLs are based on the issuer, never on the request."""
 
     def __init__(self, server: AuthorizationServer, paths: PathsConfig) -> None:
         self._server = server
         self._document = document(paths, server.parts.issuer)
 
     async def keys(self, _: Request) -> Response:
-        """The keys that tokens may be signed by: a JWK Set."""
-        return answer(await self._server.desk.run(self._server.parts.keys.jwks), cache=_CACHE)
+        """Return the public keys that verify tokens, as a JWK Set."""
+        return answer(await self._server.desk.run(self._server.parts.keys.jwks), cache=_PUBLIC_CACHE_CONTROL)
 
     async def metadata(self, _: Request) -> Response:
-        """Where things are, and what is spoken there."""
-        return answer(self._document, cache=_CACHE)
+        """Return the authorization server's metadata: its endpoints and the methods that they support."""
+        return answer(self._document, cache=_PUBLIC_CACHE_CONTROL)
 
 
 def document(paths: PathsConfig, issuer: str) -> dict[str, Any]:
-    """The metadata of RFC 8414, 2."""
+    """Build the authorization server's metadata (RFC 8414, 2)."""
     base = issuer.rstrip("/")
     return {
         "issuer": issuer,
         "token_endpoint": base + paths.token,
-        "token_endpoint_auth_methods_supported": list(_AUTHENTICATION),
+        "token_endpoint_auth_methods_supported": list(_AUTH_METHODS),
         "registration_endpoint": base + paths.register,
         "revocation_endpoint": base + paths.revoke,
-        "revocation_endpoint_auth_methods_supported": list(_AUTHENTICATION),
+        "revocation_endpoint_auth_methods_supported": list(_AUTH_METHODS),
         "jwks_uri": base + paths.keys,
         "grant_types_supported": [GRANT_TYPE],
         "response_types_supported": [],  # there is no authorization endpoint
@@ -149,57 +151,67 @@ def document(paths: PathsConfig, issuer: str) -> dict[str, Any]:
 
 
 def oauth_routes(server: AuthorizationServer, paths: PathsConfig) -> APIRouter:
-    """The routes.
+    """Create the routes of the authorization server.
 
-    Open to all are register, token, revoke, keys and the well-known paths.  The others need an Access with the scope
-    admin in the request's scope, as `triplewire.access`.
+    The register, token, revoke, keys and well-known paths are public. The others need an `Access` with the admin
+    scope under the key `triplewire.access` of the ASGI scope.
     """
     router = APIRouter(tags=["oauth"])
-    endpoints, metadata, administration = Endpoints(server), Metadata(server, paths), Administration(server)
-    _add(router, paths.register, "POST", endpoints.register, {"application/json": {"schema": _REGISTER}})
-    _add(router, paths.token, "POST", endpoints.token, _FORM_BODY | _ANY_JSON)
-    _add(router, paths.revoke, "POST", endpoints.revoke, _FORM_BODY)
-    _add(router, paths.keys, "GET", metadata.keys)
-    _add(router, f"{paths.keys}/rotate", "POST", administration.rotate)
-    _add(router, paths.clients, "GET", administration.list)
-    _add(router, f"{paths.clients}/{{client_id:path}}", "DELETE", administration.revoke)
-    below = urlsplit(server.parts.issuer).path.rstrip("/")
-    for path in sorted({_WELL_KNOWN, _OPENID, _WELL_KNOWN + below, below + _OPENID}):
-        _add_one(router, path, "GET", metadata.metadata)
+    endpoints, metadata, administration = (
+        Endpoints(server),
+        OAuthMetadata(server, paths),
+        OAuthAdministration(server),
+    )
+    _add_route_with_secure_alias(
+        router, paths.register, "POST", endpoints.register, {"application/json": {"schema": _REGISTER_SCHEMA}}
+    )
+    _add_route_with_secure_alias(router, paths.token, "POST", endpoints.token, _FORM_BODY | _ANY_JSON_BODY)
+    _add_route_with_secure_alias(router, paths.revoke, "POST", endpoints.revoke, _FORM_BODY)
+    _add_route_with_secure_alias(router, paths.keys, "GET", metadata.keys)
+    _add_route_with_secure_alias(router, f"{paths.keys}/rotate", "POST", administration.rotate)
+    _add_route_with_secure_alias(router, paths.clients, "GET", administration.list)
+    _add_route_with_secure_alias(
+        router, f"{paths.clients}/{{client_id:path}}", "DELETE", administration.revoke
+    )
+    issuer_path = urlsplit(server.parts.issuer).path.rstrip("/")
+    for path in sorted(
+        {_WELL_KNOWN, _OPENID_METADATA_PATH, _WELL_KNOWN + issuer_path, issuer_path + _OPENID_METADATA_PATH}
+    ):
+        _add_route(router, path, "GET", metadata.metadata)
     return router
 
 
-def _add(
+def _add_route_with_secure_alias(
     router: APIRouter,
     path: str,
     method: str,
-    serve: Callable[[Request], Awaitable[Response]],
-    body: dict[str, Any] | None = None,
+    handler: Callable[[Request], Awaitable[Response]],
+    body_schema: dict[str, Any] | None = None,
 ) -> None:
-    """Serve the path, also under /secure."""
-    _add_one(router, path, method, serve, body)
-    _add_one(router, _SECURE + path, method, serve, shown=False)
+    """Add a route for `path`, and an undocumented route for the same path under /secure."""
+    _add_route(router, path, method, handler, body_schema)
+    _add_route(router, _SECURE + path, method, handler, is_documented=False)
 
 
-def _add_one(  # noqa: PLR0913 - what a route is
+def _add_route(  # noqa: PLR0913 - one argument for each property of a route
     router: APIRouter,
     path: str,
     method: str,
-    serve: Callable[[Request], Awaitable[Response]],
-    body: dict[str, Any] | None = None,
+    handler: Callable[[Request], Awaitable[Response]],
+    body_schema: dict[str, Any] | None = None,
     *,
-    shown: bool = True,
+    is_documented: bool = True,
 ) -> None:
-    endpoint = answering(serve)
+    endpoint = answering(handler)
     router.add_api_route(
         path,
         endpoint,
         methods=[method],
-        name=serve.__name__,
-        description=serve.__doc__,
+        name=handler.__name__,
+        description=handler.__doc__,
         response_model=None,
-        openapi_extra=None if body is None else {"requestBody": {"content": body}},
-        include_in_schema=shown,
+        openapi_extra=None if body_schema is None else {"requestBody": {"content": body_schema}},
+        include_in_schema=is_documented,
     )
-    if method == "GET":  # a route of its own: FastAPI would give both methods one name in the description
+    if method == "GET":  # a separate route, because FastAPI would give both methods the same operation ID
         router.add_api_route(path, endpoint, methods=["HEAD"], response_model=None, include_in_schema=False)

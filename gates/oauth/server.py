@@ -1,4 +1,4 @@
-"""The authorization server: registers clients, knows them again, gives them tokens and takes them back."""
+"""The logic of the authorization server: it registers and authenticates clients, and issues and revokes their tokens."""
 
 from __future__ import annotations
 
@@ -22,89 +22,90 @@ P = ParamSpec("P")
 R = TypeVar("R")
 log = logging.getLogger("triplewire.gates.oauth")
 
-# A trial takes 20 MiB and 30 ms: two at once leave the machine to others, and a hundred that wait are two seconds.
-_TRIALS, _TRIALS_WAITING = 2, 100
-_DESK_WAITING = 1000
+# Hashing a secret takes 20 MiB and 30 ms. Two threads leave capacity for other work, and a full queue takes two seconds.
+_HASHING_THREADS = 2
+_MAX_WAITING_HASHES = 100
+_MAX_WAITING_DATABASE_CALLS = 1000
 
 
-class _Turn:
-    """A place at the threads, for one work after the other."""
+class _PoolSlot:
+    """The right to use one thread of a pool, for one call after another."""
 
     def __init__(self, pool: ThreadPoolExecutor) -> None:
         self._pool = pool
-        self._work: asyncio.Future[Any] | None = None
+        self._future: asyncio.Future[Any] | None = None
 
-    async def run(self, work: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
-        """Do it on one of the threads.  What was begun is done, even if nobody waits for it any more."""
+    async def run(self, function: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
+        """Call `function` in a thread. Once started, the call completes even if the caller is cancelled."""
         loop = asyncio.get_running_loop()
-        begun = loop.run_in_executor(self._pool, lambda: work(*args, **kwargs))
-        self._work = begun
-        return await asyncio.shield(begun)
+        future = loop.run_in_executor(self._pool, lambda: function(*args, **kwargs))
+        self._future = future
+        return await asyncio.shield(future)
 
-    def end(self, ended: Callable[[], None]) -> None:
-        """Call `ended` when the threads are done with it: whoever hangs up must not make room for another."""
+    def end(self, release: Callable[[], None]) -> None:
+        """Call `release` when the slot's last call has finished, so that a disconnect does not free a busy thread's slot."""
 
-        def done(work: asyncio.Future[Any]) -> None:
-            if not work.cancelled():
-                work.exception()  # seen: where nobody waits for it, it is no news for the log
-            ended()
+        def on_done(future: asyncio.Future[Any]) -> None:
+            if not future.cancelled():
+                future.exception()  # retrieve the exception, so that asyncio does not log it
+            release()
 
-        if self._work is None or self._work.done():
-            ended()
+        if self._future is None or self._future.done():
+            release()
         else:
-            self._work.add_done_callback(done)
+            self._future.add_done_callback(on_done)
 
 
 class BoundedPool:
-    """Threads for what would hold up the event loop: trying secrets, writing to the disk; `waiting` may wait for one."""
+    """A thread pool with a bounded queue, for blocking work such as hashing secrets and writing to disk."""
 
-    def __init__(self, name: str, threads: int, waiting: int) -> None:
+    def __init__(self, name: str, threads: int, max_waiting: int) -> None:
         self._pool = ThreadPoolExecutor(threads, thread_name_prefix=f"triplewire-{name}")
-        self._free = asyncio.Semaphore(threads)
-        self._room = threads + waiting
+        self._free_threads = asyncio.Semaphore(threads)
+        self._room = threads + max_waiting
 
     @asynccontextmanager
-    async def turn(self) -> AsyncIterator[_Turn]:
-        """A turn, in the order of asking.
+    async def turn(self) -> AsyncIterator[_PoolSlot]:
+        """Wait for a free thread, in first-come order, and hold it for the duration of the block.
 
         Raises:
-            TooManyRequests: too many wait already.
+            TooManyRequests: The queue is full.
         """
         if not self._room:
-            raise TooManyRequests("too many clients log in or register at once; come back in a second")
+            raise TooManyRequests("too many clients log in or register at once; try again in a second")
         self._room -= 1
         try:
-            await self._free.acquire()
+            await self._free_threads.acquire()
         except BaseException:
             self._room += 1
             raise
-        turn = _Turn(self._pool)
+        slot = _PoolSlot(self._pool)
         try:
-            yield turn
+            yield slot
         finally:
-            turn.end(self._ended)
+            slot.end(self._release_slot)
 
-    def _ended(self) -> None:
-        self._free.release()
+    def _release_slot(self) -> None:
+        self._free_threads.release()
         self._room += 1
 
-    async def run(self, work: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
-        """Wait for a turn and use it for this.
+    async def run(self, function: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> R:
+        """Wait for a free thread and call `function` in it.
 
         Raises:
-            TooManyRequests: too many wait already.
+            TooManyRequests: The queue is full.
         """
-        async with self.turn() as turn:
-            return await turn.run(work, *args, **kwargs)
+        async with self.turn() as slot:
+            return await slot.run(function, *args, **kwargs)
 
     def close(self) -> None:
-        """Let the threads end when they have done what they do."""
+        """Cancel the queued calls, and wait for the running calls to finish."""
         self._pool.shutdown(wait=True, cancel_futures=True)
 
 
 @dataclass(frozen=True, slots=True)
 class Login:
-    """A client that has shown its secret, and what its secret's hash was then."""
+    """A client that has presented its secret, with the hash that was stored for that secret at the time."""
 
     client_id: str
     secret_hash: str = field(repr=False)
@@ -112,10 +113,13 @@ class Login:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Parts:
-    """What the server works with; `issuer` is this broker's URL, of which all URLs that it tells are made.
+    """The dependencies and settings of an `AuthorizationServer`.
 
-    `changed` is called after something was revoked; `longest_s` is the longest that a token lives, `body_timeout_s`
-    how long a request's body may take.
+    Attributes:
+        on_revocation: Called after a client or token was revoked.
+        issuer: The broker's URL, on which all published URLs are based.
+        max_token_lifetime_s: The longest time for which a token is valid.
+        body_timeout_s: Maximum time for a request body to arrive.
     """
 
     clients: Clients
@@ -132,113 +136,113 @@ class Parts:
 
 
 class AuthorizationServer:
-    """On the event loop; what takes time is done on threads."""
+    """The OAuth authorization server. Its methods run on the event loop, and do blocking work in threads."""
 
-    def __init__(self, parts: Parts) -> None:
-        self.parts = parts
-        self._trials = BoundedPool("secrets", _TRIALS, _TRIALS_WAITING)
-        # One thread: what it does is in order, so that no token is given to a client that was revoked before.
-        self.desk = BoundedPool("clients", 1, _DESK_WAITING)
+    def __init__(self, components: Parts) -> None:
+        self.parts = components
+        self._trials = BoundedPool("secrets", _HASHING_THREADS, _MAX_WAITING_HASHES)
+        # A single thread keeps the calls in order, so that no token is issued to a client that was already revoked.
+        self.desk = BoundedPool("clients", 1, _MAX_WAITING_DATABASE_CALLS)
 
     def close(self) -> None:
-        """Let the threads end."""
+        """Shut down the thread pools."""
         self._trials.close()
         self.desk.close()
 
     async def register(self, identity: str, address: str, *, local: bool = False) -> tuple[str, str]:
-        """Make an identity a client: its client_id and its secret, which nobody will ever see again.
+        """Register an identity as a client. Return its client_id and its secret, of which only a hash is stored.
 
-        `local`: whoever asks is on this machine.
+        `local` means that the request comes from this machine.
 
         Raises:
-            RequestError: nobody can have that name; invalid_client_metadata.
-            Unauthorized: it may not, or has done so already; not_authorized_identity for both.
-            Overloaded: too many fail, want to, or have done so.
-            EngineError: it can't be stored.
+            RequestError: The identity is not a valid name (invalid_client_metadata).
+            Unauthorized: The identity may not register, or is already registered (not_authorized_identity).
+            Overloaded: There are too many failed attempts, waiting requests or clients.
+            EngineError: The client cannot be stored.
         """
-        parts, again = self.parts, self.parts.registration.again
-        parts.attempts.check(address)
+        components, allows_reregistration = self.parts, self.parts.registration.again
+        components.attempts.check(address)
         try:
-            parts.registration.admit(identity, local=local)
-            if parts.registration.is_test(identity):
+            components.registration.admit(identity, local=local)
+            if components.registration.is_test(identity):
                 return identity, identity
-            async with self.desk.turn() as desk:
-                parts.attempts.check(address)  # here, as those before it in the queue may have failed
-                await desk.run(parts.clients.check, identity, again=again)
-            secret = parts.secrets.new()
-            hashed = await self._trials.run(parts.secrets.hash, secret)
-            await self.desk.run(parts.clients.add, identity, hashed, again=again)
+            async with self.desk.turn() as slot:
+                components.attempts.check(address)  # again: requests ahead in the queue may have failed
+                await slot.run(components.clients.check, identity, again=allows_reregistration)
+            secret = components.secrets.new()
+            secret_hash = await self._trials.run(components.secrets.hash, secret)
+            await self.desk.run(components.clients.add, identity, secret_hash, again=allows_reregistration)
         except Unauthorized:
-            parts.attempts.failed(address)
+            components.attempts.failed(address)
             raise
-        log.info("= client %r is registered, from %s", identity, address)
+        log.info("client %r registered from %s", identity, address)
         return identity, secret
 
-    async def login(self, readings: list[tuple[str, str]], address: str) -> Login | None:
-        """Who shows a client_id and a secret, which can be read in several ways; None where they are wrong.
+    async def login(self, candidates: list[tuple[str, str]], address: str) -> Login | None:
+        """Authenticate a client by one of several interpretations of its client_id and secret. Return None if that fails.
 
-        Who was right a moment ago is let in even where its address has failed too often: a stranger must not lock out
-        those behind the same proxy.
+        A client that recently presented the right secret is accepted even if its address has too many failed
+        attempts. Otherwise an attacker could lock out all clients behind the same proxy.
 
         Raises:
-            TooManyRequests: the address has failed too often, or too many log in at once.
+            TooManyRequests: The address has too many failed attempts, or too many clients are logging in.
         """
-        parts = self.parts
-        client, client_id, secret = await self._choose(readings)
-        if parts.registration.is_test(client_id):
-            parts.attempts.check(address)
-            if parts.registration.knows_test(secret):
+        components = self.parts
+        client, client_id, secret = await self._choose_credentials(candidates)
+        if components.registration.is_test(client_id):
+            components.attempts.check(address)
+            if components.registration.knows_test(secret):
                 return Login(client_id, "")
-            self._wrong(client, address)
+            self._record_failed_login(client, address)
             return None
-        if client is not None and parts.secrets.recall(client_id, client.secret_hash, secret):
+        if client is not None and components.secrets.recall(client_id, client.secret_hash, secret):
             return Login(client_id, client.secret_hash)
-        async with self._trials.turn() as trial:
-            parts.attempts.check(address)  # here, as those before it in the queue may have failed
-            hashed = None if client is None else client.secret_hash
-            right = await trial.run(parts.secrets.matches, hashed, secret)
-            if hashed is None or not right:
-                self._wrong(client, address)
+        async with self._trials.turn() as slot:
+            components.attempts.check(address)  # only now: requests ahead in the queue may have failed
+            secret_hash = None if client is None else client.secret_hash
+            is_correct = await slot.run(components.secrets.matches, secret_hash, secret)
+            if secret_hash is None or not is_correct:
+                self._record_failed_login(client, address)
                 return None
-        parts.secrets.remember(client_id, hashed, secret)
-        return Login(client_id, hashed)
+        components.secrets.remember(client_id, secret_hash, secret)
+        return Login(client_id, secret_hash)
 
-    async def _choose(self, readings: list[tuple[str, str]]) -> tuple[Client | None, str, str]:
-        """The first reading that names a client, or else the first: one trial of a secret, whoever it is."""
-        for client_id, secret in readings:
+    async def _choose_credentials(self, candidates: list[tuple[str, str]]) -> tuple[Client | None, str, str]:
+        """Return the first candidate with a known client, or else the first, so that one secret is hashed."""
+        for client_id, secret in candidates:
             client = await self.desk.run(self.parts.clients.find, client_id)
             if client is not None or self.parts.registration.is_test(client_id):
                 return client, client_id, secret
-        return None, *readings[0]
+        return None, *candidates[0]
 
-    def _wrong(self, client: Client | None, address: str) -> None:
-        """Count it, and say so."""
+    def _record_failed_login(self, client: Client | None, address: str) -> None:
+        """Count and log a failed login."""
         self.parts.attempts.failed(address)
-        # The name of an unknown client could be a secret at the wrong place.
+        # The ID of an unknown client is not logged, because it could be a secret sent in the wrong field.
         name = "an unknown client" if client is None else repr(client.client_id)
-        log.info("! a wrong secret, from %s, for %s", address, name)
+        log.info("wrong secret from %s for %s", address, name)
 
-    async def grant(self, login: Login, asked: frozenset[Scope] | None = None) -> Grant:
-        """A token.
+    async def grant(self, login: Login, requested_scopes: frozenset[Scope] | None = None) -> Grant:
+        """Issue a token to an authenticated client.
 
         Raises:
-            RequestError: the client may have none; invalid_scope or invalid_grant.
-            Unauthorized: it was revoked, or got another secret, since it logged in; invalid_client.
+            RequestError: The client may not have such a token (invalid_scope or invalid_grant).
+            Unauthorized: The client was revoked or got a new secret after it authenticated (invalid_client).
         """
-        return await self.desk.run(self._grant, login, asked)
+        return await self.desk.run(self._issue_token_blocking, login, requested_scopes)
 
-    def _grant(self, login: Login, asked: frozenset[Scope] | None) -> Grant:
+    def _issue_token_blocking(self, login: Login, requested_scopes: frozenset[Scope] | None) -> Grant:
         if not self.parts.registration.is_test(login.client_id):
             client = self.parts.clients.find(login.client_id)
             if client is None or client.secret_hash != login.secret_hash:
                 raise Unauthorized("the client or its secret is wrong", code="invalid_client")
-        return self.parts.grants.grant(login.client_id, asked)
+        return self.parts.grants.grant(login.client_id, requested_scopes)
 
     async def revoke_token(self, login: Login, token: str) -> None:
-        """One of the client's own tokens; one that is not good anyway is none of anybody's business (RFC 7009, 2.2).
+        """Revoke one of the client's own tokens. An invalid token is ignored (RFC 7009, 2.2).
 
         Raises:
-            RequestError: it is another client's; invalid_grant.
+            RequestError: The token belongs to another client (invalid_grant).
         """
         try:
             claims = self.parts.tokens.check(token)
@@ -249,18 +253,18 @@ class AuthorizationServer:
         await self.revoke_jti(login.client_id, claims.jti, claims.expires)
 
     async def revoke_jti(self, client_id: str, jti: str, expires: float) -> None:
-        """A token by its identifier, which would have been good until `expires`."""
+        """Revoke the token with the ID `jti`, which would otherwise be valid until `expires`."""
         await self.desk.run(self.parts.clients.revoke_token, client_id, jti, expires)
-        log.info("= token %.100r of client %r is revoked", jti, client_id)
+        log.info("token %.100r of client %r is revoked", jti, client_id)
         self.parts.changed()
 
     async def revoke_client(self, client_id: str, *, readmit: bool) -> None:
-        """Its secret and all of its tokens; with `readmit` the identity may register again.
+        """Revoke a client's secret and all its tokens. With `readmit`, its identity may register again.
 
         Raises:
-            NotFound: there is no such client.
+            NotFound: The client does not exist.
         """
         await self.desk.run(self.parts.clients.revoke, client_id, readmit=readmit)
         self.parts.secrets.forget(client_id)
-        log.info("= client %r is revoked", client_id)
+        log.info("client %r is revoked", client_id)
         self.parts.changed()

@@ -1,1 +1,1 @@
-"""SPARQL 1.1 Protocol and Graph Store HTTP Protocol."""
+"""Gates for the SPARQL 1.1 Protocol and the Graph Store HTTP Protocol."""

@@ -1,4 +1,7 @@
-"""How the answer to a query would be followed, in words: GET or POST of a query, as the query operation takes it."""
+"""The /explain path, which describes how a subscription to a query would be evaluated.
+
+The query is sent in the same ways as to the query operation.
+"""
 
 from __future__ import annotations
 
@@ -17,18 +20,20 @@ METHODS = ("GET", "HEAD", "POST", "OPTIONS")
 
 
 class ExplainGate:
-    """Serves `PATH`; `explain` gives a JSON object for a query."""
+    """The gate of the /explain path. `explain` returns the JSON object that describes a query."""
 
     def __init__(self, explain: Callable[[Query], Awaitable[dict[str, Any]]]) -> None:
         self._explain = explain
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Answer `{"followed": words, "touched_by": [pattern, ...]}`, and `next` where time alone changes the results.
+        """Respond with `{"followed": description, "touched_by": [pattern, ...]}`.
+
+        The object also has `next` if the passing of time alone can change the results.
 
         Raises:
-            BrokerError: it is no request for a query, or one that is too complex.
+            BrokerError: The request is not a valid query request, or the query is too complex.
         """
         query = await read_query(request)
         with request.holding("queries"):
-            told = await self._explain(query)
-        await response.send(200, "application/json", json.dumps(told, ensure_ascii=False).encode())
+            explanation = await self._explain(query)
+        await response.send(200, "application/json", json.dumps(explanation, ensure_ascii=False).encode())

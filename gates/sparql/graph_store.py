@@ -1,6 +1,7 @@
-"""SPARQL 1.1 Graph Store HTTP Protocol: graphs as documents, named by `?graph=`, `?default`, or their own URL.
+"""The SPARQL 1.1 Graph Store HTTP Protocol, which reads and writes graphs as RDF documents.
 
-Where none is named, a document of quads is the whole dataset, as Jena has it.
+A request names its graph by `?graph=`, by `?default`, or by its own URL. If it names none, a document of quads
+stands for the whole dataset, as in Apache Jena.
 """
 
 from __future__ import annotations
@@ -34,101 +35,116 @@ from .update import Writes, told_sequence
 log = logging.getLogger("triplewire.gates.sparql")
 
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS")
-_FORMATS = (N_QUADS, TRIG)  # of the whole dataset
-_QUAD_TYPES = frozenset(name for format_ in _FORMATS for name in (format_.media_type, *format_.names))
-_INLINE_BYTES = 16 * 1024
-_ABSOLUTE = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
-_ALL_QUADS = "SELECT ?s ?p ?o ?g { { ?s ?p ?o %s} UNION { GRAPH ?g { ?s ?p ?o } } }"
-_NOWHERE_ELSE = "FILTER NOT EXISTS { GRAPH ?any { ?s ?p ?o } } "
-_ROW = re.compile(rb"^([^\t\n]*)\t([^\t\n]*)\t([^\t\n]*)\t([^\t\n]*)$", re.MULTILINE)
+_DATASET_FORMATS = (N_QUADS, TRIG)
+_DATASET_MEDIA_TYPES = frozenset(
+    name for format_ in _DATASET_FORMATS for name in (format_.media_type, *format_.names)
+)
+_MAX_INLINE_PARSE_BYTES = 16 * 1024
+_IRI_SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
+_ALL_QUADS_QUERY = "SELECT ?s ?p ?o ?g { { ?s ?p ?o %s} UNION { GRAPH ?g { ?s ?p ?o } } }"
+_NOT_IN_NAMED_GRAPH_FILTER = "FILTER NOT EXISTS { GRAPH ?any { ?s ?p ?o } } "
+_TSV_QUAD_ROW = re.compile(rb"^([^\t\n]*)\t([^\t\n]*)\t([^\t\n]*)\t([^\t\n]*)$", re.MULTILINE)
 
 
 class GraphStoreGate:
-    """Serves the graph store's path and all below it."""
+    """The gate of the graph store's path and of all paths below it."""
 
     def __init__(
-        self, scheduler: Scheduler, writes: Writes, query: QueryGate, path: str, *, union: bool = False
+        self,
+        scheduler: Scheduler,
+        write_executor: Writes,
+        query_gate: QueryGate,
+        path: str,
+        *,
+        union: bool = False,
     ) -> None:
-        """`union`: the default graph is that of all graphs."""
-        self._union = union
+        """Serve `path`. With `union_default_graph`, the default graph is the union of all graphs."""
+        self._has_union_default_graph = union
         self._scheduler = scheduler
-        self._writes = writes
-        self._query = query
+        self._write_executor = write_executor
+        self._query_gate = query_gate
         self._path = path
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Read or write one graph.
+        """Read, replace, extend or delete a graph, or read or write the whole dataset.
 
         Raises:
-            BrokerError: before anything was sent; then nothing has changed.
+            BrokerError: The request failed before the response started. No data has changed.
         """
         if request.method not in METHODS:
-            raise MethodNotAllowed(f"{request.method} is not of the Graph Store Protocol", allow=METHODS)
+            raise MethodNotAllowed(
+                f"{request.method} is not a method of the Graph Store Protocol", allow=METHODS
+            )
         request.access.need(Scope.QUERY if request.method in {"GET", "HEAD"} else Scope.UPDATE)
-        named, graph = self._graph(request)
+        names_graph, graph = self._identify_graph(request)
         if request.method in {"GET", "HEAD"}:
-            if named:
-                await self._read(request, response, graph)
+            if names_graph:
+                await self._send_graph(request, response, graph)
             else:
-                query = Query(all_quads(union=self._union), readable=request.access.rights.read)
-                format_ = negotiate(request.header("accept"), _FORMATS)
-                await self._query.answer(request, response, query, partial(Quads, format_=format_))
+                query = Query(
+                    build_all_quads_query(union_default_graph=self._has_union_default_graph),
+                    readable=request.access.rights.read,
+                )
+                format_ = negotiate(request.header("accept"), _DATASET_FORMATS)
+                await self._query_gate.answer(request, response, query, partial(QuadsBody, format_=format_))
         elif request.method == "DELETE":
-            if not named:
+            if not names_graph:
                 raise MalformedRequest("which graph? give ?graph=IRI or ?default")
-            await self._drop(request, response, graph)
+            await self._drop_graph(request, response, graph)
         else:
-            await self._store(request, response, graph, named=named)
+            await self._store(request, response, graph, names_graph=names_graph)
 
-    def _graph(self, request: HttpRequest) -> tuple[bool, str | None]:
-        """Whether a graph is named, and which; None is the default graph (Graph Store Protocol, 4)."""
+    def _identify_graph(self, request: HttpRequest) -> tuple[bool, str | None]:
+        """Return whether the request names a graph, and its IRI or None for the default graph (Graph Store Protocol, 4)."""
         parameters = request.parameters()
-        graph, default = parameters.one("graph"), "default" in parameters
-        if graph is not None and default:
-            raise MalformedRequest("graph and default are both given; one is right")
+        graph, is_default = parameters.one("graph"), "default" in parameters
+        if graph is not None and is_default:
+            raise MalformedRequest("graph and default are both given; only one is allowed")
         if graph is not None:
-            # An absolute IRI stays as it is: urljoin would take the # from <http://example.org/ns#>
-            return True, _iri(graph if _ABSOLUTE.match(graph) else urljoin(request.url, graph))
-        if default:
+            # An absolute IRI bypasses urljoin, which would remove the # from <http://example.org/ns#>.
+            return True, _validate_iri(graph if _IRI_SCHEME.match(graph) else urljoin(request.url, graph))
+        if is_default:
             return True, None
-        direct = request.path.removeprefix("/secure").rstrip("/") != self._path
-        return direct, request.url if direct else None
+        is_direct = request.path.removeprefix("/secure").rstrip("/") != self._path
+        return is_direct, request.url if is_direct else None
 
-    async def _read(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
-        readable = request.access.rights
-        if not readable.may_read(graph or DEFAULT):
-            raise Forbidden(f"this client may not read {_told(graph)}")  # whether it is there or not
+    async def _send_graph(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
+        rights = request.access.rights
+        if not rights.may_read(graph or DEFAULT):
+            raise Forbidden(
+                f"this client may not read {_describe_graph(graph)}"
+            )  # even if the graph does not exist
         if graph is None:
             sparql = "CONSTRUCT { ?s ?p ?o } WHERE { ?s ?p ?o }"
         else:
             if not await self._scheduler.has_graph(graph):
                 raise GraphNotFound(f"there is no graph <{graph:.200}>")
             sparql = f"CONSTRUCT {{ ?s ?p ?o }} WHERE {{ GRAPH <{graph}> {{ ?s ?p ?o }} }}"
-        await self._query.answer(request, response, Query(sparql, readable=readable.read))
+        await self._query_gate.answer(request, response, Query(sparql, readable=rights.read))
 
     async def _store(
-        self, request: HttpRequest, response: HttpResponse, graph: str | None, *, named: bool
+        self, request: HttpRequest, response: HttpResponse, graph: str | None, *, names_graph: bool
     ) -> None:
         edit, rights = GraphEdit(request.method), request.access.rights
-        target = f"graph {graph or ''}" if named else "store"
-        if not named and request.media_type in _QUAD_TYPES:
+        target = f"graph {graph or ''}" if names_graph else "store"
+        if not names_graph and request.media_type in _DATASET_MEDIA_TYPES:
             quads, fingerprint = await self._read_body(request, target, request.url, to_nquads)
             await self._write(
                 GraphWrite(edit, None, quads, rights, whole=True), fingerprint, request, response
             )
             return
-        if not named:
+        if not names_graph:
             if edit is GraphEdit.REPLACE:
                 raise MalformedRequest(
                     "which graph? give ?graph=IRI or ?default; the whole dataset is replaced by TriG or N-Quads"
                 )
-            # Graph Store Protocol, 5.5: a POST to the store itself makes a new graph and tells where it is
+            # Graph Store Protocol, 5.5: a POST to the store itself creates a graph and returns its location.
             graph = f"{request.url.rstrip('/')}/{uuid4()}"
         triples, fingerprint = await self._read_body(request, target, graph or request.url, to_ntriples)
         write = GraphWrite(edit, graph, triples, rights)
-        await self._write(write, fingerprint, request, response, location=None if named else graph)
+        await self._write(write, fingerprint, request, response, location=None if names_graph else graph)
 
-    async def _drop(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
+    async def _drop_graph(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
         rights = request.access.rights
         fingerprint = compute_fingerprint((request.method, graph or ""))
         try:
@@ -138,7 +154,7 @@ class GraphStoreGate:
         except GraphNotFound:
             if rights.may_read(graph or DEFAULT):
                 raise
-            await response.send(204, None)  # as if it had been there
+            await response.send(204, None)  # do not reveal that the graph does not exist
 
     async def _read_body(
         self, request: HttpRequest, target: str, base: str, convert: Callable[[list[Document], str, int], str]
@@ -155,7 +171,7 @@ class GraphStoreGate:
             fingerprint = compute_fingerprint((request.method, target, *parts)) if has_key else ""
             return convert(documents, base, nesting), fingerprint
 
-        return await asyncio.to_thread(read) if len(body) > _INLINE_BYTES else read()
+        return await asyncio.to_thread(read) if len(body) > _MAX_INLINE_PARSE_BYTES else read()
 
     async def _write(
         self,
@@ -169,10 +185,10 @@ class GraphStoreGate:
         key = read_key(request)
         if key is not None:
             write = key.attach(write, request.access, fingerprint)
-        started = time.perf_counter()
-        updated = await self._writes.submit(write, bulk=request.is_bulk)
+        started_at = time.perf_counter()
+        updated = await self._write_executor.submit(write, bulk=request.is_bulk)
         assert updated is not None
-        milliseconds = (time.perf_counter() - started) * 1e3
+        milliseconds = (time.perf_counter() - started_at) * 1e3
         log.info("graph %s ok %.1fms, %d notifications", write.edit.value, milliseconds, updated.notified)
         is_forwarded = key is not None and key.forwarded_fingerprint is not None
         if updated.replayed and (location or is_forwarded):
@@ -183,54 +199,58 @@ class GraphStoreGate:
         await response.send(201 if created else 204, None, b"", headers, told_sequence(updated, rights.read))
 
 
-def _told(graph: str | None) -> str:
+def _describe_graph(graph: str | None) -> str:
     return "the default graph" if graph is None else f"the graph <{graph:.200}>"
 
 
-def _iri(graph: str) -> str:
+def _validate_iri(graph: str) -> str:
     try:
         return NamedNode(graph).value
     except ValueError as error:
         raise MalformedRequest(f"the graph {graph!r:.200} is not an absolute IRI: {error}") from error
 
 
-def all_quads(*, union: bool) -> str:
-    """The query for the whole dataset: so each store can answer, and each client sees what it may read.
+def build_all_quads_query(*, union_default_graph: bool) -> str:
+    """Return the query that selects the whole dataset.
 
-    Where the default graph is the `union` of all, it asks for those of its triples that are in no other.
+    A query works with every kind of store, and respects the client's rights. If the default graph is the union of
+    all graphs, only those of its triples are selected that are in no named graph.
     """
-    return _ALL_QUADS % (_NOWHERE_ELSE if union else "")
+    return _ALL_QUADS_QUERY % (_NOT_IN_NAMED_GRAPH_FILTER if union_default_graph else "")
 
 
-class Quads:
-    """The answer to that query as N-Quads or TriG; its rows come as TSV, whose terms are those of TriG."""
+class QuadsBody:
+    """The results of the all-quads query, converted from TSV rows to N-Quads or TriG.
+
+    The conversion relies on TSV and TriG having the same syntax for terms.
+    """
 
     compressed = False
 
-    def __init__(self, answer: Answer, format_: AnswerFormat) -> None:
+    def __init__(self, results: Answer, format_: AnswerFormat) -> None:
         assert isinstance(format_.writer, RdfFormat)
         self.format = format_
         self._writer = format_.writer
-        self._answer = answer
+        self._answer = results
 
     @property
     def whole(self) -> bytes | None:
-        """See `Answer`."""
+        """The complete document if it is small, or None if it must be streamed."""
         rows = self._answer.whole
-        return None if rows is None else self._written(rows.partition(b"\n")[2])
+        return None if rows is None else self._serialize_rows(rows.partition(b"\n")[2])
 
     async def chunks(self) -> AsyncIterator[bytes]:
-        """See `Answer`."""
-        rest, has_names = b"", True
+        """Yield the document in chunks, converting only complete rows."""
+        partial_row, is_in_header = b"", True
         async for chunk in self._answer.chunks():
-            rows, newline, rest = (rest + chunk).rpartition(b"\n")
-            if has_names and newline:
-                rows, has_names = (rows + newline).partition(b"\n")[2], False
+            rows, newline, partial_row = (partial_row + chunk).rpartition(b"\n")
+            if is_in_header and newline:
+                rows, is_in_header = (rows + newline).partition(b"\n")[2], False
             if rows:
-                yield await asyncio.to_thread(self._written, rows)
-        if rest and not has_names:
-            yield self._written(rest)
+                yield await asyncio.to_thread(self._serialize_rows, rows)
+        if partial_row and not is_in_header:
+            yield self._serialize_rows(partial_row)
 
-    def _written(self, rows: bytes) -> bytes:
-        quads = pyoxigraph.parse(_ROW.sub(rb"\4 { \1 \2 \3 }", rows), format=RdfFormat.TRIG)
+    def _serialize_rows(self, rows: bytes) -> bytes:
+        quads = pyoxigraph.parse(_TSV_QUAD_ROW.sub(rb"\4 { \1 \2 \3 }", rows), format=RdfFormat.TRIG)
         return pyoxigraph.serialize(quads, format=self._writer) or b""

@@ -1,8 +1,8 @@
 """The `Idempotency-Key` header (draft-ietf-httpapi-idempotency-key-header) of updates and Graph Store writes.
 
-A key belongs to the authenticated client that sent it. A *fingerprint* of the request tells a retry from a different
-request under the same key. A broker that forwards a request passes on the client and the fingerprint, because it
-authenticates as itself and may encode the request differently.
+A key belongs to the authenticated client that sent it. A *fingerprint* of the request tells a retry from a
+different request under the same key. A broker that forwards a request passes on the client and the fingerprint,
+because it authenticates as itself and may encode the request differently.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import REPLAYED
 
 KEY = "Idempotency-Key"
-FORWARDED_KEY = "Triplewire-Forwarded-Key"
+FORWARDED_KEY_HEADER = "Triplewire-Forwarded-Key"
 MAX_KEY_CHARS = 255
 
-_STRING = re.compile(r'"((?:[^"\\]|\\["\\])*)"')  # RFC 8941, 3.3.3
+_QUOTED_STRING = re.compile(r'"((?:[^"\\]|\\["\\])*)"')  # RFC 8941, 3.3.3
 _ESCAPE = re.compile(r"\\(.)")
-_FORWARDED = re.compile(r"([0-9a-f]{32})?;([!-~]{0,2048})")
+_FORWARDED_KEY_VALUE = re.compile(r"([0-9a-f]{32})?;([!-~]{0,2048})")
 
 _Write = TypeVar("_Write", Update, GraphWrite)
 
 
 class RequestKey(NamedTuple):
-    """The key in the headers of a request, and what a forwarding broker says about it."""
+    """The idempotency key of a request, with the original client and fingerprint if another broker forwarded it."""
 
     text: str
     forwarded_sender: str = ""
@@ -61,7 +61,7 @@ def read_key(request: HttpRequest) -> RequestKey | None:
     if value is None:
         return None
     text = value.strip(" \t")
-    if string := _STRING.fullmatch(text):
+    if string := _QUOTED_STRING.fullmatch(text):
         text = _ESCAPE.sub(r"\1", string[1])
     if not (0 < len(text) <= MAX_KEY_CHARS and text.isascii() and text.isprintable()):
         raise MalformedRequest(
@@ -70,9 +70,9 @@ def read_key(request: HttpRequest) -> RequestKey | None:
     forwarded = request.header("triplewire-forwarded-key")
     if forwarded is None:
         return RequestKey(text)
-    parts = _FORWARDED.fullmatch(forwarded)
+    parts = _FORWARDED_KEY_VALUE.fullmatch(forwarded)
     if parts is None:
-        raise MalformedRequest(f"{FORWARDED_KEY} must be FINGERPRINT;CLIENT, not {forwarded!r:.100}")
+        raise MalformedRequest(f"{FORWARDED_KEY_HEADER} must be FINGERPRINT;CLIENT, not {forwarded!r:.100}")
     return RequestKey(text, unquote(parts[2]), parts[1] or "")
 
 
@@ -81,7 +81,7 @@ def forwarding_headers(write: Update | GraphWrite) -> dict[str, str]:
     if not write.key:
         return {}
     escaped = write.key.replace("\\", "\\\\").replace('"', '\\"')
-    return {KEY: f'"{escaped}"', FORWARDED_KEY: f"{write.fingerprint};{quote(write.sender, safe='')}"}
+    return {KEY: f'"{escaped}"', FORWARDED_KEY_HEADER: f"{write.fingerprint};{quote(write.sender, safe='')}"}
 
 
 def compute_fingerprint(parts: Iterable[str | bytes]) -> str:

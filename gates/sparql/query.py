@@ -1,6 +1,6 @@
-"""Serves the query operation (SPARQL 1.1 Protocol, 2.1): GET, form POST and direct POST.
+"""The query operation (SPARQL 1.1 Protocol, 2.1), by GET, form POST and direct POST.
 
-A GET without a query gets the SPARQL 1.1 Service Description.
+A GET without a query returns the SPARQL 1.1 Service Description.
 """
 
 from __future__ import annotations
@@ -39,11 +39,11 @@ from .request_log import tell
 SPARQL_QUERY = "application/sparql-query"
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
 _PATIENCE_S = 0.05
-_ANSWERED = "query ok %.1fms"
-_BY_ACCEPT = (("Vary", "Accept"),)
-_SD = "http://www.w3.org/ns/sparql-service-description#"
+_SUCCESS_LOG_FORMAT = "query ok %.1fms"
+_VARY_ACCEPT_HEADERS = (("Vary", "Accept"),)
+_SD_NAMESPACE = "http://www.w3.org/ns/sparql-service-description#"
 _RDF_TYPE = NamedNode("http://www.w3.org/1999/02/22-rdf-syntax-ns#type")
-_PREFIXES = {"sd": _SD, "formats": "http://www.w3.org/ns/formats/"}
+_PREFIXES = {"sd": _SD_NAMESPACE, "formats": "http://www.w3.org/ns/formats/"}
 _FORMATS = (
     "SPARQL_Results_JSON",
     "SPARQL_Results_XML",
@@ -79,136 +79,140 @@ class ResultBody(Protocol):
 
 
 class QueryGate:
-    """Serves the query path."""
+    """The gate of the query path."""
 
     def __init__(self, scheduler: Scheduler, limits: LimitsConfig) -> None:
         self._scheduler = scheduler
         self._limits = limits
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Answer a query, or describe the service.
+        """Serve a query, or the service description.
 
         Raises:
-            BrokerError: before anything was sent.
+            BrokerError: The request failed before the response started.
         """
         if asks_for_description(request):
             await describe(request, response, updates=False)
             return
         await self.answer(request, response, await read_query(request))
 
-    def prepared(self, request: HttpRequest) -> Operation | None:
-        """See `QuickGate`."""
-        read = _reader(request) if _wants_json(request.header("accept")) else None
-        if read is None:
+    def prepare(self, request: HttpRequest) -> Operation | None:
+        """Return the fast-path operation for queries that are simple lookups, if the client accepts JSON results."""
+        parse_query = _reader(request) if _prefers_json(request.header("accept")) else None
+        if parse_query is None:
             return None
         look_up, content_type = self._scheduler.look_up, JSON.content_type
 
-        def answer(body: bytes, access: Access, _: Waiting) -> Reply | None:
-            query = read(body, access)
-            started = time.perf_counter()
-            found = look_up(query)
-            if found is None:
+        def execute(body: bytes, access: Access, _: Waiting) -> Reply | None:
+            query = parse_query(body, access)
+            started_at = time.perf_counter()
+            results = look_up(query)
+            if results is None:
                 return None
-            tell(_ANSWERED, (time.perf_counter() - started) * 1e3)
-            return Reply(200, content_type, encode_rows(found.vars, found.rows).encode(), _BY_ACCEPT)
+            tell(_SUCCESS_LOG_FORMAT, (time.perf_counter() - started_at) * 1e3)
+            return Reply(
+                200, content_type, encode_rows(results.vars, results.rows).encode(), _VARY_ACCEPT_HEADERS
+            )
 
-        return Operation(Scope.QUERY, answer)
+        return Operation(Scope.QUERY, execute)
 
     async def answer(
         self,
         request: HttpRequest,
         response: HttpResponse,
         query: Query,
-        quads: Callable[[Answer], ResultBody] | None = None,
+        convert_tsv: Callable[[Answer], ResultBody] | None = None,
     ) -> None:
-        """Evaluate and send; small answers with their length, large ones as they come.
+        """Evaluate a query and send its results: small ones with a Content-Length, large ones as a stream.
 
-        With `quads`, what it makes of the rows in TSV is sent.
+        If `convert_tsv` is given, the results are produced as TSV, and its conversion of them is sent.
 
         Raises:
-            BrokerError: before anything was sent.
+            BrokerError: The query failed before the response started.
         """
         request.access.need(Scope.QUERY)
         with request.holding("queries"):
-            await self._answer(request, response, query, quads)
+            await self._answer(request, response, query, convert_tsv)
 
     async def _answer(
         self,
         request: HttpRequest,
         response: HttpResponse,
         query: Query,
-        quads: Callable[[Answer], ResultBody] | None,
+        convert_tsv: Callable[[Answer], ResultBody] | None,
     ) -> None:
-        started = time.perf_counter()
+        started_at = time.perf_counter()
 
-        def choose(form: QueryForm) -> AnswerFormat:
-            return TSV if quads is not None else negotiate(request.header("accept"), formats_of(form))
+        def choose_format(form: QueryForm) -> AnswerFormat:
+            return TSV if convert_tsv is not None else negotiate(request.header("accept"), formats_of(form))
 
-        compress = quads is None and accepts_gzip(request)
-        answer = await _unless_gone(request, self._scheduler.query(query, choose, compress=compress))
+        compress = convert_tsv is None and accepts_gzip(request)
+        results = await _await_unless_disconnected(
+            request, self._scheduler.query(query, choose_format, compress=compress)
+        )
         try:
-            await self._send(request, response, answer if quads is None else quads(answer))
+            await self._send(request, response, results if convert_tsv is None else convert_tsv(results))
         finally:
-            answer.close()
-        tell(_ANSWERED, (time.perf_counter() - started) * 1e3)
+            results.close()
+        tell(_SUCCESS_LOG_FORMAT, (time.perf_counter() - started_at) * 1e3)
 
-    async def _send(self, request: HttpRequest, response: HttpResponse, answer: ResultBody) -> None:
-        assert answer.format is not None
-        content_type = answer.format.content_type
-        whole = answer.whole
-        if whole is not None:
-            await response.send(200, content_type, whole, [("Vary", "Accept")])
+    async def _send(self, request: HttpRequest, response: HttpResponse, results: ResultBody) -> None:
+        assert results.format is not None
+        content_type = results.format.content_type
+        complete_body = results.whole
+        if complete_body is not None:
+            await response.send(200, content_type, complete_body, [("Vary", "Accept")])
             return
         headers = [("Vary", "Accept, Accept-Encoding")]
-        if answer.compressed:
+        if results.compressed:
             headers.append(("Content-Encoding", "gzip"))
         await response.start(200, content_type, headers)
-        sending = asyncio.create_task(self._stream(response, answer))
-        leaving = asyncio.create_task(request.gone())
+        send_task = asyncio.create_task(self._stream_results(response, results))
+        disconnect_task = asyncio.create_task(request.gone())
         try:
-            await asyncio.wait({sending, leaving}, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait({send_task, disconnect_task}, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            leaving.cancel()
-            unfinished = sending.cancel()
-        if not unfinished:
-            sending.result()
+            disconnect_task.cancel()
+            was_cancelled = send_task.cancel()
+        if not was_cancelled:
+            send_task.result()
 
-    async def _stream(self, response: HttpResponse, answer: ResultBody) -> None:
-        async for chunk in answer.chunks():
+    async def _stream_results(self, response: HttpResponse, results: ResultBody) -> None:
+        async for chunk in results.chunks():
             try:
                 async with asyncio.timeout(self._limits.send_s):
                     await response.chunk(chunk)
             except TimeoutError as error:
-                raise DeadlineExceeded("the client does not read the answer (limits.send_s)") from error
+                raise DeadlineExceeded("the client does not read the results (limits.send_s)") from error
         await response.end()
 
 
-async def _unless_gone(request: HttpRequest, query: Coroutine[Any, Any, Answer]) -> Answer:
-    """The answer; where the client hangs up before it has begun, the query is ended.
+async def _await_unless_disconnected(request: HttpRequest, query: Coroutine[Any, Any, Answer]) -> Answer:
+    """Wait for the results of a query, and cancel the query if the client disconnects first.
 
     Raises:
-        ClientGone: it did.
+        ClientDisconnected: The client disconnected.
     """
-    asking = asyncio.create_task(query)
+    query_task = asyncio.create_task(query)
     try:
-        # Most answers are there before it is worth looking whether the client is.
-        await asyncio.wait({asking}, timeout=_PATIENCE_S)
-        if not asking.done():
-            leaving = asyncio.create_task(request.gone())
+        # Most queries finish before it is worth starting a task that watches the connection.
+        await asyncio.wait({query_task}, timeout=_PATIENCE_S)
+        if not query_task.done():
+            disconnect_task = asyncio.create_task(request.gone())
             try:
-                await asyncio.wait({asking, leaving}, return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait({query_task, disconnect_task}, return_when=asyncio.FIRST_COMPLETED)
             finally:
-                leaving.cancel()
-        if not asking.done():
+                disconnect_task.cancel()
+        if not query_task.done():
             raise ClientGone
-        return asking.result()
+        return query_task.result()
     finally:
-        asking.cancel()
+        query_task.cancel()
 
 
 @lru_cache(maxsize=256)
-def _wants_json(accept: str | None) -> bool:
-    """Whether the rows of an answer are to be JSON; False where there is no format for them."""
+def _prefers_json(accept: str | None) -> bool:
+    """Return whether content negotiation selects JSON for SELECT results, given the Accept header."""
     try:
         return negotiate(accept, formats_of(QueryForm.SELECT)) is JSON
     except NotAcceptable:
@@ -216,34 +220,36 @@ def _wants_json(accept: str | None) -> bool:
 
 
 def _reader(request: HttpRequest) -> Callable[[bytes, Access], Query] | None:
-    """What finds the query of a short request with this head, by its body and sender; None where there is none."""
-    in_url = request.parameters()
+    """Return a function that builds the query from a body with this head, or None if the head is not that of a query."""
+    url_parameters = request.parameters()
     if request.method == "POST" and request.media_type == SPARQL_QUERY:
-        default, named = _graphs(in_url)
+        default_graphs, named_graphs = _graphs(url_parameters)
         return lambda body, access: Query(
-            request.decoded(body).removeprefix(MARK), default, named, access.rights.read
+            request.decoded(body).removeprefix(MARK), default_graphs, named_graphs, access.rights.read
         )
     if request.method == "POST" and request.media_type == FORM:
         return lambda body, access: query_of(request.form_in(body), access)
-    if request.method == "GET" and "query" in in_url:
-        return lambda _, access: query_of(in_url, access)
+    if request.method == "GET" and "query" in url_parameters:
+        return lambda _, access: query_of(url_parameters, access)
     return None
 
 
 async def read_query(request: HttpRequest) -> Query:
-    """The query of a request; it sees what its sender may read.
+    """Read the query of a request, restricted to the graphs that the client may read.
 
     Raises:
-        MethodNotAllowed, UnsupportedMediaType, MalformedRequest: as the protocol has it.
+        MethodNotAllowed: The method is not GET, HEAD or POST.
+        UnsupportedMediaType: The body is neither a query nor a form.
+        MalformedRequest: The request does not contain exactly one query.
     """
-    in_url = request.parameters()
+    url_parameters = request.parameters()
     if request.method in {"GET", "HEAD"}:
-        return query_of(in_url, request.access)
+        return query_of(url_parameters, request.access)
     if request.method != "POST":
-        raise MethodNotAllowed(f"{request.method} is not a way to query", allow=METHODS)
+        raise MethodNotAllowed(f"{request.method} is not allowed for a query", allow=METHODS)
     request.expects_query = True
     if request.media_type == SPARQL_QUERY:
-        return _dataset(await request.text(), in_url, request.access)
+        return _dataset(await request.text(), url_parameters, request.access)
     if request.media_type == FORM:
         return query_of(await request.form(), request.access)
     raise UnsupportedMediaType(
@@ -252,20 +258,20 @@ async def read_query(request: HttpRequest) -> Query:
 
 
 def query_of(parameters: Parameters, access: Access) -> Query:
-    """The query that parameters name, for whoever has this access.
+    """Build the query in the parameters of a URL or form, restricted to the graphs that `access` may read.
 
     Raises:
-        MalformedRequest: there is none, or more than one.
+        MalformedRequest: The parameters do not contain exactly one query.
     """
     sparql = parameters.one("query")
     if sparql is None:
-        wrong = "; update belongs on the update path" if "update" in parameters else ""
-        raise MalformedRequest(f"the parameter query is missing{wrong}")
+        hint = "; update belongs on the update path" if "update" in parameters else ""
+        raise MalformedRequest(f"the parameter query is missing{hint}")
     return _dataset(sparql, parameters, access)
 
 
-def _dataset(sparql: str, graphs: Parameters, access: Access) -> Query:
-    return Query(sparql.removeprefix(MARK), *_graphs(graphs), access.rights.read)
+def _dataset(sparql: str, parameters: Parameters, access: Access) -> Query:
+    return Query(sparql.removeprefix(MARK), *_graphs(parameters), access.rights.read)
 
 
 def _graphs(parameters: Parameters) -> tuple[tuple[str, ...], tuple[str, ...]]:
@@ -275,41 +281,41 @@ def _graphs(parameters: Parameters) -> tuple[tuple[str, ...], tuple[str, ...]]:
 assert len(_FORMATS) == len(RESULTS) + len(GRAPHS)
 
 
-def _sd(name: str) -> NamedNode:
-    return NamedNode(_SD + name)
+def _sd_term(name: str) -> NamedNode:
+    return NamedNode(_SD_NAMESPACE + name)
 
 
 def description(endpoint: str, languages: tuple[str, ...]) -> list[Triple]:
-    """The triples that describe the service at `endpoint` (Service Description, 3)."""
+    """Return the triples that describe the service at `endpoint` (Service Description, 3)."""
     service, dataset, graph = BlankNode("service"), BlankNode("dataset"), BlankNode("graph")
     triples = [
-        Triple(service, _RDF_TYPE, _sd("Service")),
-        Triple(service, _sd("endpoint"), NamedNode(endpoint)),
-        Triple(service, _sd("defaultDataset"), dataset),
-        Triple(dataset, _RDF_TYPE, _sd("Dataset")),
-        Triple(dataset, _sd("defaultGraph"), graph),
-        Triple(graph, _RDF_TYPE, _sd("Graph")),
+        Triple(service, _RDF_TYPE, _sd_term("Service")),
+        Triple(service, _sd_term("endpoint"), NamedNode(endpoint)),
+        Triple(service, _sd_term("defaultDataset"), dataset),
+        Triple(dataset, _RDF_TYPE, _sd_term("Dataset")),
+        Triple(dataset, _sd_term("defaultGraph"), graph),
+        Triple(graph, _RDF_TYPE, _sd_term("Graph")),
     ]
-    triples += [Triple(service, _sd("supportedLanguage"), _sd(language)) for language in languages]
-    triples.append(Triple(service, _sd("feature"), _sd("EmptyGraphs")))
+    triples += [Triple(service, _sd_term("supportedLanguage"), _sd_term(language)) for language in languages]
+    triples.append(Triple(service, _sd_term("feature"), _sd_term("EmptyGraphs")))
     for name in _FORMATS:
         format_ = NamedNode(_PREFIXES["formats"] + name)
-        triples.append(Triple(service, _sd("resultFormat"), format_))
+        triples.append(Triple(service, _sd_term("resultFormat"), format_))
         if not name.startswith("SPARQL"):
-            triples.append(Triple(service, _sd("inputFormat"), format_))
+            triples.append(Triple(service, _sd_term("inputFormat"), format_))
     return triples
 
 
 def asks_for_description(request: HttpRequest) -> bool:
-    """A GET without any parameter does (Service Description, 2)."""
+    """Return whether the request is a GET without parameters (Service Description, 2)."""
     return request.method in {"GET", "HEAD"} and not request.parameters().pairs
 
 
 async def describe(request: HttpRequest, response: HttpResponse, *, updates: bool) -> None:
-    """Answer a GET without a query by what this endpoint is, in RDF; `updates` tells whether this path takes them.
+    """Send the service description as RDF. `accepts_updates` says whether this path also accepts updates.
 
     Raises:
-        NotAcceptable: none of the RDF formats is wanted.
+        NotAcceptable: The client accepts none of the RDF formats.
     """
     format_ = negotiate(request.header("accept"), GRAPHS)
     assert isinstance(format_.writer, RdfFormat)

@@ -1,4 +1,4 @@
-"""The line that each query and update has in the log; those of a moment are written together."""
+"""The log line of each query and update. Lines are buffered briefly and written together, which saves processor time."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from triplewire.broker.telemetry.logs import put_down, write_waiting
 
 log = logging.getLogger("triplewire.gates.sparql")
 
-_WAIT_S = 0.02
+_FLUSH_DELAY_S = 0.02
 
 
-def tell(text: str, *values: object) -> None:
-    """As `log.info`; on the event loop."""
-    if put_down(log, text, values):
-        asyncio.get_running_loop().call_later(_WAIT_S, write_waiting)
+def tell(message: str, *args: object) -> None:
+    """Log a message like `log.info`, but buffered. Call this only on the event loop."""
+    if put_down(log, message, args):
+        asyncio.get_running_loop().call_later(_FLUSH_DELAY_S, write_waiting)

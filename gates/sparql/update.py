@@ -1,4 +1,7 @@
-"""The update operation (SPARQL 1.1 Protocol, 2.2): form POST and direct POST; answered by 200 and JSON, as SEPA's."""
+"""The update operation (SPARQL 1.1 Protocol, 2.2), by form POST and direct POST.
+
+As in SEPA, a successful update gets status 200 and a JSON body.
+"""
 
 from __future__ import annotations
 
@@ -24,160 +27,180 @@ from .request_log import tell
 SPARQL_UPDATE = "application/sparql-update"
 _MAX_INLINE_FINGERPRINT_CHARS = 256 * 1024
 METHODS = ("POST", "OPTIONS")
-# isJson as SEPA's engine spells it; its clients look at the status alone
-_DONE = b'{"response": {"body": "Update done", "isJson": false}}'
-_REPLAYED = b'{"response": {"body": "Update done", "isJson": false}, "replayed": true}'
-_DONE_FOR = b'{"response": {"body": "Update done, %d notifications", "isJson": false}}'
+# `isJson` is spelled as in SEPA's engine. SEPA's clients only check the status.
+_DONE_BODY = b'{"response": {"body": "Update done", "isJson": false}}'
+_REPLAYED_BODY = b'{"response": {"body": "Update done", "isJson": false}, "replayed": true}'
+_DONE_BODY_WITH_COUNT = b'{"response": {"body": "Update done, %d notifications", "isJson": false}}'
 
 
 class Writes(Protocol):
-    """Who carries out what writes: the scheduler, or a leader elsewhere."""
+    """The component that applies writes: the local scheduler, or a forwarder to the leader."""
 
     async def submit(self, request: Request, *, bulk: bool = False) -> Updated | None:
-        """Carry it out; raises BrokerError, and then nothing has changed."""
+        """Apply a write and return its result. If a BrokerError is raised, no data has changed."""
 
 
 class UpdateGate:
-    """Serves the update path."""
+    """The gate of the update path."""
 
-    def __init__(self, writes: Writes) -> None:
-        self._writes = writes
+    def __init__(self, write_executor: Writes) -> None:
+        self._write_executor = write_executor
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Carry out an update; answered when every subscription has been looked at.
+        """Apply an update, and respond when all affected subscriptions have been evaluated.
 
         Raises:
-            BrokerError: nothing has changed.
+            BrokerError: The update failed, and no data has changed.
         """
-        await self._carry_out(await read_update(request), request, response)
+        await self._apply_update(await read_update(request), request, response)
 
     async def form(self, form: Parameters, request: HttpRequest, response: HttpResponse) -> None:
-        """Carry out the update that a form names; see `serve`."""
-        await self._carry_out(update_of(form, request.access), request, response)
+        """Apply the update in a form that has already been read, and respond like `serve`."""
+        await self._apply_update(update_from_form(form, request.access), request, response)
 
-    def prepared(self, request: HttpRequest) -> Operation | None:
-        """See `QuickGate`."""
-        scheduler = self._writes
+    def prepare(self, request: HttpRequest) -> Operation | None:
+        """Return the fast-path operation for updates, unless they have low priority or are forwarded to another broker."""
+        scheduler = self._write_executor
         if request.method != "POST" or request.is_bulk or not isinstance(scheduler, Scheduler):
             return None
         if request.media_type not in {SPARQL_UPDATE, FORM}:
             return None
-        is_form, key, quads = request.media_type == FORM, read_key(request), _quads_wanted(request)
-        using, using_named = _graphs(request.parameters())
+        is_form, key, encode_quads = (
+            request.media_type == FORM,
+            read_key(request),
+            _choose_quad_encoder(request),
+        )
+        using_graphs, using_named_graphs = _graphs(request.parameters())
 
-        def answer(body: bytes, access: Access, waiting: Waiting) -> Reply | Later[Reply] | None:
+        def execute(body: bytes, access: Access, wait_policy: Waiting) -> Reply | Later[Reply] | None:
             if is_form:
-                update = update_of(request.form_in(body), access)
+                update = update_from_form(request.form_in(body), access)
             else:
-                update = Update(request.decoded(body).removeprefix(MARK), using, using_named, access.rights)
+                update = Update(
+                    request.decoded(body).removeprefix(MARK), using_graphs, using_named_graphs, access.rights
+                )
             if key is not None:
                 update = key.attach(update, access, fingerprint_update(update))
-            started = time.perf_counter()
+            started_at = time.perf_counter()
             updated = scheduler.at_once(update)
             if updated is not None:
-                return _build_response(updated, access.rights.read, quads, started)
-            if waiting is Waiting.NEVER:
+                return _build_response(updated, access.rights.read, encode_quads, started_at)
+            if wait_policy is Waiting.NEVER:
                 return None
-            done = scheduler.queue(update, is_alone=waiting is Waiting.ALONE)
-            if isinstance(done, Updated):
-                return _build_response(done, access.rights.read, quads, started)
-            return Later(done, lambda: _build_response(done.result(), access.rights.read, quads, started))
+            outcome = scheduler.queue(update, is_alone=wait_policy is Waiting.ALONE)
+            if isinstance(outcome, Updated):
+                return _build_response(outcome, access.rights.read, encode_quads, started_at)
+            return Later(
+                outcome,
+                lambda: _build_response(outcome.result(), access.rights.read, encode_quads, started_at),
+            )
 
-        return Operation(Scope.UPDATE, answer)
+        return Operation(Scope.UPDATE, execute)
 
-    async def _carry_out(self, update: Update, request: HttpRequest, response: HttpResponse) -> None:
+    async def _apply_update(self, update: Update, request: HttpRequest, response: HttpResponse) -> None:
         request.access.need(Scope.UPDATE)
-        key, quads = read_key(request), _quads_wanted(request)
+        key, encode_quads = read_key(request), _choose_quad_encoder(request)
         if key is not None:
             if len(update.sparql) > _MAX_INLINE_FINGERPRINT_CHARS:
                 fingerprint = await asyncio.to_thread(fingerprint_update, update)
             else:
                 fingerprint = fingerprint_update(update)
             update = key.attach(update, request.access, fingerprint)
-        started = time.perf_counter()
-        updated = await self._writes.submit(update, bulk=request.is_bulk)
-        await response.send(*_build_response(updated, request.access.rights.read, quads, started))
+        started_at = time.perf_counter()
+        updated = await self._write_executor.submit(update, bulk=request.is_bulk)
+        await response.send(*_build_response(updated, request.access.rights.read, encode_quads, started_at))
 
 
 def _build_response(
-    updated: Updated | None, readable: Graphs, quads: Callable[[QuadDelta], str] | None, started: float
+    updated: Updated | None,
+    readable_graphs: Graphs,
+    encode_quads: Callable[[QuadDelta], str] | None,
+    started_at: float,
 ) -> Reply:
-    """Build the response to an update, omitting graphs that the client may not read; see `_quads_wanted`."""
+    """Log an update and build its response, omitting graphs that the client may not read."""
     assert updated is not None, "an update has a reply"
-    delta, notified, took_ms = updated.delta, updated.notified, (time.perf_counter() - started) * 1e3
+    delta, notification_count, took_ms = (
+        updated.delta,
+        updated.notified,
+        (time.perf_counter() - started_at) * 1e3,
+    )
     if delta is None:
-        tell("update ok %.1fms quads unknown, %d notifications", took_ms, notified)
+        tell("update ok %.1fms quads unknown, %d notifications", took_ms, notification_count)
     else:
         sizes = len(delta.inserted), len(delta.deleted)
-        tell("update ok %.1fms +%d -%d quads, %d notifications", took_ms, *sizes, notified)
+        tell("update ok %.1fms +%d -%d quads, %d notifications", took_ms, *sizes, notification_count)
     # The number of notifications would reveal changes that the client may not read
-    body = _DONE if readable is not None else _DONE_FOR % notified
+    body = _DONE_BODY if readable_graphs is not None else _DONE_BODY_WITH_COUNT % notification_count
     if updated.replayed:
-        body = _REPLAYED
+        body = _REPLAYED_BODY
     headers = replay_headers(updated)
-    if quads is not None and delta is not None:
-        body = b'%b, "quads": %b}' % (body[:-1], quads(delta.seen_by(readable)).encode())
+    if encode_quads is not None and delta is not None:
+        body = b'%b, "quads": %b}' % (body[:-1], encode_quads(delta.seen_by(readable_graphs)).encode())
         headers.append(("Preference-Applied", "return=representation"))
-    return Reply(200, JSON_TYPE, body, headers, told_sequence(updated, readable))
+    return Reply(200, JSON_TYPE, body, headers, told_sequence(updated, readable_graphs))
 
 
-def told_sequence(updated: Updated, readable: Graphs) -> int | None:
-    """Which record of the journal an update is, for those who follow it.
+def told_sequence(updated: Updated, readable_graphs: Graphs) -> int | None:
+    """Return the sequence number of an update's journal record, if the client may read every graph.
 
-    There is one where the update changed something: whether it did is told to those only who may read every graph.
+    Only an update that changed data has a record, so the number would reveal changes that other clients may not
+    read.
     """
-    return updated.sequence if readable is None else None
+    return updated.sequence if readable_graphs is None else None
 
 
-def _quads_wanted(request: HttpRequest) -> Callable[[QuadDelta], str] | None:
-    """How the answer shall carry the quads, if at all: `?quads` in the URL, or RFC 7240's `Prefer: return=representation`.
+def _choose_quad_encoder(request: HttpRequest) -> Callable[[QuadDelta], str] | None:
+    """Return the function that encodes the changed quads for the response, or None if the client did not ask for them.
 
-    With `?quads=count` it has their numbers only.
+    A client asks with `?quads` or with `Prefer: return=representation` (RFC 7240). `?quads=count` selects only the
+    counts.
 
     Raises:
-        MalformedRequest: the URL's parameters are wrong.
+        MalformedRequest: The URL's parameters are invalid.
     """
-    asked = request.parameters().one("quads")
+    quads_parameter = request.parameters().one("quads")
     if (
-        asked is None
+        quads_parameter is None
         and "return=representation" not in (request.header("prefer") or "").replace(" ", "").lower()
     ):
         return None
-    return count_quads if asked == "count" else encode_quad_delta
+    return count_quads if quads_parameter == "count" else encode_quad_delta
 
 
 async def read_update(request: HttpRequest) -> Update:
-    """The update of a request.
+    """Read the update of a request, restricted to the client's rights.
 
     Raises:
-        MethodNotAllowed, UnsupportedMediaType, MalformedRequest: as the protocol has it.
+        MethodNotAllowed: The method is not POST.
+        UnsupportedMediaType: The body is neither an update nor a form.
+        MalformedRequest: The request does not contain exactly one update.
     """
     if request.method != "POST":
-        raise MethodNotAllowed(f"{request.method} is not a way to update; POST is", allow=METHODS)
+        raise MethodNotAllowed(f"{request.method} is not allowed for an update; use POST", allow=METHODS)
     if request.media_type == SPARQL_UPDATE:
         return _dataset(await request.text(), request.parameters(), request.access)
     if request.media_type == FORM:
-        return update_of(await request.form(), request.access)
+        return update_from_form(await request.form(), request.access)
     raise UnsupportedMediaType(
         f"an update is posted as {SPARQL_UPDATE} or {FORM}, not as {request.media_type or 'nothing'!s:.100}"
     )
 
 
-def update_of(form: Parameters, access: Access) -> Update:
-    """The update that a form names, for whoever has this access.
+def update_from_form(form: Parameters, access: Access) -> Update:
+    """Build the update in a form, restricted to the rights of `access`.
 
     Raises:
-        MalformedRequest: there is none, or more than one.
+        MalformedRequest: The form does not contain exactly one update.
     """
     sparql = form.one("update")
     if sparql is None:
-        wrong = "; query belongs on the query path" if "query" in form else ""
-        raise MalformedRequest(f"the parameter update is missing{wrong}")
+        hint = "; query belongs on the query path" if "query" in form else ""
+        raise MalformedRequest(f"the parameter update is missing{hint}")
     return _dataset(sparql, form, access)
 
 
-def _dataset(sparql: str, graphs: Parameters, access: Access) -> Update:
-    return Update(sparql.removeprefix(MARK), *_graphs(graphs), access.rights)
+def _dataset(sparql: str, parameters: Parameters, access: Access) -> Update:
+    return Update(sparql.removeprefix(MARK), *_graphs(parameters), access.rights)
 
 
 def _graphs(parameters: Parameters) -> tuple[tuple[str, ...], tuple[str, ...]]:

@@ -1,1 +1,1 @@
-"""Subscriptions as server-sent events."""
+"""The gate for subscriptions over server-sent events."""

@@ -1,12 +1,13 @@
-"""A subscription as server-sent events: `curl -N` and a browser's EventSource can follow a query.
+"""Subscriptions over server-sent events, for clients such as `curl -N` and a browser's EventSource.
 
-Each event's data is a notification as WebSocket clients get it, its id `<spuid>#<sequence>`.  What is wrong before the
-first results is an HTTP error; later an event of type `error`.  Comments keep a silent connection open.
+The data of each event is a notification in the same format as over WebSocket, and its ID is `<spuid>#<sequence>`. A
+failure before the initial results is an HTTP error, and a later failure is an event of type `error`. Comments keep
+an idle connection open.
 
-A client that comes back with the id of the last event that it saw, as EventSource does by itself, is told what it
-missed, as one event; where that can't be had, its first results again.
+A client that reconnects with the ID of its last event, as EventSource does automatically, receives everything it
+missed as one event. If that is no longer possible, it receives the initial results again.
 
-When the token runs out, an `error` event says so and the stream ends; with another token the client can come back.
+When the token expires, the stream ends with an `error` event. The client can resume with a new token.
 """
 
 from __future__ import annotations
@@ -35,37 +36,37 @@ log = logging.getLogger("triplewire.gates.sse")
 
 EVENT_STREAM = "text/event-stream"
 METHODS = ("GET", "POST", "OPTIONS")
-_HEADERS = (
+_NO_BUFFERING_HEADERS = (
     ("Cache-Control", "no-store"),
-    ("X-Accel-Buffering", "no"),  # nginx would hold events back
+    ("X-Accel-Buffering", "no"),  # nginx would otherwise buffer the events
 )
 
 
 class EventGate:
-    """Serves the subscribe path to those who ask for an event stream."""
+    """The gate of the subscribe path for clients that accept `text/event-stream`."""
 
     def __init__(
         self,
         scheduler: Scheduler,
         limits: LimitsConfig,
         authority: Authority,
-        ping_s: float,
+        heartbeat_interval_s: float,
         connections: Connections | None = None,
     ) -> None:
         self._connections = connections or Connections()
         self._authority = authority
         self._scheduler = scheduler
         self._limits = limits
-        self._ping_s = ping_s
+        self._heartbeat_interval_s = heartbeat_interval_s
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Subscribe, and send until the client hangs up.
+        """Subscribe to the request's query, and send events until the client disconnects.
 
         Raises:
-            BrokerError: before anything was sent.
+            BrokerError: The request failed before the response started.
         """
         if request.method not in METHODS:
-            raise MethodNotAllowed(f"{request.method} is not a way to subscribe", allow=METHODS)
+            raise MethodNotAllowed(f"{request.method} is not allowed for a subscription", allow=METHODS)
         accept = request.header("accept") or ""
         if not any(essence(part) == EVENT_STREAM for part in accept.split(",")):
             raise NotAcceptable(
@@ -78,67 +79,67 @@ class EventGate:
 
     async def _serve(self, query: Query, request: HttpRequest, response: HttpResponse) -> None:
         access = request.access
-        # There is no way to say another token on this connection: it ends as soon as that is wanted
-        outbox, leases = outbox_for(self._authority, self._limits, math.inf)
-        subscriber = self._scheduler.join(leases or outbox)
+        # The client cannot send a new token on this connection, so the stream ends as soon as it is told to renew.
+        send_queue, leases = outbox_for(self._authority, self._limits, math.inf)
+        subscriber = self._scheduler.join(leases or send_queue)
         try:
             alias = request.parameters().one("alias")
             resumable = self._limits.resume_s > 0
-            resume = _resume(request)
+            resume = _parse_last_event_id(request)
             if leases is not None:
                 leases.ask(access, alias, query)
             subscribe = Subscribe(query, subscriber, alias, resumable, resume, access.client)
-            if not await self._is_answered(subscribe, request):
+            if not await self._await_initial_results(subscribe, request):
                 return
-            log.info("= %d opened", subscriber)
-            await response.start(200, f"{EVENT_STREAM}; charset=utf-8", _HEADERS)
-            known = Connection(
-                subscriber, "events", request.address, outbox, lambda: access.client, request.abort
+            log.info("subscriber %d opened", subscriber)
+            await response.start(200, f"{EVENT_STREAM}; charset=utf-8", _NO_BUFFERING_HEADERS)
+            registry_entry = Connection(
+                subscriber, "events", request.address, send_queue, lambda: access.client, request.abort
             )
-            self._connections.add(known)
+            self._connections.add(registry_entry)
             try:
-                await self._follow(request, response, outbox, leases)
+                await self._follow(request, response, send_queue, leases)
             finally:
                 self._connections.remove(subscriber)
         finally:
-            # HTTP has no goodbye: one that hangs up may come back.
+            # HTTP has no closing handshake, so any client that disconnects may resume.
             self._scheduler.leave(subscriber, lost=True)
             if leases is not None:
                 leases.close()
-            log.info("= %d closed", subscriber)
+            log.info("subscriber %d closed", subscriber)
 
-    async def _is_answered(self, subscribe: Subscribe, request: HttpRequest) -> bool:
-        """Wait for the first results; False where the client has hung up before.  Raises BrokerError."""
-        answering = asyncio.ensure_future(self._scheduler.submit(subscribe))
-        going = asyncio.create_task(request.gone())
+    async def _await_initial_results(self, subscribe: Subscribe, request: HttpRequest) -> bool:
+        """Submit the subscribe request and wait for its initial results. Return False if the client disconnects first."""
+        subscribe_task = asyncio.ensure_future(self._scheduler.submit(subscribe))
+        disconnect_task = asyncio.create_task(request.gone())
         try:
-            await asyncio.wait((answering, going), return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait((subscribe_task, disconnect_task), return_when=asyncio.FIRST_COMPLETED)
         finally:
-            going.cancel()
-            if not answering.done():
-                answering.cancel()
-        if answering.cancelled() or answering.cancelling():
+            disconnect_task.cancel()
+            if not subscribe_task.done():
+                subscribe_task.cancel()
+        if subscribe_task.cancelled() or subscribe_task.cancelling():
             return False
-        answering.result()
+        subscribe_task.result()
         return True
 
     async def _follow(
-        self, request: HttpRequest, response: HttpResponse, outbox: Outbox, leases: Leases | None
+        self, request: HttpRequest, response: HttpResponse, send_queue: Outbox, leases: Leases | None
     ) -> None:
-        lock = asyncio.Lock()
+        write_lock = asyncio.Lock()
 
         async def send(batch: Batch) -> None:
-            failed = isinstance(batch[-1][0], Failure)
-            # What waits for a slow reader must not reach it when its token has run out
-            left_s = None if failed or leases is None else leases.left_s
-            async with asyncio.timeout(left_s), lock:
-                await response.chunk(b"".join([_event(message, text) for message, text in batch]))
-            if failed:
-                outbox.finish()  # the subscription has ended, or waits for another token; it was all there is
+            ends_with_failure = isinstance(batch[-1][0], Failure)
+            # Data that waits for a slow client must not reach it after its token has expired.
+            timeout_s = None if ends_with_failure or leases is None else leases.left_s
+            async with asyncio.timeout(timeout_s), write_lock:
+                await response.chunk(b"".join([_encode_event(message, text) for message, text in batch]))
+            if ends_with_failure:
+                send_queue.finish()  # the only subscription has ended, or is waiting for a new token
 
         tasks = [
-            asyncio.create_task(outbox.run(send)),
-            asyncio.create_task(self._ping(response, lock)),
+            asyncio.create_task(send_queue.run(send)),
+            asyncio.create_task(self._send_heartbeats(response, write_lock)),
             asyncio.create_task(request.gone()),
         ]
         try:
@@ -149,7 +150,7 @@ class EventGate:
         for task in done:
             error = task.exception()
             if isinstance(error, SlowSubscriber | TimeoutError):
-                log.warning("! a subscriber is slow and is cut: %s", error)
+                log.warning("closing a slow subscriber: %s", error)
                 request.abort()
             elif isinstance(error, TakenOver):
                 request.abort()
@@ -160,24 +161,24 @@ class EventGate:
         if tasks[0] in done and tasks[0].exception() is None:
             await response.end()  # the subscription has ended, or the broker is shutting down
 
-    async def _ping(self, response: HttpResponse, lock: asyncio.Lock) -> None:
+    async def _send_heartbeats(self, response: HttpResponse, write_lock: asyncio.Lock) -> None:
         while True:
-            await asyncio.sleep(self._ping_s)
-            async with asyncio.timeout(self._limits.send_s), lock:
+            await asyncio.sleep(self._heartbeat_interval_s)
+            async with asyncio.timeout(self._limits.send_s), write_lock:
                 await response.chunk(b": still here\n\n")
 
 
-def _resume(request: HttpRequest) -> Resume | None:
-    """What the client saw last; an id that is not one of ours is passed over."""
-    last = request.header("last-event-id") or request.parameters().one("last-event-id") or ""
-    spuid, separator, sequence = last.rpartition("#")
+def _parse_last_event_id(request: HttpRequest) -> Resume | None:
+    """Return the position from which the client wants to resume, or None if it sent no valid event ID."""
+    event_id = request.header("last-event-id") or request.parameters().one("last-event-id") or ""
+    spuid, separator, sequence = event_id.rpartition("#")
     if not separator or not (sequence.isascii() and sequence.isdigit()):
         return None
     return Resume(spuid, int(sequence)) if len(sequence) < 20 else None
 
 
-def _event(message: Message | Renewed, text: bytes) -> bytes:
+def _encode_event(message: Message | Renewed, text: bytes) -> bytes:
     if isinstance(message, Notification):
         return b"id: %b#%d\ndata: %b\n\n" % (utf8(message.spuid), message.sequence, text)
-    name = b"error" if isinstance(message, Failure) else b"message"
-    return b"event: %b\ndata: %b\n\n" % (name, text)
+    event_type = b"error" if isinstance(message, Failure) else b"message"
+    return b"event: %b\ndata: %b\n\n" % (event_type, text)

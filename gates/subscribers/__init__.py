@@ -1,1 +1,1 @@
-"""What is told to subscribers: bounded queues, and for how long a token is good for them."""
+"""Delivery to subscribers, shared by all gates: bounded send queues, and the expiry of the subscribers' tokens."""

@@ -1,4 +1,4 @@
-"""One subscription in an outbox: the numbers of its notifications, what waits of it, and what its client may have missed."""
+"""The state of one subscription in a send queue: its sequence numbers, unsent changes, and changes kept for resuming."""
 
 from __future__ import annotations
 
@@ -7,23 +7,26 @@ from collections import deque
 from triplewire.broker.composition import Composition
 from triplewire.broker.model import BindingsDelta, Notification
 
-# A rough size of a row in memory, or of what stands around the rows of a message.
+# The approximate memory size of a row, also used for the envelope of a message.
 ROW_BYTES = 200
 
 
 def rows_of(delta: BindingsDelta) -> int:
-    """How many different rows came or went."""
+    """Return the number of distinct rows that a delta adds or removes."""
     return len(delta.added) + len(delta.removed)
 
 
 class Pending:
-    """Changes that will leave as one notification; while it is only one change, that is shared with all others."""
+    """Deltas that will be sent as one notification.
+
+    As long as there is only one delta, it is not copied, and stays shared with the other subscribers.
+    """
 
     __slots__ = ("_change", "alias")
 
-    def __init__(self, told: Notification) -> None:
-        self.alias = told.alias
-        self._change: BindingsDelta | Composition = told.delta
+    def __init__(self, notification: Notification) -> None:
+        self.alias = notification.alias
+        self._change: BindingsDelta | Composition = notification.delta
 
     @property
     def vars(self) -> tuple[str, ...]:
@@ -32,79 +35,84 @@ class Pending:
 
     @property
     def size(self) -> int:
-        """Roughly, in bytes."""
+        """The approximate memory size in bytes."""
         change = self._change
         return ROW_BYTES * (1 + (len(change) if isinstance(change, Composition) else rows_of(change)))
 
     def add(self, delta: BindingsDelta) -> None:
-        """Take in one more change over the same variables."""
+        """Merge in another delta that has the same variables."""
         if not isinstance(self._change, Composition):
-            first, self._change = self._change, Composition(delta.vars)
-            self._change.add(first)
+            first_delta, self._change = self._change, Composition(delta.vars)
+            self._change.add(first_delta)
         self._change.add(delta)
 
     def seal(self) -> BindingsDelta:
-        """All of it up to now as one change, which stays the same object until more is added."""
+        """Return the combined delta, which remains the same object until another delta is added."""
         self._change = self.delta()
         return self._change
 
     def delta(self) -> BindingsDelta:
-        """All of it as one change."""
+        """Return the combined delta."""
         change = self._change
         return change.delta() if isinstance(change, Composition) else change
 
 
 class Line:
-    """`sequence` is that of the last notification that left; `log` are the last changes that did, up to that one.
+    """The delivery state of one subscription in a send queue.
 
-    `pending` still takes changes in; `missed` are those that found no connection.  Until it has `begun`, the next to
-    leave is an answer that the client waits for, though it may be empty.
+    Attributes:
+        sequence: The sequence number of the last notification that was sent.
+        sent_deltas: The most recently sent deltas, ending with that of `sequence`.
+        pending: The queued change into which further deltas are being merged.
+        missed_changes: The changes that occurred while the client was disconnected.
+        has_sent_first: False while the client waits for the response to its subscribe request, which must be
+            sent even if it is empty.
     """
 
     __slots__ = ("begun", "log", "missed", "pending", "resumable", "sequence", "spuid", "vars")
 
-    def __init__(self, first: Notification, *, resumable: bool) -> None:
-        """`first` will be the next to leave."""
-        self.spuid = first.spuid
-        self.sequence = first.sequence - 1
-        self.vars = first.delta.vars
+    def __init__(self, next_notification: Notification, *, resumable: bool) -> None:
+        """Create the state so that `next_notification` is the next to be sent."""
+        self.spuid = next_notification.spuid
+        self.sequence = next_notification.sequence - 1
+        self.vars = next_notification.delta.vars
         self.resumable = resumable
-        self.begun = first.sequence > 0 and not resumable
+        self.begun = next_notification.sequence > 0 and not resumable
         self.pending: Pending | None = None
         self.log: deque[BindingsDelta] = deque()
         self.missed: Composition | None = None
 
-    def numbered(self, told: Notification) -> Notification:
-        """A notification with the number that is its on the wire: always one more than the last."""
+    def numbered(self, notification: Notification) -> Notification:
+        """Return the notification with its sequence number on the wire, which is one more than the previous number."""
         self.sequence += 1
         self.begun = True
-        if told.sequence == self.sequence:
-            return told
-        return Notification(told.spuid, told.alias, self.sequence, told.delta)
+        if notification.sequence == self.sequence:
+            return notification
+        return Notification(notification.spuid, notification.alias, self.sequence, notification.delta)
 
-    def precede(self, told: Notification) -> None:
-        """This has not left yet, either, and comes before what the line was made for."""
-        if told.sequence <= self.sequence:
-            self.sequence = told.sequence - 1
-            self.begun = told.sequence > 0
+    def precede(self, notification: Notification) -> None:
+        """Move the sequence number back for an unsent notification that was queued before this state was created."""
+        if notification.sequence <= self.sequence:
+            self.sequence = notification.sequence - 1
+            self.begun = notification.sequence > 0
 
     def miss(self, delta: BindingsDelta) -> int:
-        """Take in a change that found no connection; by how many rows more is held now."""
+        """Record a delta that occurred while the client was disconnected. Return the change in the number of stored rows."""
         if self.missed is None:
             self.missed = Composition(self.vars)
-        before = len(self.missed)
+        previous_rows = len(self.missed)
         self.missed.add(delta)
-        return len(self.missed) - before
+        return len(self.missed) - previous_rows
 
     def reaches(self, sequence: int) -> bool:
-        """Whether all is known that came after the notification of this number."""
+        """Return whether all changes after the notification with this sequence number are still available."""
         return self.sequence - len(self.log) <= sequence <= self.sequence
 
     def after(self, sequence: int) -> BindingsDelta:
-        """All that came after it as one change; it must be reached."""
+        """Return all changes after `sequence` as one delta. `can_replay_from(sequence)` must be true."""
         composition = Composition(self.vars)
-        for place in range(len(self.log) - (self.sequence - sequence), len(self.log)):
-            composition.add(self.log[place])
+        for index in range(len(self.log) - (self.sequence - sequence), len(self.log)):
+            composition.add(self.log[index])
         if self.missed is not None:
             composition.add(self.missed.delta())
         return composition.delta()

@@ -1,4 +1,4 @@
-"""The connections that can hold subscriptions: who they are, what waits for them, and an end for one that harms."""
+"""The registry of subscribers' connections, through which administrators inspect and disconnect them."""
 
 from __future__ import annotations
 
@@ -11,57 +11,59 @@ from triplewire.broker.model import SubscriberId
 
 from .outbox import Outbox
 
-_STALLED_S = 1.0  # a write that takes longer waits for the reader
+_STALLED_WRITE_S = 1.0  # a write that takes longer is waiting for the client to read
 
 
 @dataclass(slots=True)
 class Connection:
-    """One subscriber; `end` disconnects it."""
+    """The open connection of one subscriber."""
 
     subscriber: SubscriberId
-    kind: str  # websocket, or events
+    kind: str  # "websocket" or "events"
     address: str | None
     outbox: Outbox
-    client: Callable[[], str]  # as whom it came last
+    client: Callable[[], str]  # returns the client ID in the most recent token
     end: Callable[[], None]
     since: float = field(default_factory=time.time)
 
 
 class Connections:
-    """Those that are open, by their subscriber's number; for the event loop."""
+    """The open connections of all subscribers. Use this only on the event loop."""
 
     def __init__(self) -> None:
         self._open: dict[SubscriberId, Connection] = {}
 
     def add(self, connection: Connection) -> None:
-        """One that has opened."""
+        """Register a connection that has opened."""
         self._open[connection.subscriber] = connection
 
     def remove(self, subscriber: SubscriberId) -> None:
-        """It has closed."""
+        """Unregister the closed connection of a subscriber."""
         del self._open[subscriber]
 
-    def told(self, most: int, held: Callable[[SubscriberId], int]) -> list[dict[str, Any]]:
-        """The `most` that have most waiting for them; `held` counts a subscriber's subscriptions."""
+    def told(self, limit: int, count_subscriptions: Callable[[SubscriberId], int]) -> list[dict[str, Any]]:
+        """Describe up to `limit` connections as JSON objects: stalled ones first, then by the length of their backlog."""
         backlogs = [(connection.outbox.backlog, connection) for connection in self._open.values()]
-        backlogs.sort(key=lambda one: (one[0].stalled_s < _STALLED_S, -one[0].messages, one[1].subscriber))
+        backlogs.sort(
+            key=lambda pair: (pair[0].stalled_s < _STALLED_WRITE_S, -pair[0].messages, pair[1].subscriber)
+        )
         return [
             {
-                "id": one.subscriber,
-                "kind": one.kind,
-                "client": one.client(),
-                "address": one.address,
-                "since": one.since,
-                "subscriptions": held(one.subscriber),
+                "id": connection.subscriber,
+                "kind": connection.kind,
+                "client": connection.client(),
+                "address": connection.address,
+                "since": connection.since,
+                "subscriptions": count_subscriptions(connection.subscriber),
                 "waiting": backlog.messages,
                 "stalled_s": round(backlog.stalled_s, 1),
                 "coalesced": backlog.coalesced,
             }
-            for backlog, one in backlogs[:most]
+            for backlog, connection in backlogs[:limit]
         ]
 
     def end(self, subscriber: SubscriberId) -> bool:
-        """Disconnect one; False where there is none of this number."""
+        """Disconnect a subscriber. Return False if it is not connected."""
         connection = self._open.get(subscriber)
         if connection is not None:
             connection.end()

@@ -1,11 +1,16 @@
-"""For how long the subscriptions of one connection may be told: as long as the tokens that their clients came with.
+"""Token expiry for subscriptions: a subscriber receives notifications only while it has a valid token.
 
-Stands between the scheduler and the outbox, and learns there which subscription answers which subscribe.  Any good token
-of the same client renews all that it holds here.  When its last one has run out, or was revoked, what happens to its
-subscriptions is withheld, and it is told so for each: at once where something happens, else when it had a moment to come
-by itself (SEPA's JavaScript client fetches a token when it needs one, and takes an error for a reason to begin anew).
-When no other token comes within security.renew_s, they end.
-Where the client may read other graphs by now, they end at once: their answers would be of two kinds.
+`SubscriptionLeases` sits between the scheduler and the send queue of one connection. There it sees which
+subscription results from which subscribe request, and thus from which token. The subscriptions of a client are in
+one of three states:
+
+1. Valid. Any valid token of the same client renews all its subscriptions on the connection.
+2. Expired, because the last token has expired or was revoked. Notifications are withheld, and the client gets an
+   error for each subscription: as soon as there is something to withhold, and otherwise after a second. The delay
+   lets the client renew on its own, because SEPA's JavaScript client fetches a token only when it needs one, and
+   starts over after any error.
+3. Ended, if no new token arrives within security.renew_s. Subscriptions also end immediately if the client's
+   readable graphs change, because earlier and later results would not fit together.
 """
 
 from __future__ import annotations
@@ -26,15 +31,15 @@ from triplewire.broker.telemetry import metrics
 from .outbox import Outbox
 from .withholding import WithholdingOutbox
 
-_MOMENT_S = 1.0
-_LONGEST_S = 3600.0  # a clock may be set: it is looked at again at least so often
+_EXPIRY_NOTICE_DELAY_S = 1.0
+_MAX_TIMER_DELAY_S = 3600.0  # the system clock may be adjusted, so expiry is checked at least this often
 
-_Key: TypeAlias = "tuple[str, str, Graphs]"
-_Asked: TypeAlias = "tuple[str | None, Query]"
+_HolderKey: TypeAlias = "tuple[str, str, Graphs]"
+_AliasAndQuery: TypeAlias = "tuple[str | None, Query]"
 
 
 class _Lease(NamedTuple):
-    """One subscription, as its client asked for it."""
+    """The alias and query with which a client requested one subscription."""
 
     alias: str | None
     query: Query
@@ -44,259 +49,284 @@ class _Lease(NamedTuple):
         return Failure(code, status, description, self.alias, spuid)
 
 
-class _Bearer:
-    """One client on one connection, as long as it may read the same graphs."""
+class _TokenHolder:
+    """One client on one connection, with its subscriptions. A change of its readable graphs makes a new holder."""
 
     __slots__ = ("access", "leases", "out_since", "was_told")
 
     def __init__(self, access: Access) -> None:
-        self.access = access  # by the token that is good for longest
+        self.access = access  # from the token that expires last
         self.leases: dict[str, _Lease] = {}
         self.out_since: float | None = None
         self.was_told = False
 
 
-_RAN_OUT = ("invalid_grant", 401, "the token has run out: renew it, and what happens meanwhile will be told")
-_GONE = (UnitFailed.code, 401, "the token ran out and was not renewed in time (security.renew_s)")
-_OTHER_RIGHTS = (Forbidden.code, 403, "what this client may read has changed: subscribe again")
-_NO_SCOPE = ("insufficient_scope", 403, f"the token has no scope {Scope.SUBSCRIBE.value} any more")
+_TOKEN_EXPIRED_ERROR = (
+    "invalid_grant",
+    401,
+    "the token has expired: renew it to receive the changes since then",
+)
+_NOT_RENEWED_ERROR = (
+    UnitFailed.code,
+    401,
+    "the token expired and was not renewed in time (security.renew_s)",
+)
+_RIGHTS_CHANGED_ERROR = (Forbidden.code, 403, "what this client may read has changed: subscribe again")
+_SCOPE_LOST_ERROR = ("insufficient_scope", 403, f"the token has no scope {Scope.SUBSCRIBE.value} any more")
 
 
 class Leases:
-    """A `SendQueue` for the scheduler, in front of an outbox."""
+    """A wrapper around a connection's send queue that withholds and ends subscriptions whose tokens are no longer valid.
+
+    Args:
+        authority: Reports revoked tokens and changed permissions.
+        send_queue: The queue to which the core's messages are passed on.
+        renew_s: How long a subscription waits for a new token after its token has expired.
+        unsubscribe: Asks the core to end subscriptions by spuid. The core's remaining messages for them are dropped.
+        now: The clock, in Unix time.
+    """
 
     def __init__(
         self,
         authority: Authority,
-        outbox: WithholdingOutbox,
+        send_queue: WithholdingOutbox,
         renew_s: float,
-        end: Callable[[Iterable[str]], None] = lambda _: None,
+        unsubscribe: Callable[[Iterable[str]], None] = lambda _: None,
         now: Callable[[], float] = time.time,
     ) -> None:
-        """`end` has the core end subscriptions, by spuid; what it says of them then is passed over."""
         self._authority = authority
-        self._outbox = outbox
+        self._outbox = send_queue
         self._renew_s = renew_s
-        self._end = end
+        self._end = unsubscribe
         self._now = now
         self._loop = asyncio.get_running_loop()
-        self._bearers: dict[_Key, _Bearer] = {}
-        self._of: dict[str, _Bearer] = {}
-        self._told: dict[_Asked, list[str]] = {}  # those that were told that their token ran out
-        self._asked: tuple[Access, _Asked] | None = None
+        self._holders: dict[_HolderKey, _TokenHolder] = {}
+        self._holder_by_spuid: dict[str, _TokenHolder] = {}
+        self._notified_spuids: dict[
+            _AliasAndQuery, list[str]
+        ] = {}  # subscriptions whose client was told that the token expired
+        self._asked: tuple[Access, _AliasAndQuery] | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._unlisten: Callable[[], None] | None = None
-        self.ended: Callable[[str], None] = lambda _: None  # is told the client of each that ends
-        outbox.now, outbox.expire, outbox.said = now, self._look, self._said
+        self._stop_listening: Callable[[], None] | None = None
+        self.ended: Callable[[str], None] = lambda _: None  # called with the client ID
+        send_queue.now, send_queue.expire, send_queue.said = now, self._check_expiry, self._said
 
-    # What a client says.
+    # Requests from the client
 
     def ask(self, access: Access, alias: str | None, query: Query) -> None:
-        """A subscribe goes to the core: the next answer is its own."""
+        """Record a subscribe request, so that the next initial results from the core are attributed to its token."""
         self._asked = access, (alias, query)
 
     def begin_anew(self, access: Access, alias: str | None, query: Query) -> None:
-        """A client whose token had run out subscribes again instead of renewing: that ends what it had."""
-        for spuid in self._told.get((alias, query), ()):
-            bearer = self._of[spuid]
-            if _client(bearer.access) == _client(access):
-                self._finish({spuid: None})
+        """End the expired subscription that a client replaces by subscribing again instead of renewing its token."""
+        for spuid in self._notified_spuids.get((alias, query), ()):
+            holder = self._holder_by_spuid[spuid]
+            if _get_client_identity(holder.access) == _get_client_identity(access):
+                self._end_subscriptions({spuid: None})
                 return
 
     def renew(self, access: Access, *, knowingly: bool = False) -> None:
-        """A good token has come: all that its client holds goes on.
+        """Extend all subscriptions of the client of `access`, and release their withheld notifications.
 
-        One that does so `knowingly` will not subscribe again for what it was told of.
+        `is_explicit` means that the client sent a renew message, so it will not replace its expired subscriptions.
         """
-        for key, bearer in tuple(self._bearers.items()):
-            if key[:2] != _client(access):
+        for key, holder in tuple(self._holders.items()):
+            if key[:2] != _get_client_identity(access):
                 continue
             if knowingly:
-                self._told = {
-                    asked: left
-                    for asked, spuids in self._told.items()
-                    if (left := [spuid for spuid in spuids if spuid not in bearer.leases])
+                self._notified_spuids = {
+                    request: remaining
+                    for request, spuids in self._notified_spuids.items()
+                    if (remaining := [spuid for spuid in spuids if spuid not in holder.leases])
                 }
-            out = bearer.out_since is not None
-            if key == _key(access):
-                if out or access.expires > bearer.access.expires:
-                    bearer.access, bearer.out_since, bearer.was_told = access, None, False
-                    self._arm()
-                if out:
+            is_expired = holder.out_since is not None
+            if key == _get_holder_key(access):
+                if is_expired or access.expires > holder.access.expires:
+                    holder.access, holder.out_since, holder.was_told = access, None, False
+                    self._restart_timer()
+                if is_expired:
                     metrics.RENEWED.inc()
-                    self._outbox.release(bearer.leases)
-            elif out:
-                self._close(bearer, _OTHER_RIGHTS)
+                    self._outbox.release(holder.leases)
+            elif is_expired:
+                self._end_holder(holder, _RIGHTS_CHANGED_ERROR)
 
     def check(self, spuid: str, access: Access) -> None:
-        """Only who subscribed may unsubscribe.
+        """Check that the client of `access` owns a subscription, and so may unsubscribe.
 
         Raises:
-            UnknownSubscription: it was another client, or nobody; which of them is not told.
+            UnknownSubscription: The subscription does not exist or belongs to another client. The error does
+                not reveal which.
         """
-        bearer = self._of.get(spuid)
-        if bearer is None or _client(bearer.access) != _client(access):
+        holder = self._holder_by_spuid.get(spuid)
+        if holder is None or _get_client_identity(holder.access) != _get_client_identity(access):
             raise UnknownSubscription(f"there is no subscription {spuid:.200} on this connection")
 
     @property
     def left_s(self) -> float | None:
-        """How long what leaves now may take on its way, in seconds; None where that does not matter."""
-        until = self._outbox.until
-        return None if until == math.inf else until - self._now()
+        """The time in seconds until the next token expires, or None if no token does."""
+        expires_at = self._outbox.until
+        return None if expires_at == math.inf else expires_at - self._now()
 
     def close(self) -> None:
-        """The connection is gone."""
+        """Cancel the timer and discard all leases, because the connection is closed."""
         if self._timer is not None:
             self._timer.cancel()
-        if self._unlisten is not None:
-            self._unlisten()
-        self._timer = self._unlisten = None
-        self._bearers.clear()
-        self._of.clear()
-        self._told.clear()
+        if self._stop_listening is not None:
+            self._stop_listening()
+        self._timer = self._stop_listening = None
+        self._holders.clear()
+        self._holder_by_spuid.clear()
+        self._notified_spuids.clear()
         self._outbox.until = math.inf
 
-    # What the core says.
+    # Messages from the core: the `SendQueue` interface
 
     def put(self, message: Message) -> None:
-        """See `SendQueue`."""
+        """Queue a message, and create or remove the lease if the message starts or ends a subscription."""
         if isinstance(message, Notification):
             if not message.sequence:
-                self._grant(message)
+                self._create_lease(message)
         elif message.spuid is not None:
-            self._forget(message.spuid)
+            self._remove_lease(message.spuid)
         self._outbox.put(message)
 
-    def begin(self, first: Notification) -> None:
-        """See `SendQueue`."""
-        self._grant(first)
-        self._outbox.begin(first)
+    def begin(self, notification: Notification) -> None:
+        """Create the lease of a resumable subscription, and queue its first notification."""
+        self._create_lease(notification)
+        self._outbox.begin(notification)
 
     def flush(self) -> None:
-        """See `SendQueue`."""
+        """Write the queued messages now, if the connection is idle."""
         self._outbox.flush()
 
     def finish(self) -> None:
-        """See `SendQueue`."""
+        """Close the send queue to further messages."""
         self._outbox.finish()
 
     def lose(self) -> frozenset[str]:
-        """See `SendQueue`."""
+        """Discard the leases of a lost connection, and return the IDs of the subscriptions that can be resumed."""
         self.close()
         return self._outbox.lose()
 
     def reaches(self, spuid: str, sequence: int) -> bool:
-        """See `SendQueue`."""
+        """Return whether all changes of a subscription after notification `sequence` are still available."""
         return self._outbox.reaches(spuid, sequence)
 
     def hand_over(self, spuid: str, sequence: int) -> BindingsDelta | None:
-        """See `SendQueue`."""
+        """Remove a subscription, and return its changes after notification `sequence`, or None if they are not available."""
         return self._outbox.hand_over(spuid, sequence)
 
-    def _grant(self, first: Notification) -> None:
-        asked, self._asked = self._asked, None
-        assert asked is not None
-        access, lease = asked
-        bearer = self._bearers.get(_key(access))
-        if bearer is None:
-            bearer = self._bearers[_key(access)] = _Bearer(access)
-            if self._unlisten is None:
-                self._unlisten = self._authority.listen(self._changed)
-            self._arm()
-        bearer.leases[first.spuid] = _Lease(*lease)
-        self._of[first.spuid] = bearer
+    def _create_lease(self, notification: Notification) -> None:
+        pending, self._asked = self._asked, None
+        assert pending is not None
+        access, lease = pending
+        holder = self._holders.get(_get_holder_key(access))
+        if holder is None:
+            holder = self._holders[_get_holder_key(access)] = _TokenHolder(access)
+            if self._stop_listening is None:
+                self._stop_listening = self._authority.listen(self._revalidate_tokens)
+            self._restart_timer()
+        holder.leases[notification.spuid] = _Lease(*lease)
+        self._holder_by_spuid[notification.spuid] = holder
 
-    def _forget(self, spuid: str) -> None:
-        bearer = self._of.pop(spuid, None)
-        if bearer is None:
+    def _remove_lease(self, spuid: str) -> None:
+        holder = self._holder_by_spuid.pop(spuid, None)
+        if holder is None:
             return
-        lease = bearer.leases.pop(spuid)
-        self.ended(bearer.access.client)
-        if not bearer.leases:
-            del self._bearers[_key(bearer.access)]
-        told = self._told.get(lease)
-        if told is not None and spuid in told:
-            told.remove(spuid)
-            if not told:
-                del self._told[lease]
+        lease = holder.leases.pop(spuid)
+        self.ended(holder.access.client)
+        if not holder.leases:
+            del self._holders[_get_holder_key(holder.access)]
+        notified_spuids = self._notified_spuids.get(lease)
+        if notified_spuids is not None and spuid in notified_spuids:
+            notified_spuids.remove(spuid)
+            if not notified_spuids:
+                del self._notified_spuids[lease]
 
-    # What time does.
+    # Expiry and revocation
 
-    def _look(self) -> None:
-        """Something may have run out."""
+    def _check_expiry(self) -> None:
+        """Expire, notify or end each client whose deadline has passed, and restart the timer."""
         now = self._now()
-        for bearer in tuple(self._bearers.values()):
-            if bearer.out_since is None:
-                if bearer.access.expires <= now:
-                    self._run_out(bearer, now)
-            elif bearer.out_since + self._renew_s <= now:
-                self._close(bearer, _GONE)
-            elif bearer.out_since + _MOMENT_S <= now:
-                self._tell(bearer)
-        self._arm()
+        for holder in tuple(self._holders.values()):
+            if holder.out_since is None:
+                if holder.access.expires <= now:
+                    self._expire_holder(holder, now)
+            elif holder.out_since + self._renew_s <= now:
+                self._end_holder(holder, _NOT_RENEWED_ERROR)
+            elif holder.out_since + _EXPIRY_NOTICE_DELAY_S <= now:
+                self._tell(holder)
+        self._restart_timer()
 
-    def _changed(self) -> None:
-        """Something was revoked, or permissions are others."""
-        for bearer in tuple(self._bearers.values()):
-            access = self._authority.still(bearer.access)
+    def _revalidate_tokens(self) -> None:
+        """Check every client's access again, after a revocation or a change of permissions."""
+        for holder in tuple(self._holders.values()):
+            access = self._authority.still(holder.access)
             if access is None:
-                if bearer.out_since is None:
-                    self._run_out(bearer, self._now())
-                self._tell(bearer)
+                if holder.out_since is None:
+                    self._expire_holder(holder, self._now())
+                self._tell(holder)
             elif Scope.SUBSCRIBE not in access.scopes:
-                self._close(bearer, _NO_SCOPE)
-            elif _key(access) != _key(bearer.access):
-                self._close(bearer, _OTHER_RIGHTS)
-            elif bearer.out_since is None:
-                bearer.access = access
-        self._arm()
+                self._end_holder(holder, _SCOPE_LOST_ERROR)
+            elif _get_holder_key(access) != _get_holder_key(holder.access):
+                self._end_holder(holder, _RIGHTS_CHANGED_ERROR)
+            elif holder.out_since is None:
+                holder.access = access
+        self._restart_timer()
 
-    def _run_out(self, bearer: _Bearer, now: float) -> None:
+    def _expire_holder(self, holder: _TokenHolder, now: float) -> None:
         metrics.RAN_OUT.inc()
-        bearer.out_since = now
+        holder.out_since = now
         self._outbox.withhold(
-            {spuid: lease.failure(_RAN_OUT, spuid) for spuid, lease in bearer.leases.items()}
+            {spuid: lease.failure(_TOKEN_EXPIRED_ERROR, spuid) for spuid, lease in holder.leases.items()}
         )
 
-    def _tell(self, bearer: _Bearer) -> None:
-        bearer.was_told = True
-        self._outbox.say(tuple(bearer.leases))
+    def _tell(self, holder: _TokenHolder) -> None:
+        holder.was_told = True
+        self._outbox.say(tuple(holder.leases))
 
     def _said(self, spuid: str) -> None:
-        """The client is being told that this one's token has run out."""
-        self._told.setdefault(self._of[spuid].leases[spuid], []).append(spuid)
+        """Remember that the client is being told that the token of this subscription has expired."""
+        self._notified_spuids.setdefault(self._holder_by_spuid[spuid].leases[spuid], []).append(spuid)
 
-    def _close(self, bearer: _Bearer, error: tuple[str, int, str]) -> None:
-        self._finish({spuid: lease.failure(error, spuid) for spuid, lease in bearer.leases.items()})
+    def _end_holder(self, holder: _TokenHolder, error: tuple[str, int, str]) -> None:
+        self._end_subscriptions(
+            {spuid: lease.failure(error, spuid) for spuid, lease in holder.leases.items()}
+        )
 
-    def _finish(self, told: dict[str, Failure | None]) -> None:
-        for spuid in told:
-            self._forget(spuid)
-        self._outbox.drop(told)
-        self._end(told)
+    def _end_subscriptions(self, failures: dict[str, Failure | None]) -> None:
+        for spuid in failures:
+            self._remove_lease(spuid)
+        self._outbox.drop(failures)
+        self._end(failures)
 
-    def _arm(self) -> None:
-        """Have the next moment noticed at which something runs out."""
-        outs = [bearer.access.expires for bearer in self._bearers.values() if bearer.out_since is None]
-        ends = [
-            bearer.out_since + (self._renew_s if bearer.was_told else min(_MOMENT_S, self._renew_s))
-            for bearer in self._bearers.values()
-            if bearer.out_since is not None
+    def _restart_timer(self) -> None:
+        """Set the timer, and the send queue's deadline, to the next time at which a token or a grace period expires."""
+        token_expiries = [
+            holder.access.expires for holder in self._holders.values() if holder.out_since is None
         ]
-        self._outbox.until = min(outs, default=math.inf)
-        next_ = min([self._outbox.until, *ends])
+        grace_deadlines = [
+            holder.out_since
+            + (self._renew_s if holder.was_told else min(_EXPIRY_NOTICE_DELAY_S, self._renew_s))
+            for holder in self._holders.values()
+            if holder.out_since is not None
+        ]
+        self._outbox.until = min(token_expiries, default=math.inf)
+        next_deadline = min([self._outbox.until, *grace_deadlines])
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        if next_ < math.inf:
-            self._timer = self._loop.call_later(min(max(0.0, next_ - self._now()), _LONGEST_S), self._look)
+        if next_deadline < math.inf:
+            self._timer = self._loop.call_later(
+                min(max(0.0, next_deadline - self._now()), _MAX_TIMER_DELAY_S), self._check_expiry
+            )
 
 
-def _client(access: Access) -> tuple[str, str]:
+def _get_client_identity(access: Access) -> tuple[str, str]:
     return access.issuer, access.client
 
 
-def _key(access: Access) -> _Key:
+def _get_holder_key(access: Access) -> _HolderKey:
     return access.issuer, access.client, access.rights.read
 
 
@@ -304,10 +334,10 @@ def outbox_for(
     authority: Authority,
     limits: LimitsConfig,
     renew_s: float,
-    end: Callable[[Iterable[str]], None] = lambda _: None,
+    unsubscribe: Callable[[Iterable[str]], None] = lambda _: None,
 ) -> tuple[Outbox, Leases | None]:
-    """The outbox of a connection, and what stands before it where clients have to say who they are."""
+    """Create the send queue of a connection, and the leases that wrap it if security is enabled."""
     if isinstance(authority, OpenAuthority):
         return Outbox(limits), None
-    outbox = WithholdingOutbox(limits)
-    return outbox, Leases(authority, outbox, renew_s, end)
+    send_queue = WithholdingOutbox(limits)
+    return send_queue, Leases(authority, send_queue, renew_s, unsubscribe)

@@ -1,1 +1,1 @@
-"""SPARQL 1.1 Secure Event Protocol over WebSocket."""
+"""The gate for the SPARQL 1.1 Secure Event Protocol over WebSocket."""

@@ -1,7 +1,10 @@
-"""The WebSocket port, and the WebSocket side of the HTTP port: one implementation, the websockets library's own.
+"""The WebSocket server for subscribers, built on the websockets library.
 
-The HTTP port's server hands over a connection that asks for an upgrade (`upgraded`); from then on it is the same kind
-of connection as on the WebSocket port, with the same limits, pings and handler.
+Clients connect to the WebSocket port, or upgrade a connection to the HTTP port. After the upgrade there is no
+difference: both have the same limits, pings and handler.
+
+The undocumented attributes of websockets that this module uses are listed in
+`tests/gates/websocket/test_websockets_internals.py`.
 """
 
 from __future__ import annotations
@@ -34,27 +37,31 @@ from .session import Session
 
 log = logging.getLogger("triplewire.gates.websocket")
 
-# In the range for applications (RFC 6455, 7.4.2): the client did not read; it may come back.
-CLOSE_SLOW = 4008
-CLOSE_ENDED = 4009  # by an administrator; it may come back as well
-_ORDERLY_S = 1.0  # the next message waits so long for the one before it
-CLOSE_STRANGER = 1008  # a policy is violated (RFC 6455, 7.4.1)
-# What a client closes with when it is done: normally, going away, or without a code (RFC 6455, 7.4.1).
-_GOODBYES = frozenset({1000, 1001, 1005})
-# Scripts in browsers can neither send nor see ping frames, so they check the connection with a message.  The message is
-# an unsubscribe request because every broker of this protocol answers one, if only with an error.
-_PING = re.compile(r'\s*\{\s*"unsubscribe"\s*:\s*\{\s*"spuid"\s*:\s*"urn:triplewire:ping"\s*\}\s*\}\s*')
-_PONG = '{"unsubscribed":{"spuid":"urn:triplewire:ping"}}'
-_SPEAKS_WEBSOCKET = (
-    "This port speaks WebSocket: subscribe at ws://<host>:<this port>/subscribe.\n"
-    "SPARQL over HTTP, and a page that tells more, are on the HTTP port.\n"
+# Close codes in the range for applications (RFC 6455, 7.4.2). After either, the client may reconnect.
+CLOSE_SLOW_SUBSCRIBER = 4008
+CLOSE_BY_ADMINISTRATOR = 4009
+CLOSE_UNAUTHENTICATED = 1008  # policy violation (RFC 6455, 7.4.1)
+_MAX_IN_ORDER_WAIT_S = (
+    1.0  # how long a message waits for the previous message of its connection to be handled
 )
-_NOT_HERE = (
+# The codes of a client that closes on purpose: normal closure, going away, or no code (RFC 6455, 7.4.1).
+_NORMAL_CLOSE_CODES = frozenset({1000, 1001, 1005})
+# Scripts in browsers can neither send nor see ping frames, so they check the connection with a message. The message
+# is an unsubscribe request because every broker of this protocol answers one, if only with an error.
+_PING_MESSAGE = re.compile(
+    r'\s*\{\s*"unsubscribe"\s*:\s*\{\s*"spuid"\s*:\s*"urn:triplewire:ping"\s*\}\s*\}\s*'
+)
+_PONG_MESSAGE = '{"unsubscribed":{"spuid":"urn:triplewire:ping"}}'
+_UPGRADE_REQUIRED_TEXT = (
+    "This port speaks WebSocket: subscribe at ws://<host>:<this port>/subscribe.\n"
+    "SPARQL over HTTP, and a page with more information, are on the HTTP port.\n"
+)
+_UPGRADE_REQUIRED_RESPONSE = (
     "HTTP/1.1 426 Upgrade Required\r\nUpgrade: websocket\r\nConnection: close\r\nContent-Type: text/plain\r\n"
-    f"Content-Length: {len(_SPEAKS_WEBSOCKET)}\r\n\r\n{_SPEAKS_WEBSOCKET}"
+    f"Content-Length: {len(_UPGRADE_REQUIRED_TEXT)}\r\n\r\n{_UPGRADE_REQUIRED_TEXT}"
 ).encode()
 _QUIET = logging.getLogger("triplewire.gates.websocket.protocol")
-_QUIET.setLevel(logging.CRITICAL)  # a stranger's broken handshake is not our error
+_QUIET.setLevel(logging.CRITICAL)  # a client's invalid handshake is not an error of the server
 
 
 async def listen(
@@ -63,49 +70,49 @@ async def listen(
     max_bytes: int,
     tls: Certificate | None = None,
 ) -> Server:
-    """Open the WebSocket port, or the one that speaks it over `tls`; every connection is given to `handler`.
+    """Open the WebSocket port, or the secure WebSocket port if `tls` is given, and pass each connection to `handler`.
 
     Raises:
-        OSError: the port can't be opened.
+        OSError: The port cannot be opened.
     """
-    place: dict[str, Any] = {"host": config.host, "port": config.port}
+    listener_options: dict[str, Any] = {"host": config.host, "port": config.port}
     if tls is not None:
-        place = {"host": tls.config.host, "port": tls.config.wss_port}
-        place |= {"ssl": tls.context, "ssl_handshake_timeout": tls.config.handshake_s}
+        listener_options = {"host": tls.config.host, "port": tls.config.wss_port}
+        listener_options |= {"ssl": tls.context, "ssl_handshake_timeout": tls.config.handshake_s}
     return await serve(
         handler,
         compression=None,
-        extensions=_extensions(config),
+        extensions=_build_extensions(config),
         max_size=max_bytes,
         open_timeout=config.open_timeout_s,
-        process_request=_only_websocket,
+        process_request=_require_upgrade,
         server_header="Triplewire",
-        create_connection=_Connection,
+        create_connection=_WebSocketPortConnection,
         logger=_QUIET,
         backlog=1024,
-        **_connection_options(config),
-        **place,
+        **_build_connection_options(config),
+        **listener_options,
     )
 
 
 def upgraded(server: Server, config: WebSocketConfig, max_bytes: int) -> ServerConnection:
-    """A connection that another server hands over, before its handshake's bytes are fed in again."""
-    protocol = ServerProtocol(extensions=_extensions(config), max_size=max_bytes, logger=_QUIET)
-    return ServerConnection(protocol, server, **_connection_options(config))
+    """Create the WebSocket connection for an upgrade on the HTTP port. The caller then feeds it the handshake request."""
+    protocol = ServerProtocol(extensions=_build_extensions(config), max_size=max_bytes, logger=_QUIET)
+    return ServerConnection(protocol, server, **_build_connection_options(config))
 
 
-class _Connection(ServerConnection):
-    """A connection of the WebSocket port; what is not a GET, the library would cut without a word."""
+class _WebSocketPortConnection(ServerConnection):
+    """A connection that responds 426 to methods other than GET, which websockets would drop without a response."""
 
     _is_get: bool | None = None
 
     def data_received(self, data: bytes) -> None:
-        """Some bytes of the client."""
+        """Check the method in the first bytes, and pass the data on to websockets if it is GET."""
         if self._is_get is None:
             self._is_get = b"GET ".startswith(data[:4])
             if not self._is_get:
-                self.transport.write(_NOT_HERE)
-                # To close at once, with a body unread, could take the words away with a reset
+                self.transport.write(_UPGRADE_REQUIRED_RESPONSE)
+                # Closing with an unread body could reset the connection before the client reads the response.
                 if self.transport.can_write_eof():
                     self.transport.write_eof()
                 else:
@@ -114,7 +121,7 @@ class _Connection(ServerConnection):
             super().data_received(data)
 
 
-def _connection_options(config: WebSocketConfig) -> dict[str, Any]:
+def _build_connection_options(config: WebSocketConfig) -> dict[str, Any]:
     return {
         "ping_interval": config.ping_interval_s or None,
         "ping_timeout": config.ping_timeout_s or None,
@@ -122,8 +129,8 @@ def _connection_options(config: WebSocketConfig) -> dict[str, Any]:
     }
 
 
-def _extensions(config: WebSocketConfig) -> list[ServerPerMessageDeflateFactory] | None:
-    # Windows of 4 KiB: 32 KiB a connection would be most of what a subscriber costs.
+def _build_extensions(config: WebSocketConfig) -> list[ServerPerMessageDeflateFactory] | None:
+    # Use windows of 4 KiB, because the default of 32 KiB would be most of a subscriber's memory.
     settings = {"memLevel": 5}
     factory = ServerPerMessageDeflateFactory(
         server_max_window_bits=12, client_max_window_bits=12, compress_settings=settings
@@ -131,18 +138,30 @@ def _extensions(config: WebSocketConfig) -> list[ServerPerMessageDeflateFactory]
     return [factory] if config.compression else None
 
 
-def _only_websocket(connection: ServerConnection, request: Request) -> Response | None:
+def _require_upgrade(connection: ServerConnection, request: Request) -> Response | None:
+    """Return a 426 response if the request does not ask for a WebSocket."""
     if "websocket" in request.headers.get("Upgrade", "").lower():
         return None
-    response = connection.respond(HTTPStatus.UPGRADE_REQUIRED, _SPEAKS_WEBSOCKET)
+    response = connection.respond(HTTPStatus.UPGRADE_REQUIRED, _UPGRADE_REQUIRED_TEXT)
     response.headers["Upgrade"] = "websocket"
     return response
 
 
 class WebSocketGate:
-    """The handler of every WebSocket connection."""
+    """The handler of all WebSocket connections.
 
-    def __init__(  # noqa: PLR0913, PLR0917 - all that it depends on
+    Args:
+        scheduler: Executes subscribe and unsubscribe requests.
+        paths: The settings that contain the subscribe path.
+        limits: The limits on messages and send queues.
+        authority: Validates tokens.
+        quotas: The limits for each client and address.
+        renew_s: How long a subscription waits for a new token after its token has expired.
+        authentication_timeout_s: How long a client may stay connected without a valid token. 0 means no limit.
+        connections: The registry in which open connections are listed for administrators.
+    """
+
+    def __init__(  # noqa: PLR0913, PLR0917 - one argument for each dependency
         self,
         scheduler: Scheduler,
         paths: PathsConfig,
@@ -150,11 +169,10 @@ class WebSocketGate:
         authority: Authority,
         quotas: Quotas,
         renew_s: float,
-        stranger_s: float = 0.0,
+        authentication_timeout_s: float = 0.0,
         connections: Connections | None = None,
     ) -> None:
-        """`renew_s`: see `Session`; who shows no good token within `stranger_s` has to go, 0 being any time."""
-        self._stranger_s = stranger_s
+        self._authentication_timeout_s = authentication_timeout_s
         self._quotas = quotas
         self._scheduler = scheduler
         self._limits = limits
@@ -164,7 +182,7 @@ class WebSocketGate:
         self._connections = connections or Connections()
 
     async def handle(self, connection: ServerConnection) -> None:
-        """Serve one connection until it ends."""
+        """Serve one connection until it closes."""
         try:
             session = Session(
                 self._scheduler,
@@ -173,92 +191,107 @@ class WebSocketGate:
                 self._quotas,
                 self._renew_s,
                 address=_address(connection),
-                wrong_path=self._wrong_path(connection),
+                path_error=self._check_path(connection),
             )
         except BrokerError as error:
             await connection.close(1013, error.description)  # 1013: try again later
             return
-        log.info("= %d opened from %s", session.subscriber, connection.remote_address)
+        log.info("subscriber %d opened from %s", session.subscriber, connection.remote_address)
         tasks = {asyncio.create_task(self._write(session, connection))}
-        if self._stranger_s and not isinstance(self._authority, OpenAuthority):
-            tasks.add(asyncio.create_task(self._turn_out(session, connection)))
+        if self._authentication_timeout_s and not isinstance(self._authority, OpenAuthority):
+            tasks.add(asyncio.create_task(self._close_if_unauthenticated(session, connection)))
 
-        def end() -> None:
-            tasks.add(asyncio.create_task(_cut(connection, CLOSE_ENDED, "an administrator ended it")))
+        def disconnect() -> None:
+            tasks.add(
+                asyncio.create_task(
+                    _close_or_abort(connection, CLOSE_BY_ADMINISTRATOR, "an administrator ended it")
+                )
+            )
 
-        known = Connection(
+        registry_entry = Connection(
             session.subscriber,
             "websocket",
             _address(connection),
             session.outbox,
             lambda: session.client,
-            end,
+            disconnect,
         )
-        self._connections.add(known)
+        self._connections.add(registry_entry)
         try:
             async for message in connection:
-                if isinstance(message, str) and _PING.fullmatch(message):
-                    await connection.send(_PONG)  # not through the send queue: its order does not matter
+                if isinstance(message, str) and _PING_MESSAGE.fullmatch(message):
+                    await connection.send(
+                        _PONG_MESSAGE
+                    )  # not through the send queue: its order does not matter
                     await asyncio.sleep(0)  # a burst of pings must not hold up other connections
                     continue
-                receiving = asyncio.create_task(session.receive(message))
-                await self._before_the_next(receiving, connection)
-                if receiving.done():
-                    receiving.result()
+                receive_task = asyncio.create_task(session.receive(message))
+                await self._wait_before_next_message(receive_task, connection)
+                if receive_task.done():
+                    receive_task.result()
                 else:
-                    tasks.add(receiving)
-                    receiving.add_done_callback(tasks.discard)
+                    tasks.add(receive_task)
+                    receive_task.add_done_callback(tasks.discard)
         except ConnectionClosed:
             pass
         except Exception:
-            log.exception("! %d", session.subscriber)
+            log.exception("failed to handle a message of subscriber %d", session.subscriber)
             raise  # the library closes with 1011
         finally:
             self._connections.remove(session.subscriber)
-            session.close(lost=not _said_goodbye(connection))
+            session.close(lost=not _was_closed_normally(connection))
             for task in tuple(tasks):
                 task.cancel()
-            log.info("= %d closed with %s", session.subscriber, connection.close_code)
+            log.info("subscriber %d closed with %s", session.subscriber, connection.close_code)
 
-    async def _before_the_next(self, receiving: asyncio.Task[None], connection: ServerConnection) -> None:
-        """One message after the other; but an answer that takes long holds up neither the next nor the goodbye.
+    async def _wait_before_next_message(
+        self, receive_task: asyncio.Task[None], connection: ServerConnection
+    ) -> None:
+        """Wait until a message is handled, so that messages are handled in order, but not for long.
 
-        Where it does because many wait for the core, the next would only fill the queue.
+        A slow subscribe must not block later messages or the close frame. If it is slow because the scheduler's
+        queue is crowded, however, keep waiting, because the next message would only fill the queue further.
         """
-        await asyncio.wait((receiving,), timeout=_ORDERLY_S)
-        while not receiving.done() and self._scheduler.is_crowded and connection.state is State.OPEN:
-            await asyncio.wait((receiving,), timeout=_ORDERLY_S)
+        await asyncio.wait((receive_task,), timeout=_MAX_IN_ORDER_WAIT_S)
+        while not receive_task.done() and self._scheduler.is_crowded and connection.state is State.OPEN:
+            await asyncio.wait((receive_task,), timeout=_MAX_IN_ORDER_WAIT_S)
 
-    def _wrong_path(self, connection: ServerConnection) -> str | None:
+    def _check_path(self, connection: ServerConnection) -> str | None:
+        """Return an error description if the client connected to a path other than the subscribe path."""
         path = connection.request.path.partition("?")[0] if connection.request else ""
         if path.removeprefix("/secure").rstrip("/") == self._path:
             return None
         return f"subscriptions are at {self._path}, not at {path:.100}"
 
-    async def _turn_out(self, session: Session, connection: ServerConnection) -> None:
-        await asyncio.sleep(self._stranger_s)
+    async def _close_if_unauthenticated(self, session: Session, connection: ServerConnection) -> None:
+        await asyncio.sleep(self._authentication_timeout_s)
         if not session.is_known:
-            await connection.close(CLOSE_STRANGER, "no token was shown (security.stranger_s)")
+            await connection.close(CLOSE_UNAUTHENTICATED, "no token was sent (security.stranger_s)")
 
     async def _write(self, session: Session, connection: ServerConnection) -> None:
-        socket = _Socket(connection, session.subscriber)
+        socket = _WebSocketWriter(connection, session.subscriber)
         try:
             await session.outbox.run(socket.send, socket)
         except ConnectionClosed:
             pass
         except SlowSubscriber as error:
-            log.warning("! %d is slow and is closed: %s", session.subscriber, error)
-            await _cut(connection, CLOSE_SLOW, "the notifications were not read fast enough")
+            log.warning("subscriber %d is slow and is closed: %s", session.subscriber, error)
+            await _close_or_abort(
+                connection, CLOSE_SLOW_SUBSCRIBER, "the notifications were not read fast enough"
+            )
         except TakenOver:
-            log.info("= %d is back on another connection", session.subscriber)
+            log.info("subscriber %d resumed on another connection", session.subscriber)
             connection.transport.abort()
         except Exception:
-            log.exception("! %d", session.subscriber)
-            connection.transport.abort()  # better gone than silent
+            log.exception("failed to send to subscriber %d", session.subscriber)
+            connection.transport.abort()  # the client must notice that it missed a message
 
 
-class _Socket:
-    """What `connection.send` does for one message, for all at once, and in one write."""
+class _WebSocketWriter:
+    """A writer that sends a batch of messages over a WebSocket connection in one system call.
+
+    `ServerConnection.send` is a coroutine, so a send queue could not use it to flush without waiting.
+    """
 
     __slots__ = ("_connection", "_subscriber")
 
@@ -268,11 +301,11 @@ class _Socket:
 
     @property
     def is_writable(self) -> bool:
-        """See `Socket`."""
+        """Whether the connection is open and its write buffer has room."""
         return self._connection.protocol.state is State.OPEN and not self._connection.paused
 
     def write(self, batch: Batch) -> None:
-        """See `Socket`."""
+        """Write the messages as text frames, without waiting."""
         if log.isEnabledFor(logging.DEBUG):
             for _, text in batch:
                 log.debug("> %d %.75s", self._subscriber, text.decode())
@@ -282,28 +315,31 @@ class _Socket:
         self._connection.transport.write(b"".join(protocol.data_to_send()))
 
     def send(self, batch: Batch) -> Awaitable[None] | None:
-        """Write; returns what to wait for, if anything, which raises ConnectionClosed."""
+        """Write the messages. If the buffer is full or the connection is closed, return an awaitable for the caller.
+
+        The awaitable finishes when the buffer has drained, or raises ConnectionClosed.
+        """
         if self._connection.protocol.state is State.OPEN:
             self.write(batch)
-        return None if self.is_writable else self._drained()
+        return None if self.is_writable else self._drain()
 
-    async def _drained(self) -> None:
+    async def _drain(self) -> None:
         async with self._connection.send_context():
             pass
 
 
 def _address(connection: ServerConnection) -> str | None:
-    found = connection.remote_address
-    return found[0] if found else None
+    peer = connection.remote_address
+    return peer[0] if peer else None
 
 
-def _said_goodbye(connection: ServerConnection) -> bool:
-    said = connection.protocol.close_rcvd
-    return said is not None and said.code in _GOODBYES
+def _was_closed_normally(connection: ServerConnection) -> bool:
+    close_frame = connection.protocol.close_rcvd
+    return close_frame is not None and close_frame.code in _NORMAL_CLOSE_CODES
 
 
-async def _cut(connection: ServerConnection, code: int, reason: str) -> None:
-    """Try to say goodbye, then cut: a peer that does not read has buffers that must go."""
+async def _close_or_abort(connection: ServerConnection, code: int, reason: str) -> None:
+    """Try the closing handshake for a second, then abort, to free the buffers of a client that does not read."""
     try:
         async with asyncio.timeout(1):
             await connection.close(code, reason)

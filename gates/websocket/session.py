@@ -1,9 +1,9 @@
-"""One client of the Secure Event Protocol, whatever carries its texts.
+"""One client's session of the Secure Event Protocol, independent of the transport.
 
-Texts come in one at a time and are answered in order; all that goes out, replies too, goes through the outbox, so
-that what the client hears is what the core did, in the core's order.
+Messages are handled in the order of their arrival. All output, including responses, goes through the send queue, so
+the client receives everything in the order in which the core produced it.
 
-Where clients have to say who they are, each message has its token; what it asks for is done for the token's client.
+If security is enabled, each message carries its own token and is executed for that token's client.
 """
 
 from __future__ import annotations
@@ -37,15 +37,15 @@ from triplewire.gates.subscribers.leases import outbox_for
 
 log = logging.getLogger("triplewire.gates.websocket")
 
-_ELIDED = 75  # characters of a query in the log
+_MAX_LOGGED_QUERY_CHARS = 75  # characters of a query in the log
 
-_AGAIN_S = 0.25
+_UNSUBSCRIBE_RETRY_DELAY_S = 0.25
 
 
 class Session:
-    """Joins the scheduler when made, leaves it when closed."""
+    """The state of one subscriber's connection. It joins the scheduler when created, and leaves it when closed."""
 
-    def __init__(  # noqa: PLR0913 - all that it depends on
+    def __init__(  # noqa: PLR0913 - one argument for each dependency
         self,
         scheduler: Scheduler,
         limits: LimitsConfig,
@@ -54,80 +54,97 @@ class Session:
         renew_s: float,
         *,
         address: str | None = None,
-        wrong_path: str | None = None,
+        path_error: str | None = None,
     ) -> None:
-        """`renew_s` is how long a subscription waits for another token when its own has run out."""
+        """Register the subscriber with the scheduler.
+
+        Args:
+            scheduler: Executes subscribe and unsubscribe requests.
+            limits: The limits on the send queue.
+            authority: Validates tokens.
+            quotas: The limits for each client and address.
+            renew_s: How long a subscription waits for a new token after its token has expired.
+            address: The client's IP address.
+            path_error: If given, every message is answered with a `wrong_path` error that has this description.
+
+        Raises:
+            BrokerError: There are too many connections, or the broker is shutting down.
+        """
         self._scheduler = scheduler
         self._limits = limits
         self._authority = authority
-        self._wrong_path = wrong_path
-        self._endings = Endings(scheduler)
+        self._path_error = path_error
+        self._unsubscriber = Endings(scheduler)
         self._held = Holdings(quotas, address)
-        self.is_known = False  # whether a good token was shown
-        self.client = ""  # as whom it came last
-        self.outbox, self._leases = outbox_for(authority, limits, renew_s, self._endings.add)
+        self.is_known = False  # whether the client has sent a valid token
+        self.client = ""  # the client ID in the most recent token
+        self.outbox, self._leases = outbox_for(authority, limits, renew_s, self._unsubscriber.add)
         if self._leases is not None:
             self._leases.ended = self._held.unsubscribe
         try:
-            self.subscriber = self._endings.subscriber = scheduler.join(self._leases or self.outbox)
+            self.subscriber = self._unsubscriber.subscriber = scheduler.join(self._leases or self.outbox)
         except BrokerError:
             self._held.close()
             raise
 
     async def receive(self, message: str | bytes) -> None:
-        """Carry out one message of the client; what is wrong with it is told in the outbox."""
-        if self._wrong_path is not None:
-            self._tell("wrong_path", 404, self._wrong_path, _alias_of(message))
+        """Handle one message from the client. If it fails, queue an error message for the client."""
+        if self._path_error is not None:
+            self._tell("wrong_path", 404, self._path_error, _extract_alias(message))
             return
         if isinstance(message, bytes):
             self._tell("JsonParseException", 400, "messages must be text frames; this one is binary", None)
             return
         try:
-            said = decode_client(message)
+            request = decode_client(message)
         except MessageError as error:
             self._tell(error.code, 400, str(error), error.alias)
             return
-        log.debug("< %d %s", self.subscriber, _shown(said))
+        log.debug("< %d %s", self.subscriber, _shown(request))
         try:
-            await self._carry_out(said, len(message))
+            await self._execute_request(request, len(message))
         except BrokerError as error:
-            # SEPA's engine sends 500 here for too_many_requests; its Java client retries 404 and 408 as time-outs
+            # SEPA's engine sends 500 here for too_many_requests. Its Java client retries 404 and 408 as timeouts.
             status = 500 if isinstance(error, Overloaded) else error.status
-            self._tell(error.code, status, error.description, said.alias)
+            self._tell(error.code, status, error.description, request.alias)
 
     def close(self, *, lost: bool = False) -> None:
-        """The connection is gone, and its subscriptions with it; where it was `lost`, the client may come back."""
+        """End the session and its subscriptions. If the connection was `lost`, the client may still resume them."""
         self._scheduler.leave(self.subscriber, lost=lost)
-        self._endings.close()
+        self._unsubscriber.close()
         self._held.close()
         if self._leases is not None:
             self._leases.close()
         self.outbox.finish()
 
-    async def _carry_out(self, said: ClientMessage, size: int) -> None:
-        access = await access_of(self._authority, said.authorization)
+    async def _execute_request(self, request: ClientMessage, size: int) -> None:
+        access = await access_of(self._authority, request.authorization)
         self.is_known = True
         self.client = access.client
         self._held.message(access.client, size)
         access.need(Scope.SUBSCRIBE)
-        match said:
+        match request:
             case SubscribeMessage():
-                await self._subscribe(said, access)
+                await self._subscribe(request, access)
             case UnsubscribeMessage():
-                await self._unsubscribe(said, access)
+                await self._unsubscribe(request, access)
             case RenewMessage():
-                self.outbox.tell(Renewed(_seconds_left(access), said.alias))
+                self.outbox.tell(Renewed(_seconds_until_expiry(access), request.alias))
                 if self._leases is not None:
                     self._leases.renew(access, knowingly=True)
 
-    async def _subscribe(self, said: SubscribeMessage, access: Access) -> None:
+    async def _subscribe(self, request: SubscribeMessage, access: Access) -> None:
         if self._leases is not None:
-            self._leases.begin_anew(access, said.alias, said.query)
+            self._leases.begin_anew(access, request.alias, request.query)
             self._leases.renew(access)
-            self._leases.ask(access, said.alias, said.query)
-        resumable = said.resumable and self._limits.resume_s > 0
-        query = said.query if access.rights.read is None else replace(said.query, readable=access.rights.read)
-        subscribe = Subscribe(query, self.subscriber, said.alias, resumable, said.resume, access.client)
+            self._leases.ask(access, request.alias, request.query)
+        resumable = request.resumable and self._limits.resume_s > 0
+        query = (
+            request.query
+            if access.rights.read is None
+            else replace(request.query, readable=access.rights.read)
+        )
+        subscribe = Subscribe(query, self.subscriber, request.alias, resumable, request.resume, access.client)
         self._held.subscribe(access.client)
         try:
             await self._scheduler.submit(subscribe)
@@ -135,22 +152,22 @@ class Session:
             self._held.unsubscribe(access.client)
             raise
 
-    async def _unsubscribe(self, said: UnsubscribeMessage, access: Access) -> None:
+    async def _unsubscribe(self, request: UnsubscribeMessage, access: Access) -> None:
         if self._leases is not None:
             self._leases.renew(access)
-            self._leases.check(said.spuid, access)
-        await self._scheduler.submit(Unsubscribe(said.spuid, self.subscriber))
-        if self._leases is None:  # they know of every end
+            self._leases.check(request.spuid, access)
+        await self._scheduler.submit(Unsubscribe(request.spuid, self.subscriber))
+        if self._leases is None:  # otherwise the leases release the quota when the subscription ends
             self._held.unsubscribe(access.client)
 
     def _tell(self, code: str, status: int, description: str, alias: str | None) -> None:
-        log.info("! %d %s: %.200s", self.subscriber, code, description)
+        log.info("request of subscriber %d failed: %s: %.200s", self.subscriber, code, description)
         metrics.refused("websocket", status)
         self.outbox.put(Failure(code, status, description, alias))
 
 
 class Endings:
-    """Unsubscribes what a connection ends by itself: in the background, and again where the core has no time."""
+    """A task that ends subscriptions on the gate's initiative, and retries while the scheduler is overloaded."""
 
     def __init__(self, scheduler: Scheduler) -> None:
         self._scheduler = scheduler
@@ -159,48 +176,48 @@ class Endings:
         self.subscriber: SubscriberId = 0
 
     def add(self, spuids: Iterable[str]) -> None:
-        """End these, too."""
+        """Queue the subscriptions with these IDs for unsubscribing."""
         self._spuids.extend(spuids)
         if self._spuids and (self._task is None or self._task.done()):
-            self._task = asyncio.create_task(self._run())
+            self._task = asyncio.create_task(self._unsubscribe_queued())
 
     def close(self) -> None:
-        """The connection ends, and all its subscriptions with it."""
+        """Stop unsubscribing, because closing the connection ends all its subscriptions."""
         self._spuids.clear()
         if self._task is not None:
             self._task.cancel()
 
-    async def _run(self) -> None:
+    async def _unsubscribe_queued(self) -> None:
         while self._spuids:
             try:
                 await self._scheduler.submit(Unsubscribe(self._spuids[0], self.subscriber))
             except ShuttingDown:
                 return
             except Overloaded:
-                await asyncio.sleep(_AGAIN_S)
+                await asyncio.sleep(_UNSUBSCRIBE_RETRY_DELAY_S)
                 continue
-            except BrokerError as error:  # the core has ended it already
+            except BrokerError as error:  # the core has already ended the subscription
                 log.debug("= %d %s", self.subscriber, error.description)
             self._spuids.popleft()
 
 
-def _shown(said: ClientMessage) -> str:
-    """What the log may show of a message: nothing of its token."""
-    match said:
+def _shown(request: ClientMessage) -> str:
+    """Describe a client's message for the log, without its token."""
+    match request:
         case SubscribeMessage():
-            return f"subscribe {said.alias!r:.40} {said.query.sparql[:_ELIDED]!r}"
+            return f"subscribe {request.alias!r:.40} {request.query.sparql[:_MAX_LOGGED_QUERY_CHARS]!r}"
         case UnsubscribeMessage():
-            return f"unsubscribe {said.spuid!r:.75}"
+            return f"unsubscribe {request.spuid!r:.75}"
         case RenewMessage():
             return "renew"
 
 
-def _seconds_left(access: Access) -> int | None:
+def _seconds_until_expiry(access: Access) -> int | None:
     return None if access.expires == math.inf else max(0, int(access.expires - time.time()))
 
 
-def _alias_of(message: str | bytes) -> str | None:
-    """The alias by which the client will know what an error answers."""
+def _extract_alias(message: str | bytes) -> str | None:
+    """Return the alias in a message, by which the client matches an error to its request."""
     try:
         return decode_client(message).alias if isinstance(message, str) else None
     except MessageError as error:
