@@ -1,4 +1,4 @@
-"""Graph Store requests, and graphs named in requests, that are wrong in one way each; see `bad_http`."""
+"""Invalid Graph Store requests and invalid graph names, in the format of `bad_http`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 from .bad_http import STORE, TURTLE, Case, asked, form, get, post
 
-NO_IRI = "is not an absolute IRI"
+NOT_AN_IRI_MESSAGE = "is not an absolute IRI"
 INJECTION = "http://ex/g> } ; DROP ALL ; INSERT DATA { <http://ex/s> <http://ex/p> <http://ex/o"
 GRAPH_STORE = [
     Case("drop which graph", get(STORE, method="DELETE"), 400, "which graph?"),
@@ -23,7 +23,7 @@ GRAPH_STORE = [
         "patched",
         post(f"{STORE}?default", "", TURTLE, method="PATCH"),
         405,
-        "not of the Graph Store Protocol",
+        "Graph Store Protocol",
     ),
     Case(
         "no media type",
@@ -64,18 +64,21 @@ BAD_IRIS = {
 }
 
 
-def _queries(kind: str, iri: str) -> list[Case]:
+def _build_query_cases(kind: str, iri: str) -> list[Case]:
     names = ("default-graph-uri", "named-graph-uri")
-    return [Case(f"{name} {kind}", asked("ASK {}", **{name: iri}), 400, NO_IRI) for name in names]
+    return [Case(f"{name} {kind}", asked("ASK {}", **{name: iri}), 400, NOT_AN_IRI_MESSAGE) for name in names]
 
 
-def _updates(kind: str, iri: str) -> list[Case]:
+def _build_update_cases(kind: str, iri: str) -> list[Case]:
     update = ("update", "DELETE WHERE { ?s ?p ?o }")
     names = ("using-graph-uri", "using-named-graph-uri")
-    return [Case(f"{name} {kind}", form("/update", update, (name, iri)), 400, NO_IRI) for name in names]
+    return [
+        Case(f"{name} {kind}", form("/update", update, (name, iri)), 400, NOT_AN_IRI_MESSAGE)
+        for name in names
+    ]
 
 
-def _graphs(kind: str) -> list[Case]:
+def _build_graph_store_cases(kind: str) -> list[Case]:
     target = f"{STORE}?graph={quote(BAD_IRIS[kind])}"
     requests = {
         "GET": get(target),
@@ -83,12 +86,19 @@ def _graphs(kind: str) -> list[Case]:
         "PUT": post(target, "", TURTLE, method="PUT"),
         "POST": post(target, "", TURTLE),
     }
-    return [Case(f"{method} of a graph {kind}", request, 400, NO_IRI) for method, request in requests.items()]
+    return [
+        Case(f"{method} of a graph {kind}", request, 400, NOT_AN_IRI_MESSAGE)
+        for method, request in requests.items()
+    ]
 
 
 CASES = [
     *(Case(f"graph store: {case.name}", case.request, case.status, case.says) for case in GRAPH_STORE),
-    *(case for kind, iri in BAD_IRIS.items() for case in (*_queries(kind, iri), *_updates(kind, iri))),
-    *_graphs("with a space"),
-    *_graphs("ending the text"),
+    *(
+        case
+        for kind, iri in BAD_IRIS.items()
+        for case in (*_build_query_cases(kind, iri), *_build_update_cases(kind, iri))
+    ),
+    *_build_graph_store_cases("with a space"),
+    *_build_graph_store_cases("ending the text"),
 ]

@@ -1,4 +1,4 @@
-"""Requests that are wrong in one way each: what is sent, the status, and words of the sentence that helps."""
+"""HTTP requests that each have one defect, with the expected status and a part of the expected error description."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ BODY_BYTES, QUERY_CHARS = 50_000, 20_000
 
 @dataclass(frozen=True)
 class Case:
-    """One request, as bytes."""
+    """One invalid request, as bytes, and the error that it should get."""
 
     name: str
     request: bytes
@@ -32,7 +32,7 @@ def get(target: str, *headers: str, method: str = "GET") -> bytes:
 
 
 def asked(sparql: str, **parameters: str) -> bytes:
-    """A query by GET."""
+    """Build a GET request for a query."""
     return get(f"/query?{urlencode({'query': sparql} | parameters, quote_via=quote)}")
 
 
@@ -43,7 +43,7 @@ def post(path: str, body: str | bytes, media_type: str | None, *headers: str, me
 
 
 def posted(sparql: str) -> bytes:
-    """A direct update."""
+    """Build a direct POST request for an update."""
     return post("/update", sparql, UPDATE)
 
 
@@ -118,11 +118,11 @@ PROTOCOL = [
         400,
         "query belongs on the query path",
     ),
-    Case("update in the URL", get("/sparql?update=DROP%20ALL"), 400, "an update is posted"),
-    Case("update by GET", get("/update?update=DROP%20ALL"), 405, "GET is not a way to update; POST is"),
-    Case("query by PUT", post("/query", "ASK {}", QUERY, method="PUT"), 405, "PUT is not a way to query"),
-    Case("query by DELETE", get("/query?query=ASK", method="DELETE"), 405, "not a way to query"),
-    Case("query by TRACE", get("/query", method="TRACE"), 405, "TRACE is not a way to query"),
+    Case("update in the URL", get("/sparql?update=DROP%20ALL"), 400, "must be sent by POST"),
+    Case("update by GET", get("/update?update=DROP%20ALL"), 405, "GET is not allowed"),
+    Case("query by PUT", post("/query", "ASK {}", QUERY, method="PUT"), 405, "PUT is not allowed"),
+    Case("query by DELETE", get("/query?query=ASK", method="DELETE"), 405, "DELETE is not allowed"),
+    Case("query by TRACE", get("/query", method="TRACE"), 405, "TRACE is not allowed"),
     Case(
         "text/plain", post("/query", "ASK {}", "text/plain"), 415, f"a query is posted as {QUERY} or {FORM}"
     ),
@@ -149,13 +149,13 @@ PROTOCOL = [
         "body in a coding",
         post("/query", "ASK {}", QUERY, "Content-Encoding: br"),
         415,
-        "br is not read here",
+        "Content-Encoding br",
     ),
     Case(
         "body in two codings",
         post("/query", "ASK {}", QUERY, "Content-Encoding: gzip, gzip"),
         415,
-        "gzip, gzip is not read here",
+        "Content-Encoding gzip, gzip",
     ),
     Case(
         "body not compressed",
@@ -240,7 +240,7 @@ PROTOCOL = [
         "an update",
     ),
     Case("events not accepted", get("/subscribe?query=ASK%7B%7D"), 406, "text/event-stream"),
-    Case("events by DELETE", get("/subscribe", method="DELETE"), 405, "not a way to subscribe"),
+    Case("events by DELETE", get("/subscribe", method="DELETE"), 405, "DELETE is not allowed"),
 ]
 CASES = [
     *(Case(f"query: {name}", asked(sparql), 400, says) for name, sparql, says in QUERIES),

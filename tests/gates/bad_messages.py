@@ -1,4 +1,4 @@
-"""WebSocket messages that are wrong in one way each: what is sent, the error's code, and words of its sentence."""
+"""WebSocket messages that each have one defect, with the expected error code and a part of its description."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ DEEP = 100_000
 
 @dataclass(frozen=True)
 class Case:
-    """One message; `alias` is what the error must echo."""
+    """One invalid message and the error that it should get, which must echo `alias`."""
 
     name: str
     message: str | bytes
@@ -25,7 +25,7 @@ def subscribe(**members: Any) -> str:
     return json.dumps({"subscribe": {"alias": "a"} | members})
 
 
-def query(name: str, sparql: str, says: str, error: str = "parsing failed") -> Case:
+def build_query_case(name: str, sparql: str, says: str, error: str = "parsing failed") -> Case:
     return Case(f"subscribe: {name}", subscribe(sparql=sparql), error, says, "a")
 
 
@@ -107,14 +107,18 @@ CASES = [
     ),
     Case("empty spuid", '{"unsubscribe":{"spuid":""}}', "sid_not_found", "no subscription"),
     Case("spuid without end", json.dumps({"unsubscribe": {"spuid": "x" * 9999}}), "sid_not_found", "xxx"),
-    query("empty", "", "Parsing failed"),
-    query("one word", "SELECT", "line 1, column"),
-    query("unclosed", "SELECT * { ?s ?p ?o", "line 1, column"),
-    query("unknown prefix", "SELECT * { ?s nope:p ?o }", "nope: is not declared"),
-    query("nul", "ASK {}\0", "Parsing failed"),
-    query("an update", "INSERT DATA { <s> <p> 1 }", "this is an update, where a query is expected"),
-    query("SERVICE", "ASK { SERVICE <http://ex/> {} }", "sparql.service_hosts", "unsupported"),
-    query("too complex", "ASK { FILTER(" + "(" * 1000, "limits.nesting", "too_complex"),
-    query("too long", "ASK {}" + " " * 20_000, "limits.query_chars", "too_large"),
-    query("unknown function", "SELECT (<http://ex/f>(1) AS ?x) {}", "the query failed", "query_failed"),
+    build_query_case("empty", "", "Parsing failed"),
+    build_query_case("one word", "SELECT", "line 1, column"),
+    build_query_case("unclosed", "SELECT * { ?s ?p ?o", "line 1, column"),
+    build_query_case("unknown prefix", "SELECT * { ?s nope:p ?o }", "nope: is not declared"),
+    build_query_case("nul", "ASK {}\0", "Parsing failed"),
+    build_query_case(
+        "an update", "INSERT DATA { <s> <p> 1 }", "this is an update, where a query is expected"
+    ),
+    build_query_case("SERVICE", "ASK { SERVICE <http://ex/> {} }", "sparql.service_hosts", "unsupported"),
+    build_query_case("too complex", "ASK { FILTER(" + "(" * 1000, "limits.nesting", "too_complex"),
+    build_query_case("too long", "ASK {}" + " " * 20_000, "limits.query_chars", "too_large"),
+    build_query_case(
+        "unknown function", "SELECT (<http://ex/f>(1) AS ?x) {}", "the query failed", "query_failed"
+    ),
 ]

@@ -1,4 +1,4 @@
-"""What the tests of the gates share: a client of the module's broker, and brokers with settings of their own."""
+"""Fixtures for the tests of the gates: a client of the module's broker, and brokers with custom settings."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ if TYPE_CHECKING:
 
 @pytest.fixture(scope="module")
 def sparql(broker: RunningBroker) -> Iterator[Sparql]:
-    """SPARQL over HTTP to the module's broker."""
+    """A SPARQL client of the module's broker."""
     with Sparql(broker.http) as client:
         yield client
 
 
 @pytest.fixture(scope="module")
 def broker_with() -> Iterator[Callable[..., RunningBroker]]:
-    """Starts brokers with settings of their own (`section.key=value`), which must end well."""
+    """A function that starts a broker with settings (`section.key=value`). Each broker must exit with status 0."""
     started: list[RunningBroker] = []
 
     def start(*settings: str) -> RunningBroker:

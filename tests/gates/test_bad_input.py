@@ -1,4 +1,4 @@
-"""Whatever comes in, the sender is told what is wrong with it, and the broker answers the next as if nothing had been."""
+"""Invalid input gets a helpful error, and does not affect later requests."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from support.subscriber import Subscriber
 
 from . import bad_graphs, bad_http, bad_messages
 
-KEPT = "INSERT DATA { <http://ex/kept> <http://ex/p> 1 }"
+INSERT_MARKER = "INSERT DATA { <http://ex/kept> <http://ex/p> 1 }"
 
 
 @pytest.fixture(scope="module")
-def picky(broker_with):
-    """A broker with small limits; whatever was sent to it, its log must have no error in it."""
+def low_limit_broker(broker_with):
+    """A broker with low limits, whose log must contain no error after the tests."""
     running = broker_with(
         f"limits.body_bytes={bad_http.BODY_BYTES}", f"limits.query_chars={bad_http.QUERY_CHARS}"
     )
@@ -28,55 +28,52 @@ def picky(broker_with):
 
 
 @pytest.fixture(scope="module")
-def witness(picky):
-    """Another client, who sees that nothing has changed."""
-    with Sparql(picky.http) as client:
-        client.update(KEPT)
+def observer(low_limit_broker):
+    """A second client, which checks that the dataset is unchanged."""
+    with Sparql(low_limit_broker.http) as client:
+        client.update(INSERT_MARKER)
         yield client
 
 
 @pytest.fixture(scope="module")
-def listener(picky, witness):
-    """A socket on which all the bad messages come, and which goes on."""
-    with Subscriber(picky.ws) as client:
+def listener(low_limit_broker, observer):
+    """The one WebSocket connection over which all invalid messages are sent."""
+    with Subscriber(low_limit_broker.ws) as client:
         yield client
 
 
 @pytest.mark.parametrize("case", [*bad_http.CASES, *bad_graphs.CASES], ids=lambda case: case.name)
-def test_a_bad_request_is_refused_with_a_sentence_that_helps(picky, witness, case):
-    """The status, SEPA's three members, and nothing has changed."""
-    status, headers, body = exchange(picky.http, case.request)
+def test_invalid_request_gets_a_helpful_error_and_changes_nothing(low_limit_broker, observer, case):
+    status, headers, body = exchange(low_limit_broker.http, case.request)
 
-    told = json.loads(body)
-    assert status == case.status, told
-    assert case.says in told["error_description"]
-    assert set(told) == {"error", "status_code", "error_description"}
-    assert told["status_code"] == status
+    error = json.loads(body)
+    assert status == case.status, error
+    assert case.says in error["error_description"]
+    assert set(error) == {"error", "status_code", "error_description"}
+    assert error["status_code"] == status
     assert headers["content-type"].startswith("application/json")
-    assert witness.rows("SELECT ?s { ?s ?p ?o }") == [{"s": "http://ex/kept"}]
+    assert observer.rows("SELECT ?s { ?s ?p ?o }") == [{"s": "http://ex/kept"}]
 
 
 @pytest.mark.parametrize("case", bad_messages.CASES, ids=lambda case: case.name)
-def test_a_bad_message_is_refused_with_a_sentence_that_helps(witness, listener, case):
-    """The code, the alias, and the socket goes on."""
+def test_invalid_message_gets_a_helpful_error_and_keeps_the_socket(observer, listener, case):
     listener.say(case.message)
 
-    told = listener.hear()
-    assert told["error"] == case.error, told
-    assert case.says in told["error_description"]
-    assert told.get("alias") == case.alias
-    assert isinstance(told["status_code"], int)
-    assert 400 <= told["status_code"] <= 500
+    error = listener.hear()
+    assert error["error"] == case.error, error
+    assert case.says in error["error_description"]
+    assert error.get("alias") == case.alias
+    assert isinstance(error["status_code"], int)
+    assert 400 <= error["status_code"] <= 500
     spuid = listener.subscribe("ASK { <http://ex/kept> ?p ?o }")["spuid"]
     assert listener.exchange({"unsubscribe": {"spuid": spuid}}) == {"unsubscribed": {"spuid": spuid}}
-    assert witness.rows("SELECT ?s { ?s ?p ?o }") == [{"s": "http://ex/kept"}]
+    assert observer.rows("SELECT ?s { ?s ?p ?o }") == [{"s": "http://ex/kept"}]
 
 
-def test_bytes_that_are_cut_off_anywhere_harm_nobody(picky, witness):
-    """A good request that ends after any of its bytes, with the connection."""
+def test_request_truncated_at_any_byte_changes_nothing(low_limit_broker, observer):
     whole = bad_http.post("/update", "DROP ALL", bad_http.UPDATE)
     for end in range(len(whole)):
-        with Raw(picky.http) as raw:
+        with Raw(low_limit_broker.http) as raw:
             raw.send(whole[:end])
 
-    assert witness.rows("SELECT ?s { ?s ?p ?o }") == [{"s": "http://ex/kept"}]
+    assert observer.rows("SELECT ?s { ?s ?p ?o }") == [{"s": "http://ex/kept"}]

@@ -1,4 +1,4 @@
-"""Any text, any bytes, any JSON: an answer, never an error of the broker's own, and never its end."""
+"""Arbitrary text, bytes and JSON never cause an internal error or a crash."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ from support.examples import examples
 from support.raw import Raw
 from support.subscriber import Subscriber
 
-ANY = settings(max_examples=examples(150), deadline=None, suppress_health_check=[HealthCheck.too_slow])
+FUZZ_SETTINGS = settings(
+    max_examples=examples(150), deadline=None, suppress_health_check=[HealthCheck.too_slow]
+)
 WORDS = [
     "SELECT",
     "ASK",
@@ -64,52 +66,48 @@ messages = st.one_of(
 
 @pytest.fixture(scope="module")
 def listener(broker):
-    """One socket for all messages."""
+    """The one WebSocket connection over which all messages are sent."""
     with Subscriber(broker.ws) as client:
         yield client
 
 
 @pytest.fixture(scope="module", autouse=True)
-def unharmed(broker):
-    """The log has no error of the broker's own in it."""
+def check_broker_log(broker):
+    """Check after the tests that the broker is alive and has logged no error."""
     yield
     assert broker.alive
     assert " ERROR " not in broker.log
     assert "Traceback" not in broker.log
 
 
-@ANY
+@FUZZ_SETTINGS
 @given(texts)
-def test_any_text_as_a_query_is_answered(sparql, text):
-    """With its results, or with what is wrong with it."""
+def test_arbitrary_query_text_gets_results_or_a_client_error(sparql, text):
     response = sparql.query(text.encode("utf-8", "surrogatepass"))
 
     assert response.status_code in {200, 400, 413}, response.text
 
 
-@ANY
+@FUZZ_SETTINGS
 @given(texts)
-def test_any_text_as_an_update_is_answered(sparql, text):
-    """The same."""
+def test_arbitrary_update_text_succeeds_or_gets_a_client_error(sparql, text):
     assert sparql.try_update(text.encode("utf-8", "surrogatepass")).status_code in {200, 400, 413}
 
 
-@ANY
+@FUZZ_SETTINGS
 @given(messages)
-def test_any_text_as_a_message_is_answered_once(listener, text):
-    """By a notification, an end, or an error; then the next."""
-    heard = listener.exchange(text)
+def test_arbitrary_message_gets_exactly_one_response(listener, text):
+    received = listener.exchange(text)
 
-    assert set(heard) & {"notification", "unsubscribed", "error"}
-    if "error" in heard:
-        assert 400 <= heard["status_code"] <= 500
-        assert "internal error" not in heard["error_description"]
+    assert set(received) & {"notification", "unsubscribed", "error"}
+    if "error" in received:
+        assert 400 <= received["status_code"] <= 500
+        assert "internal error" not in received["error_description"]
 
 
-@ANY
+@FUZZ_SETTINGS
 @given(st.one_of(st.binary(), st.binary().map(lambda data: b"GET /query HTTP/1.1\r\n" + data)))
-def test_any_bytes_harm_nobody(broker, sparql, data):
-    """On either port."""
+def test_arbitrary_bytes_on_either_port_do_not_affect_other_clients(broker, sparql, data):
     for url in (broker.http, broker.ws.replace("ws", "http", 1)):
         with Raw(url) as raw:
             raw.send(data)

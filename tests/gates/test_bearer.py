@@ -1,4 +1,4 @@
-"""The token in an Authorization header."""
+"""Parsing of the bearer token in an Authorization header."""
 
 from __future__ import annotations
 
@@ -18,16 +18,14 @@ from triplewire.gates.bearer import bearer_of
         ("  bEARER   t  ", "t"),
     ],
 )
-def test_a_token_or_none(header, token):
-    """The scheme is of any case (RFC 9110, 11.1); others are none of ours."""
+def test_bearer_scheme_in_any_case_gives_a_token_and_other_schemes_give_none(header, token):
     assert bearer_of(header) == token
 
 
 @pytest.mark.parametrize(
     "header", ["Bearer", "Bearer ", "Bearer a b", "Bearer a, Bearer b", "Bearer =", "Bearer ä"]
 )
-def test_what_is_no_token_is_refused(header):
-    """Nothing of it is told again."""
+def test_malformed_bearer_token_raises_invalid_request(header):
     with pytest.raises(Unauthorized) as refused:
         bearer_of(header)
     assert (refused.value.code, refused.value.status) == ("invalid_request", 401)

@@ -1,4 +1,4 @@
-"""What users of other brokers reported about subscriptions, asked of this one; each test names its report."""
+"""Bugs in subscriptions that users reported for other brokers. A comment above each test names the report."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ STORE, TURTLE = "/rdf-graph-store", {"Content-Type": "text/turtle"}
 
 
 @pytest.fixture(autouse=True)
-def empty(sparql):
-    """Nothing is there."""
+def empty_dataset(sparql):
+    """Empty the dataset."""
     sparql.update("DROP ALL")
 
 
@@ -27,32 +27,30 @@ def subscriber(broker):
         yield client
 
 
-def heard(subscriber):
-    """The notifications so far."""
+def get_notifications(subscriber):
+    """Return the notifications that the subscriber has received so far."""
     return [message["notification"] for message in subscriber.all_so_far()]
 
 
 # vaimee/SEPA#32
-def test_a_part_that_becomes_bound_removes_the_row_without_it(sparql, subscriber):
-    """Three OPTIONALs: the row with an unbound variable goes, the extended row comes, and all adds up."""
+def test_binding_an_optional_variable_replaces_the_row_without_it(sparql, subscriber):
     query = """SELECT * WHERE { ?person a <Person> OPTIONAL { ?person <name> ?name }
       OPTIONAL { ?person <age> ?age } OPTIONAL { ?person <mail> ?mail } }"""
-    told = [subscriber.subscribe(query)]
+    notifications = [subscriber.subscribe(query)]
     sparql.update("INSERT DATA { <anna> a <Person> ; <name> 'Anna' }")
     sparql.update("INSERT DATA { <anna> <mail> 'a@example.org' }")
-    told += heard(subscriber)
+    notifications += get_notifications(subscriber)
 
-    assert len(told) == 3
+    assert len(notifications) == 3
     anna = {"person": "http://localhost/anna", "name": "Anna"}
-    assert values(told[1]["addedResults"]) == [anna]
-    assert values(told[2]["removedResults"]) == [anna]
-    assert values(told[2]["addedResults"]) == [anna | {"mail": "a@example.org"}]
-    assert fold(told) == bag(sparql.query(query).json())
+    assert values(notifications[1]["addedResults"]) == [anna]
+    assert values(notifications[2]["removedResults"]) == [anna]
+    assert values(notifications[2]["addedResults"]) == [anna | {"mail": "a@example.org"}]
+    assert fold(notifications) == bag(sparql.query(query).json())
 
 
 # vaimee/SEPA#68
-def test_a_change_of_the_default_graph_is_heard(sparql, subscriber):
-    """Without GRAPH in the subscription or in the update."""
+def test_change_of_the_default_graph_is_notified(sparql, subscriber):
     subscriber.subscribe("SELECT ?v { <sensor> <value> ?v }")
     for value in (1, 2):
         sparql.update(
@@ -60,24 +58,28 @@ def test_a_change_of_the_default_graph_is_heard(sparql, subscriber):
             " WHERE { OPTIONAL { <sensor> <value> ?old } }"
         )
 
-    assert [values(told["addedResults"]) for told in heard(subscriber)] == [[{"v": "1"}], [{"v": "2"}]]
+    assert [values(notification["addedResults"]) for notification in get_notifications(subscriber)] == [
+        [{"v": "1"}],
+        [{"v": "2"}],
+    ]
 
 
 # vaimee/SEPA#94
-def test_an_ask_can_be_subscribed_to(sparql, subscriber):
-    """It tells when the answer flips."""
+def test_ask_subscription_notifies_when_its_value_flips(sparql, subscriber):
     assert values(subscriber.subscribe("ASK { <a> <p> ?o }")["addedResults"]) == [{"boolean": "false"}]
     sparql.update("INSERT DATA { <a> <p> 1 }")
     sparql.update("DELETE DATA { <a> <p> 1 }")
 
-    flips = [(values(told["removedResults"]), values(told["addedResults"])) for told in heard(subscriber)]
+    flips = [
+        (values(notification["removedResults"]), values(notification["addedResults"]))
+        for notification in get_notifications(subscriber)
+    ]
     false, true = [{"boolean": "false"}], [{"boolean": "true"}]
     assert flips == [(false, true), (true, false)]
 
 
 # vaimee/SEPA#42
-def test_equal_subscriptions_share_their_evaluation(sparql, subscriber, broker):
-    """A thousand of them are one unit; each has its own spuid and sequence."""
+def test_thousand_equal_subscriptions_share_one_evaluation(sparql, subscriber, broker):
     query = "SELECT ?o { <shared> <p> ?o }"
     for _ in range(1000):
         subscriber.say({"subscribe": {"sparql": query}})
@@ -86,27 +88,25 @@ def test_equal_subscriptions_share_their_evaluation(sparql, subscriber, broker):
     assert (sparql.health()["units"], sparql.health()["subscriptions"]) == (1, 1000)
 
     sparql.update("INSERT DATA { <shared> <p> 1 }")
-    told = heard(subscriber)
-    assert {notification["spuid"] for notification in told} == spuids
-    assert {notification["sequence"] for notification in told} == {1}
+    notifications = get_notifications(subscriber)
+    assert {notification["spuid"] for notification in notifications} == spuids
+    assert {notification["sequence"] for notification in notifications} == {1}
 
 
 # vaimee/SEPA#64
-def test_an_update_that_lacks_its_where_is_a_syntax_error(sparql, subscriber):
-    """It did nothing, and said nothing."""
+def test_update_without_where_is_a_syntax_error(sparql, subscriber):
     subscriber.subscribe("SELECT * { ?s ?p ?o }")
     response = sparql.try_update("DELETE { <a> <p> ?old }\nINSERT { <a> <p> 'new' }")
 
     assert response.status_code == 400
     assert response.json()["error"] == "parsing failed"
     assert "add WHERE" in response.json()["error_description"]
-    assert heard(subscriber) == []
+    assert get_notifications(subscriber) == []
 
 
 # vaimee/SEPA#20
 @pytest.mark.slow
-def test_answers_that_nobody_reads_to_their_end_leave_nothing_behind(sparql, broker):
-    """A hundred result streams of megabytes, each left after its first bytes."""
+def test_abandoned_result_streams_do_not_leak_memory(sparql, broker):
     digits = "{ 0 1 2 3 4 5 6 7 8 9 }"
     query = quote(f"SELECT * {{ {' '.join(f'VALUES ?{name} {digits}' for name in 'abcde')} }}")
     process = psutil.Process(broker.process.pid)
@@ -146,68 +146,64 @@ def test_answers_that_nobody_reads_to_their_end_leave_nothing_behind(sparql, bro
         lambda client: client.http.delete(STORE, params={"graph": "http://localhost/g"}),
     ],
 )
-def test_a_change_is_heard_by_whatever_way_it_is_made(sparql, subscriber, change):
-    """Every operation of SPARQL Update and of the Graph Store Protocol; one notification each."""
+def test_every_update_and_graph_store_operation_produces_one_notification(sparql, subscriber, change):
     query = "SELECT ?s ?o { GRAPH <g> { ?s <p> ?o } }"
     sparql.update("INSERT DATA { GRAPH <g> { <a> <p> 'old' } GRAPH <other> { <b> <p> 'other' } }")
-    told = [subscriber.subscribe(query)]
+    notifications = [subscriber.subscribe(query)]
     change(sparql)
-    told += heard(subscriber)
+    notifications += get_notifications(subscriber)
 
-    assert len(told) == 2
-    assert fold(told) == bag(sparql.query(query).json())
+    assert len(notifications) == 2
+    assert fold(notifications) == bag(sparql.query(query).json())
 
 
 # clockworklabs/SpacetimeDB#4944
-def test_who_comes_back_starts_with_the_whole_answer(sparql, broker):
-    """However often the socket is cut while updates pour in: sequence 0 and what follows are the answer."""
+def test_resubscribing_during_updates_starts_from_complete_results(sparql, broker):
     query = "SELECT ?o { <a> <p> ?o }"
-    cut, done = threading.Event(), threading.Event()
+    disconnect_now, done = threading.Event(), threading.Event()
 
     def publish():
         with Sparql(broker.http) as client:
             for number in range(300):
                 client.update(f"INSERT DATA {{ <a> <p> {number} }}; DELETE DATA {{ <a> <p> {number - 5} }}")
                 if number % 30 == 0:
-                    cut.set()
+                    disconnect_now.set()
         done.set()
-        cut.set()
+        disconnect_now.set()
 
     publishing = threading.Thread(target=publish)
     publishing.start()
     while True:
         subscriber = Subscriber(broker.ws)
-        told = [subscriber.subscribe(query)]
+        notifications = [subscriber.subscribe(query)]
         if done.is_set():
             break
-        cut.wait()
-        cut.clear()
+        disconnect_now.wait()
+        disconnect_now.clear()
         subscriber.socket.socket.close()
         subscriber.close()
     publishing.join()
-    told += heard(subscriber)
+    notifications += get_notifications(subscriber)
     subscriber.close()
 
-    assert fold(told) == bag(sparql.query(query).json())
+    assert fold(notifications) == bag(sparql.query(query).json())
     sparql.wait_for_health(subscriptions=0)
 
 
 # anolilab/lunora PR#407
-def test_a_change_of_every_row_is_one_message(sparql, subscriber):
-    """And no larger than the old answer and the new one."""
+def test_change_of_every_row_is_one_message_no_larger_than_both_results(sparql, subscriber):
     query = "SELECT ?s ?o { ?s <p> ?o }"
     sparql.update("INSERT DATA { " + " ".join(f"<s{number}> <p> {number} ." for number in range(100)) + " }")
     snapshot = len(str(subscriber.subscribe(query)))
     sparql.update("DELETE { ?s <p> ?o } INSERT { ?s <p> ?n } WHERE { ?s <p> ?o BIND(?o + 100 AS ?n) }")
 
-    [told] = heard(subscriber)
-    assert len(values(told["addedResults"])) == len(values(told["removedResults"])) == 100
-    assert len(str(told)) < 2.1 * snapshot
+    [notification] = get_notifications(subscriber)
+    assert len(values(notification["addedResults"])) == len(values(notification["removedResults"])) == 100
+    assert len(str(notification)) < 2.1 * snapshot
 
 
 # ruby-rdf/sparql#14
-def test_a_blank_node_of_a_template_is_one_within_a_solution(sparql, subscriber):
-    """And another in the next; in queries and in subscriptions."""
+def test_construct_creates_one_blank_node_for_each_solution(sparql, subscriber):
     sparql.update("INSERT DATA { <a> <given> 'A' ; <family> 'B' . <c> <given> 'C' ; <family> 'D' }")
     query = "CONSTRUCT { ?s <name> _:n . _:n <g> ?g ; <f> ?f } WHERE { ?s <given> ?g ; <family> ?f }"
     rows = values(subscriber.subscribe(query)["addedResults"])

@@ -1,4 +1,4 @@
-"""What users of other SPARQL endpoints reported, asked of this one; each test names its report."""
+"""Bugs that users reported for other SPARQL endpoints. A comment above each test names the report."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ INCREMENT = "DELETE { <c> <n> ?n } INSERT { <c> <n> ?m } WHERE { <c> <n> ?n BIND
 
 
 @pytest.fixture(autouse=True)
-def empty(sparql):
-    """Nothing is there."""
+def empty_dataset(sparql):
+    """Empty the dataset."""
     sparql.update("DROP ALL")
 
 
-def together(url, *works):
-    """Do all of it at the same time, each with a client of its own."""
+def run_concurrently(url, *functions):
+    """Call the functions concurrently, each with its own client."""
 
-    def run(work):
+    def run(function):
         with Sparql(url, timeout_s=60) as client:
-            return work(client)
+            return function(client)
 
-    with ThreadPoolExecutor(len(works)) as pool:
-        return list(pool.map(run, works))
+    with ThreadPoolExecutor(len(functions)) as pool:
+        return list(pool.map(run, functions))
 
 
 # RDFLib/rdflib#2420, dracor-org/dracor-api#56
@@ -41,8 +41,7 @@ def together(url, *works):
         ("/query", f"{FORM};charset=utf-8", "query=ASK+%7B%7D"),
     ],
 )
-def test_a_charset_is_no_other_media_type(sparql, path, media_type, body):
-    """It was 400."""
+def test_media_type_with_a_charset_is_accepted(sparql, path, media_type, body):
     assert sparql.http.post(path, content=body, headers={"Content-Type": media_type}).status_code == 200
     assert sparql.ask("ASK { <s> <p> 'é' }") == (path == "/update")
 
@@ -51,15 +50,14 @@ def test_a_charset_is_no_other_media_type(sparql, path, media_type, body):
 @pytest.mark.parametrize(
     ("path", "body"), [("/update", "DROP ALL"), ("/query", "ASK {}"), ("/sparql", "DROP ALL")]
 )
-def test_a_body_without_media_type_is_not_carried_out(broker, sparql, path, body):
-    """415 with the media types that are."""
+def test_body_without_a_media_type_gets_415_and_is_not_executed(broker, sparql, path, body):
     sparql.update("INSERT DATA { <s> <p> 1 }")
-    status, _, answer = exchange(
+    status, _, response_body = exchange(
         broker.http, f"POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n{body}"
     )
 
     assert status == 415
-    assert b"application/sparql-" in answer
+    assert b"application/sparql-" in response_body
     assert sparql.ask("ASK { <s> <p> 1 }")
 
 
@@ -71,8 +69,7 @@ def test_a_body_without_media_type_is_not_carried_out(broker, sparql, path, body
         {"content": "INSERT DATA {}", "headers": {"Content-Type": UPDATE}},
     ],
 )
-def test_the_answer_to_an_update_is_what_its_headers_say(sparql, request_):
-    """A body, its length, and JSON where Content-Type says JSON."""
+def test_update_response_body_matches_its_headers(sparql, request_):
     response = sparql.http.post("/sparql", **request_)
 
     assert response.status_code == 200
@@ -82,8 +79,7 @@ def test_the_answer_to_an_update_is_what_its_headers_say(sparql, request_):
 
 
 # ad-freiburg/qlever#634, aws/graph-explorer#229, paulovn/sparql-kernel#23
-def test_json_has_its_head_and_accept_is_heeded(sparql):
-    """Also where the answer is empty or a boolean."""
+def test_json_results_always_have_a_head_and_accept_is_honored(sparql):
     assert sparql.query("SELECT ?x { ?x ?y ?z }").json() == {
         "head": {"vars": ["x"]},
         "results": {"bindings": []},
@@ -95,8 +91,7 @@ def test_json_has_its_head_and_accept_is_heeded(sparql):
 
 # openlink/virtuoso#1361
 @pytest.mark.parametrize("text", ["Belgie", "België", "ბელგია"])
-def test_a_plain_text_has_no_datatype_in_any_script(sparql, text):
-    """What comes back can be used to delete what is there."""
+def test_plain_literal_in_any_script_is_returned_without_a_datatype(sparql, text):
     sparql.update(f"INSERT DATA {{ <s> <p> '{text}' }}")
     [row] = sparql.query("SELECT ?o { <s> <p> ?o }").json()["results"]["bindings"]
     assert row["o"] == {"type": "literal", "value": text}
@@ -106,8 +101,7 @@ def test_a_plain_text_has_no_datatype_in_any_script(sparql, text):
 
 
 # apache/jena#2555
-def test_a_text_with_a_language_has_no_datatype(sparql):
-    """rdf:langString is never told."""
+def test_language_tagged_literal_is_returned_without_a_datatype(sparql):
     sparql.update("INSERT DATA { <s> <p> 'x'@en }")
     [row] = sparql.query("SELECT ?o { <s> <p> ?o }").json()["results"]["bindings"]
 
@@ -116,8 +110,7 @@ def test_a_text_with_a_language_has_no_datatype(sparql):
 
 
 # ontop PR#901, oxigraph/oxigraph#959, AKSW/QuitStore PR#140, eclipse-rdf4j/rdf4j#4574
-def test_the_requests_dataset_wins_over_from(broker, sparql):
-    """In queries and in subscriptions; FROM alone leaves no named graphs."""
+def test_dataset_of_the_request_overrides_from_in_queries_and_subscriptions(broker, sparql):
     sparql.update("INSERT DATA { <s> <p> 0 GRAPH <a> { <s> <p> 1 } GRAPH <b> { <s> <p> 2 } }")
     text = "SELECT ?o FROM <http://localhost/a> { ?s <p> ?o }"
     graph = {"default-graph-uri": "http://localhost/b"}
@@ -131,8 +124,7 @@ def test_the_requests_dataset_wins_over_from(broker, sparql):
 
 
 # apache/jena#1665
-def test_using_graph_uri_is_heeded(sparql):
-    """Not warned of and ignored."""
+def test_using_graph_uri_is_applied(sparql):
     sparql.update("INSERT DATA { <s> <p> 0 GRAPH <a> { <s> <p> 1 } }")
     update = "INSERT { GRAPH <out> { ?s ?p ?o } } WHERE { ?s ?p ?o }"
     sparql.update(update, **{"using-graph-uri": "http://localhost/a"})
@@ -142,8 +134,7 @@ def test_using_graph_uri_is_heeded(sparql):
 
 # fluree/db#1438
 @pytest.mark.parametrize("separator", [";", " ;\n", ";#;\n", "; PREFIX x: <http://x/> "])
-def test_all_operations_of_a_request_are_carried_out(sparql, separator):
-    """Not the first alone."""
+def test_all_operations_of_an_update_are_applied(sparql, separator):
     sparql.update(
         f"INSERT DATA {{ <s> <p> 1 }}{separator}INSERT DATA {{ <s> <p> 2 }}{separator}INSERT DATA {{ <s> <p> 3 }};"
     )
@@ -152,8 +143,7 @@ def test_all_operations_of_a_request_are_carried_out(sparql, separator):
 
 
 # eclipse-rdf4j/rdf4j#25, sparq#48
-def test_a_request_is_carried_out_whole_or_not_at_all(broker, sparql):
-    """Nothing of one that fails is kept or told; of one that succeeds subscribers hear once."""
+def test_update_with_several_operations_is_atomic(broker, sparql):
     with Subscriber(broker.ws) as subscriber:
         subscriber.subscribe("SELECT ?o { <s> <p> ?o }")
         for last in (
@@ -167,32 +157,30 @@ def test_a_request_is_carried_out_whole_or_not_at_all(broker, sparql):
         assert subscriber.all_so_far() == []
 
         sparql.update("INSERT DATA { <s> <p> 1 }; INSERT DATA { <s> <p> 2 }; DELETE DATA { <s> <p> 1 }")
-        [told] = subscriber.all_so_far()
-    assert values(told["notification"]["addedResults"]) == [{"o": "2"}]
+        [message] = subscriber.all_so_far()
+    assert values(message["notification"]["addedResults"]) == [{"o": "2"}]
 
 
-def count_together(url):
-    """Eight clients, a hundred increments each."""
+def increment_concurrently(url):
+    """Increment a counter 100 times from each of eight clients, and return its value as rows."""
     with Sparql(url) as client:
         client.update("DELETE WHERE { <c> <n> ?n }; INSERT DATA { <c> <n> 0 }")
-        together(url, *[lambda client: [client.update(INCREMENT) for _ in range(100)]] * 8)
+        run_concurrently(url, *[lambda client: [client.update(INCREMENT) for _ in range(100)]] * 8)
         return client.rows("SELECT ?n { <c> <n> ?n }")
 
 
 # oxigraph/oxigraph#1310
 @pytest.mark.slow
-def test_no_update_is_lost_in_memory(broker):
-    """Updates come one after the other, however many send them."""
-    assert count_together(broker.http) == [{"n": "800"}]
+def test_concurrent_updates_in_memory_are_all_applied(broker):
+    assert increment_concurrently(broker.http) == [{"n": "800"}]
 
 
 # oxigraph/oxigraph#1310, #844; OriginTrail/dkg#1400
 @pytest.mark.slow
-def test_no_update_is_lost_on_disk(tmp_path):
-    """Concurrent updates are all applied, and are all there after a restart."""
+def test_concurrent_updates_on_disk_are_all_applied_and_survive_a_restart(tmp_path):
     running = RunningBroker.start("--data", str(tmp_path), memory=False)
     try:
-        assert count_together(running.http) == [{"n": "800"}]
+        assert increment_concurrently(running.http) == [{"n": "800"}]
     finally:
         assert running.stop() == 0
 
@@ -205,8 +193,7 @@ def test_no_update_is_lost_on_disk(tmp_path):
 
 
 # oxigraph/oxigraph#1874, #1336; arangodb/arangodb#1741
-def test_a_heavy_query_does_not_keep_others_from_being_answered(broker, sparql):
-    """Its client leaves, and neither queries nor updates of others wait for it."""
+def test_expensive_query_does_not_block_other_clients(broker, sparql):
     digits = "0 1 2 3 4 5 6 7 8 9"
     count = (
         f"SELECT (COUNT(*) AS ?n) {{ {' '.join(f'VALUES ?{name} {{ {digits} }}' for name in 'abcdefgh')} }}"
@@ -224,42 +211,39 @@ def test_a_heavy_query_does_not_keep_others_from_being_answered(broker, sparql):
 
 # dbcls/togomcp PR#54, d2rq/d2rq#169
 @pytest.mark.parametrize(
-    ("query", "says"),
+    ("query", "expected_text"),
     [
         ("SELECT * {\n ?s nope:p ?o }", "nope: is not declared"),
         ("SELECT * {\n\n  FILTER( }", "not closed"),
         ("SELECT\n*", "expected"),
     ],
 )
-def test_an_error_tells_where_and_what(sparql, query, says):
-    """JSON with line and column; no page of HTML, no stack of frames."""
+def test_syntax_error_is_short_json_with_line_and_column(sparql, query, expected_text):
     response = sparql.query(query, accept="text/html")
 
     assert response.status_code == 400
     assert response.headers["content-type"].startswith("application/json")
     assert "line " in response.json()["error_description"]
     assert "column " in response.json()["error_description"]
-    assert says in response.json()["error_description"]
+    assert expected_text in response.json()["error_description"]
     assert len(response.text) < 600
 
 
 # blazegraph/database#194
 @pytest.mark.slow
-def test_a_long_sequence_of_operations_works(sparql):
-    """20,000 of them, one transaction."""
+def test_update_with_20000_operations_succeeds(sparql):
     sparql.update(";".join(f"INSERT DATA {{ <s> <p> {number} }}" for number in range(20_000)))
 
     assert sparql.rows("SELECT (COUNT(*) AS ?n) { <s> <p> ?o }") == [{"n": "20000"}]
 
 
 # openlink/virtuoso#271
-def test_graphs_that_are_cleared_and_filled_at_once_do_not_block_each_other(broker, sparql):
-    """Sixteen clients, and the answer to each."""
+def test_concurrently_clearing_and_filling_graphs_does_not_deadlock(broker, sparql):
     update = "CLEAR SILENT GRAPH <{0}>; INSERT DATA {{ GRAPH <{0}> {{ <s> <p> {1} }} }}"
     works = [
         lambda client, graph=number % 4: [client.update(update.format(graph, value)) for value in range(20)]
         for number in range(16)
     ]
-    together(broker.http, *works)
+    run_concurrently(broker.http, *works)
 
     assert sparql.rows("SELECT (COUNT(*) AS ?n) { GRAPH ?g { ?s ?p ?o } }") == [{"n": "4"}]

@@ -1,4 +1,4 @@
-"""Waiting for the end of a token."""
+"""The journal feed's wait for a follower's token to become invalid."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ from triplewire.gates.journal_feed import lapsed
 
 
 @pytest.mark.parametrize("change", [{"1": None}, {"1": access(2e9, scopes=frozenset({Scope.QUERY}))}])
-async def test_it_ends_when_it_is_taken_back(change):
-    """The token, or its scope; not before, and not by other changes."""
+async def test_wait_ends_when_the_token_or_its_scope_is_revoked(change):
     judge = Judge()
     waiting = asyncio.create_task(lapsed(judge, access(2e9), Scope.ADMIN))
     await run_ready_tasks()
@@ -30,8 +29,7 @@ async def test_it_ends_when_it_is_taken_back(change):
     assert judge.listeners == []
 
 
-async def test_it_ends_when_the_token_does(monkeypatch):
-    """By the clock."""
+async def test_wait_ends_when_the_token_expires(monkeypatch):
     now = 1000.0
     monkeypatch.setattr(gate, "time", SimpleNamespace(time=lambda: now))
     waiting = asyncio.create_task(lapsed(Judge(), access(1100.0), Scope.ADMIN))
@@ -42,8 +40,7 @@ async def test_it_ends_when_the_token_does(monkeypatch):
     await asyncio.wait_for(waiting, 30)
 
 
-async def test_where_nobody_has_to_say_who_they_are_it_never_ends():
-    """Until whoever waits ends it."""
+async def test_wait_never_ends_without_security():
     waiting = asyncio.create_task(lapsed(OpenAuthority(), OPEN, Scope.ADMIN))
     await advance_loop_clock(10_000)
     assert not waiting.done()

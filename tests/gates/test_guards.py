@@ -1,6 +1,6 @@
-"""Texts that would kill or hang the engine are refused at every gate, and nobody else feels them.
+"""Every gate rejects texts that would crash or hang Oxigraph, without affecting other clients.
 
-Each of these ended the process, or held a thread for minutes, where it reached Oxigraph 0.5 unguarded.
+Without the guards, each of these texts crashed Oxigraph 0.5 or occupied a thread for minutes.
 """
 
 from __future__ import annotations
@@ -15,24 +15,24 @@ from support.subscriber import Subscriber
 DEEP, LONG = 5_000, 20_000
 
 
-def nested(begin, middle, end, depth=DEEP):
+def nest(begin, middle, end, depth=DEEP):
     return begin * depth + middle + end * depth
 
 
 # Group graph patterns.
 PATTERNS = {
-    "parentheses": f"FILTER({nested('(', '1', ')')})",
-    "braces": nested("{", "?s ?p ?o", "}"),
-    "optionals": nested("OPTIONAL { ?s ?p ?o ", "", "}"),
-    "minuses": nested("MINUS { ?s ?p ?o ", "", "}"),
-    "not exists": nested("FILTER NOT EXISTS { ?s ?p ?o ", "", "}"),
-    "sub-selects": nested("{ SELECT * { ", "?s ?p ?o", "}}"),
-    "graphs": nested("GRAPH ?g { ", "?s ?p ?o", "}"),
-    "blank nodes": f"?s ?p {nested('[ <p> ', '1', ']')}",
-    "collections": f"?s ?p {nested('(', '1', ')')}",
-    "functions": f"FILTER({nested('STR(', '1', ')')})",
-    "paths in brackets": f"?s {nested('(', '<p>', ')')} ?o",
-    "quoted triples": f"?s ?p {nested('<<( ?s ?p ', '1', ' )>>')}",
+    "parentheses": f"FILTER({nest('(', '1', ')')})",
+    "braces": nest("{", "?s ?p ?o", "}"),
+    "optionals": nest("OPTIONAL { ?s ?p ?o ", "", "}"),
+    "minuses": nest("MINUS { ?s ?p ?o ", "", "}"),
+    "not exists": nest("FILTER NOT EXISTS { ?s ?p ?o ", "", "}"),
+    "sub-selects": nest("{ SELECT * { ", "?s ?p ?o", "}}"),
+    "graphs": nest("GRAPH ?g { ", "?s ?p ?o", "}"),
+    "blank nodes": f"?s ?p {nest('[ <p> ', '1', ']')}",
+    "collections": f"?s ?p {nest('(', '1', ')')}",
+    "functions": f"FILTER({nest('STR(', '1', ')')})",
+    "paths in brackets": f"?s {nest('(', '<p>', ')')} ?o",
+    "quoted triples": f"?s ?p {nest('<<( ?s ?p ', '1', ' )>>')}",
     "ands": f"FILTER(1 {'&& 1 ' * LONG})",
     "ors": f"FILTER(1 {'|| 1 ' * LONG})",
     "nots": f"FILTER({'!' * LONG}1)",
@@ -42,13 +42,13 @@ PATTERNS = {
     "binds": " ".join(f"BIND(1 AS ?b{number})" for number in range(DEEP)),
     "steps of a path": f"?s {'/'.join(['<p>'] * DEEP)} ?o",
     "branches of a path": f"?s {'|'.join(['<p>'] * LONG)} ?o",
-    "inverses": f"?s {nested('^(', '<p>', ')')} ?o",
+    "inverses": f"?s {nest('^(', '<p>', ')')} ?o",
     "a star": " ".join(f"?s <p{number}> ?o{number} ." for number in range(320)),
     "a star by semicolons": "?s " + ";".join(f"<p{number}> ?o{number}" for number in range(320)),
     "a chain": " ".join(f"?x{number} <p> ?x{number + 1} ." for number in range(320)),
     "a long list": f"?s ?p ({'?x ' * 320})",
 }
-WAYS = {
+SENDERS = {
     "query": lambda sparql, text: sparql.query(f"ASK {{ {text} }}"),
     "select": lambda sparql, text: sparql.query(f"SELECT * WHERE {{ {text} }}"),
     "construct": lambda sparql, text: sparql.query(f"CONSTRUCT {{ <s> <p> 1 }} WHERE {{ {text} }}"),
@@ -61,37 +61,36 @@ WAYS = {
     ),
 }
 DATA = {
-    "blank nodes": f"<s> <p> {nested('[ <p> ', '1', ']')}",
-    "collections": f"<s> <p> {nested('(', '1', ')')}",
-    "quoted triples": f"<s> <p> {nested('<<( <s> <p> ', '1', ' )>>')}",
+    "blank nodes": f"<s> <p> {nest('[ <p> ', '1', ']')}",
+    "collections": f"<s> <p> {nest('(', '1', ')')}",
+    "quoted triples": f"<s> <p> {nest('<<( <s> <p> ', '1', ' )>>')}",
 }
 
 
 @pytest.fixture(scope="module", autouse=True)
-def witness(broker):
-    """Another client, who asks all the time and is answered all the time; the process is the same at the end."""
-    ending, pid = threading.Event(), broker.process.pid
+def concurrent_client(broker):
+    """Query continuously from a second client, and check after the tests that the broker did not crash."""
+    stop, pid = threading.Event(), broker.process.pid
 
-    def ask():
+    def query_continuously():
         with Sparql(broker.http) as client:
-            while not ending.wait(0.02):
+            while not stop.wait(0.02):
                 assert client.ask("ASK {}")
 
-    asking = threading.Thread(target=ask)
-    asking.start()
+    query_thread = threading.Thread(target=query_continuously)
+    query_thread.start()
     yield
-    ending.set()
-    asking.join()
+    stop.set()
+    query_thread.join()
     assert broker.alive
     assert broker.process.pid == pid
     assert "Traceback" not in broker.log
 
 
-# The guard itself has a test for each pattern and kind of request: here each pattern goes one way, each way has some.
-@pytest.mark.parametrize(("name", "way"), list(zip(PATTERNS, cycle(WAYS), strict=False)))
-def test_a_pattern_that_would_end_the_process_is_refused(sparql, name, way):
-    """With the limit that it passes; nothing has changed."""
-    response = WAYS[way](sparql, PATTERNS[name])
+# The guard's own tests cover every pattern with every kind of request. Here each pattern is sent in one way.
+@pytest.mark.parametrize(("name", "sender"), list(zip(PATTERNS, cycle(SENDERS), strict=False)))
+def test_dangerous_pattern_is_rejected_with_the_name_of_the_limit(sparql, name, sender):
+    response = SENDERS[sender](sparql, PATTERNS[name])
 
     assert response.status_code in {400, 413}
     assert response.json()["error"] in {"too_complex", "too_large"}
@@ -100,14 +99,15 @@ def test_a_pattern_that_would_end_the_process_is_refused(sparql, name, way):
 
 
 @pytest.mark.parametrize("name", ["braces", "ands", "a star"])
-def test_a_subscription_that_would_end_the_process_is_refused(broker, name):
-    """The error has its alias, and the socket goes on."""
+def test_dangerous_subscription_is_rejected_and_keeps_the_socket(broker, name):
     with Subscriber(broker.ws) as client:
-        heard = client.exchange({"subscribe": {"sparql": f"SELECT * {{ {PATTERNS[name]} }}", "alias": "a"}})
+        received = client.exchange(
+            {"subscribe": {"sparql": f"SELECT * {{ {PATTERNS[name]} }}", "alias": "a"}}
+        )
 
-        assert (heard["error"], heard["alias"]) == ("too_complex", "a")
-        assert heard["status_code"] == 400
-        assert "(limits." in heard["error_description"]
+        assert (received["error"], received["alias"]) == ("too_complex", "a")
+        assert received["status_code"] == 400
+        assert "(limits." in received["error_description"]
         assert client.subscribe("ASK {}")["sequence"] == 0
 
 
@@ -115,8 +115,7 @@ def test_a_subscription_that_would_end_the_process_is_refused(broker, name):
     "form", ["INSERT DATA {{ {} }}", "INSERT {{ {} }} WHERE {{}}", "DELETE WHERE {{ {} }}"]
 )
 @pytest.mark.parametrize("name", DATA)
-def test_data_that_would_end_the_process_is_refused(sparql, name, form):
-    """In data and templates too."""
+def test_deeply_nested_data_and_templates_are_rejected(sparql, name, form):
     response = sparql.try_update(form.format(DATA[name]))
 
     assert response.status_code == 400
@@ -126,9 +125,9 @@ def test_data_that_would_end_the_process_is_refused(sparql, name, form):
 LAUGHS = "".join(f'<!ENTITY l{n} "{f"&l{n - 1};" * 10}">' for n in range(1, 12))
 RDF = 'xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#" xmlns:e="http://ex/"'
 DOCUMENTS = {
-    "text/turtle": f"<s> <p> {nested('<<( <s> <p> ', '1', ' )>>')} .",
-    "application/ld+json": nested('{"http://ex/p":', "1", "}"),
-    "application/rdf+xml": f"<rdf:RDF {RDF}>{nested('<e:A><e:p>', '', '</e:p></e:A>')}</rdf:RDF>",
+    "text/turtle": f"<s> <p> {nest('<<( <s> <p> ', '1', ' )>>')} .",
+    "application/ld+json": nest('{"http://ex/p":', "1", "}"),
+    "application/rdf+xml": f"<rdf:RDF {RDF}>{nest('<e:A><e:p>', '', '</e:p></e:A>')}</rdf:RDF>",
     "application/rdf+xml; laughs=1": (
         f'<!DOCTYPE x [<!ENTITY l0 "ha">{LAUGHS}]><rdf:RDF {RDF}><e:A><e:p>&l11;</e:p></e:A></rdf:RDF>'
     ),
@@ -136,8 +135,7 @@ DOCUMENTS = {
 
 
 @pytest.mark.parametrize("media_type", DOCUMENTS)
-def test_a_document_that_would_end_the_process_is_refused(sparql, media_type):
-    """Triple terms, JSON and XML that nest, entities that multiply each other."""
+def test_deeply_nested_document_or_entity_bomb_is_rejected(sparql, media_type):
     headers = {"Content-Type": media_type}
     response = sparql.http.post("/rdf-graph-store?default", content=DOCUMENTS[media_type], headers=headers)
 
@@ -145,9 +143,9 @@ def test_a_document_that_would_end_the_process_is_refused(sparql, media_type):
     assert not sparql.ask("ASK { ?s ?p ?o }")
 
 
-@pytest.mark.parametrize("text", [nested("[ <p> ", "1", "]"), nested("(", "1", ")")])
-def test_a_document_of_turtle_may_nest(sparql, text):
-    """Its reader does not recurse."""
+@pytest.mark.parametrize("text", [nest("[ <p> ", "1", "]"), nest("(", "1", ")")])
+def test_deeply_nested_turtle_is_accepted(sparql, text):
+    """The Turtle parser does not recurse for blank nodes and collections."""
     headers = {"Content-Type": "text/turtle"}
     url = "/rdf-graph-store?graph=http://ex/g"
 
@@ -156,11 +154,10 @@ def test_a_document_of_turtle_may_nest(sparql, text):
     assert sparql.http.delete(url).status_code == 204
 
 
-def test_what_is_near_the_limits_is_answered(sparql):
-    """The guards are not in the way of anybody's real query."""
+def test_large_query_within_the_limits_succeeds(sparql):
     star = " ".join(f"OPTIONAL {{ ?s <p{number}> ?o{number} }}" for number in range(30))
 
     assert sparql.query(f"SELECT * {{ ?s a <T> {star} }}").status_code == 200
-    assert sparql.query(f"ASK {{ FILTER({nested('(', '1', ')', 100)}) }}").status_code == 200
+    assert sparql.query(f"ASK {{ FILTER({nest('(', '1', ')', 100)}) }}").status_code == 200
     assert sparql.query(f"ASK {{ FILTER(1 {'&& 1 ' * 500}) }}").status_code == 200
     assert sparql.query(f"ASK {{ VALUES ?x {{ {'1 ' * 20_000} }} }}").status_code == 200

@@ -1,4 +1,4 @@
-"""Quotas: rates with a burst, what is open at once, and a table that does not grow; with a clock of the test's own."""
+"""Rate limits, limits on open resources, and the eviction of accounts, with a simulated clock."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import TooManyRequests
 from triplewire.gates.quotas import Holdings, Quotas
 
-FEW = replace(
+LOW_LIMITS = replace(
     LimitsConfig(),
     client_requests_s=10.0,
     client_burst=5,
@@ -25,12 +25,12 @@ FEW = replace(
     address_queries=1,
     address_bytes_s=0.0,
 )
-ONLY_CLIENTS = replace(FEW, address_requests_s=0.0, address_queries=0)
-HERE = "192.0.2.1"
+CLIENT_LIMITS_ONLY = replace(LOW_LIMITS, address_requests_s=0.0, address_queries=0)
+ADDRESS = "192.0.2.1"
 
 
-class Clock:
-    """Seconds that pass when the test says so."""
+class FakeClock:
+    """A clock that advances only when the test sets it."""
 
     def __init__(self) -> None:
         self.now = 1000.0
@@ -41,161 +41,151 @@ class Clock:
 
 @pytest.fixture
 def clock():
-    return Clock()
+    return FakeClock()
 
 
-def refused(call, *arguments):
-    """The error of a call that must be refused."""
-    with pytest.raises(TooManyRequests) as found:
+def expect_rejection(call, *arguments):
+    """Assert that the call raises TooManyRequests, and return the error."""
+    with pytest.raises(TooManyRequests) as raised:
         call(*arguments)
-    return found.value
+    return raised.value
 
 
-def allowed(quotas, client, address, most=1000):
-    """How many requests come through now."""
-    for number in range(most):
+def count_allowed_requests(quotas, client, address, limit=1000):
+    """Count requests until one is rejected, and return how many were allowed."""
+    for number in range(limit):
         try:
             quotas.request(client, address)
         except TooManyRequests:
             return number
-    return most
+    return limit
 
 
-def test_a_burst_comes_through_and_then_the_rate(clock):
-    """5 at once, then 10 a second; the wait is told."""
-    quotas = Quotas(ONLY_CLIENTS, clock)
+def test_burst_is_allowed_and_then_the_rate_applies(clock):
+    quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
 
-    assert allowed(quotas, "a", HERE) == 5
+    assert count_allowed_requests(quotas, "a", ADDRESS) == 5
     clock.now += 0.1
-    assert allowed(quotas, "a", HERE) == 1
+    assert count_allowed_requests(quotas, "a", ADDRESS) == 1
     clock.now += 100
-    assert allowed(quotas, "a", HERE) == 5
-    error = refused(quotas.request, "a", HERE)
+    assert count_allowed_requests(quotas, "a", ADDRESS) == 5
+    error = expect_rejection(quotas.request, "a", ADDRESS)
     assert error.description == "this client sends more than 10 requests a second (limits.client_requests_s)"
     assert (error.code, error.status, error.retry_after_s) == ("too_many_requests", 429, 1)
 
 
-def test_who_waits_as_long_as_told_comes_through(clock):
-    """Retry-After is no guess."""
-    quotas = Quotas(replace(ONLY_CLIENTS, client_requests_s=0.1, client_burst=1), clock)
+def test_request_succeeds_after_waiting_for_retry_after(clock):
+    quotas = Quotas(replace(CLIENT_LIMITS_ONLY, client_requests_s=0.1, client_burst=1), clock)
     quotas.request("a", None)
     clock.now += 2
-    wait = refused(quotas.request, "a", None).retry_after_s
+    wait = expect_rejection(quotas.request, "a", None).retry_after_s
 
     assert wait == 8
     clock.now += wait
     quotas.request("a", None)
 
 
-def test_one_client_does_not_spend_what_is_another_s(clock):
-    """Nor does one that is refused spend anything."""
-    quotas = Quotas(ONLY_CLIENTS, clock)
-    assert allowed(quotas, "a", HERE) == 5
+def test_clients_have_separate_rates_and_rejected_requests_are_free(clock):
+    quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
+    assert count_allowed_requests(quotas, "a", ADDRESS) == 5
     for _ in range(100):
-        refused(quotas.request, "a", HERE)
+        expect_rejection(quotas.request, "a", ADDRESS)
 
-    assert allowed(quotas, "b", HERE) == 5
+    assert count_allowed_requests(quotas, "b", ADDRESS) == 5
     clock.now += 0.1
-    assert allowed(quotas, "a", HERE) == 1
+    assert count_allowed_requests(quotas, "a", ADDRESS) == 1
 
 
-def test_an_address_is_counted_whoever_is_there(clock):
-    """And what it refuses is not counted for the client."""
-    quotas = Quotas(FEW, clock)
-    quotas.request("a", HERE)
-    quotas.request("", HERE)
-    error = refused(quotas.request, "b", HERE)
+def test_address_rate_covers_all_its_clients_and_its_rejections_cost_them_nothing(clock):
+    quotas = Quotas(LOW_LIMITS, clock)
+    quotas.request("a", ADDRESS)
+    quotas.request("", ADDRESS)
+    error = expect_rejection(quotas.request, "b", ADDRESS)
 
     assert "this address sends more than 4 requests a second (limits.address_requests_s)" in str(error)
     for _ in range(100):
-        refused(quotas.request, "a", HERE)
-    assert allowed(quotas, "a", None) == 4
+        expect_rejection(quotas.request, "a", ADDRESS)
+    assert count_allowed_requests(quotas, "a", None) == 4
 
 
-def test_where_nobody_says_who_they_are_the_defaults_limit_nothing(clock):
-    """A benchmark, a dashboard: one address, no client_id."""
+def test_default_quotas_do_not_limit_anonymous_clients(clock):
     quotas = Quotas(LimitsConfig(), clock)
 
-    assert allowed(quotas, "", HERE, most=20_000) == 20_000
-    for what in ("queries", "subscriptions", "sockets"):
+    assert count_allowed_requests(quotas, "", ADDRESS, limit=20_000) == 20_000
+    for resource in ("queries", "subscriptions", "sockets"):
         for _ in range(10_000):
-            quotas.take(what, "", HERE)
-        quotas.give(what, "", HERE, 10_000)
-    assert allowed(quotas, "a", HERE, most=20_000) == LimitsConfig().client_burst
+            quotas.take(resource, "", ADDRESS)
+        quotas.give(resource, "", ADDRESS, 10_000)
+    assert count_allowed_requests(quotas, "a", ADDRESS, limit=20_000) == LimitsConfig().client_burst
 
 
-def test_bytes_are_paid_off_before_the_next_request(clock):
-    """1,000 a second: one body of 6,000 makes its sender wait, and each byte counts once."""
-    quotas = Quotas(ONLY_CLIENTS, clock)
-    quotas.request("a", HERE)
-    quotas.received("a", HERE, 6000)
-    error = refused(quotas.request, "a", HERE)
+def test_excess_bytes_delay_the_next_request(clock):
+    quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
+    quotas.request("a", ADDRESS)
+    quotas.received("a", ADDRESS, 6000)
+    error = expect_rejection(quotas.request, "a", ADDRESS)
 
     assert "this client has sent more than 1000 bytes a second (limits.client_bytes_s)" in str(error)
     assert error.retry_after_s == 5
     clock.now += 5
-    quotas.request("a", HERE)
-    quotas.request("b", HERE)
+    quotas.request("a", ADDRESS)
+    quotas.request("b", ADDRESS)
 
 
-@pytest.mark.parametrize(("what", "most"), [("queries", 2), ("subscriptions", 3), ("sockets", 1)])
-def test_so_many_are_open_at_once(clock, what, most):
-    """And when one is given back, another may be taken."""
-    quotas = Quotas(ONLY_CLIENTS, clock)
-    for _ in range(most):
-        quotas.take(what, "a", HERE)
-    error = refused(quotas.take, what, "a", HERE)
+@pytest.mark.parametrize(("resource", "limit"), [("queries", 2), ("subscriptions", 3), ("sockets", 1)])
+def test_open_resources_are_limited_until_one_is_released(clock, resource, limit):
+    quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
+    for _ in range(limit):
+        quotas.take(resource, "a", ADDRESS)
+    error = expect_rejection(quotas.take, resource, "a", ADDRESS)
 
     assert error.description == (
-        f"this client has {most} {what} open, and may have no more (limits.client_{what})"
+        f"this client has {limit} {resource} open, and may have no more (limits.client_{resource})"
     )
-    quotas.take(what, "b", HERE)
-    quotas.give(what, "a", HERE)
-    quotas.take(what, "a", HERE)
-    quotas.give(what, "a", HERE, most)
-    quotas.take(what, "a", HERE)
+    quotas.take(resource, "b", ADDRESS)
+    quotas.give(resource, "a", ADDRESS)
+    quotas.take(resource, "a", ADDRESS)
+    quotas.give(resource, "a", ADDRESS, limit)
+    quotas.take(resource, "a", ADDRESS)
 
 
-def test_what_an_address_refuses_is_not_taken_of_the_client(clock):
-    """Both or none."""
-    quotas = Quotas(FEW, clock)
-    quotas.take("queries", "a", HERE)
+def test_resource_rejected_for_the_address_is_not_counted_for_the_client(clock):
+    quotas = Quotas(LOW_LIMITS, clock)
+    quotas.take("queries", "a", ADDRESS)
     for _ in range(5):
-        refused(quotas.take, "queries", "a", HERE)
+        expect_rejection(quotas.take, "queries", "a", ADDRESS)
 
     quotas.take("queries", "a", "192.0.2.2")
-    assert "client_queries" in str(refused(quotas.take, "queries", "a", "192.0.2.3"))
+    assert "client_queries" in str(expect_rejection(quotas.take, "queries", "a", "192.0.2.3"))
 
 
-def test_what_a_block_holds_is_given_back_however_it_ends(clock):
-    """A `with` that is refused holds nothing."""
-    quotas = Quotas(ONLY_CLIENTS, clock)
-    with pytest.raises(KeyError), quotas.holding("sockets", "a", HERE):
+def test_context_manager_releases_its_resource_on_any_exit(clock):
+    quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
+    with pytest.raises(KeyError), quotas.holding("sockets", "a", ADDRESS):
         raise KeyError
-    with quotas.holding("sockets", "a", HERE):
-        with pytest.raises(TooManyRequests), quotas.holding("sockets", "a", HERE):
+    with quotas.holding("sockets", "a", ADDRESS):
+        with pytest.raises(TooManyRequests), quotas.holding("sockets", "a", ADDRESS):
             pass
-        refused(quotas.take, "sockets", "a", HERE)
-    quotas.take("sockets", "a", HERE)
+        expect_rejection(quotas.take, "sockets", "a", ADDRESS)
+    quotas.take("sockets", "a", ADDRESS)
 
 
-def test_what_a_connection_holds_is_given_back_at_its_end(clock):
-    """Of each client that spoke on it; a second message takes no second socket."""
-    quotas = Quotas(replace(ONLY_CLIENTS, address_sockets=2), clock)
-    one = Holdings(quotas, HERE)
+def test_closing_a_connection_releases_the_resources_of_all_its_clients(clock):
+    quotas = Quotas(replace(CLIENT_LIMITS_ONLY, address_sockets=2), clock)
+    usage = Holdings(quotas, ADDRESS)
     for client in ("a", "b", "a"):
-        one.message(client, 10)
-        one.subscribe(client)
-    one.subscribe("a")
-    assert "client_subscriptions" in str(refused(one.subscribe, "a"))
-    one.unsubscribe("a")
-    one.subscribe("a")
-    other = Holdings(quotas, HERE)
-    assert "client_sockets" in str(refused(other.message, "a", 10))
-    assert "address_sockets" in str(refused(Holdings, quotas, HERE))
-    for connection in (one, other, one):
+        usage.message(client, 10)
+        usage.subscribe(client)
+    usage.subscribe("a")
+    assert "client_subscriptions" in str(expect_rejection(usage.subscribe, "a"))
+    usage.unsubscribe("a")
+    usage.subscribe("a")
+    other_usage = Holdings(quotas, ADDRESS)
+    assert "client_sockets" in str(expect_rejection(other_usage.message, "a", 10))
+    assert "address_sockets" in str(expect_rejection(Holdings, quotas, ADDRESS))
+    for connection in (usage, other_usage, usage):
         connection.close()
-    one.unsubscribe("a")
+    usage.unsubscribe("a")
 
     assert quotas._clients is not None
     assert quotas._addresses is not None
@@ -203,23 +193,21 @@ def test_what_a_connection_holds_is_given_back_at_its_end(clock):
     assert not quotas._addresses._busy
 
 
-def test_messages_are_requests(clock):
-    """With a rate, and their bytes."""
-    connection = Holdings(Quotas(ONLY_CLIENTS, clock), None)
+def test_messages_count_against_the_request_and_byte_rates(clock):
+    connection = Holdings(Quotas(CLIENT_LIMITS_ONLY, clock), None)
     for _ in range(5):
         connection.message("a", 1)
-    assert "client_requests_s" in str(refused(connection.message, "a", 1))
+    assert "client_requests_s" in str(expect_rejection(connection.message, "a", 1))
     clock.now += 10
     connection.message("a", 5000)
     clock.now += 1
-    assert "client_bytes_s" in str(refused(connection.message, "a", 1))
+    assert "client_bytes_s" in str(expect_rejection(connection.message, "a", 1))
 
 
-def test_the_table_forgets_the_oldest_but_none_that_has_something_open(clock):
-    """A stranger with many addresses fills no memory, and frees nobody of what they hold."""
-    quotas = Quotas(FEW, clock, known=10)
-    quotas.take("queries", "holder", HERE)
-    assert allowed(quotas, "spent", None) == 5
+def test_idle_accounts_are_evicted_but_accounts_with_open_resources_are_not(clock):
+    quotas = Quotas(LOW_LIMITS, clock, known=10)
+    quotas.take("queries", "holder", ADDRESS)
+    assert count_allowed_requests(quotas, "spent", None) == 5
     for number in range(1000):
         quotas.request(f"c{number}", f"10.0.{number // 250}.{number % 250}")
 
@@ -227,34 +215,32 @@ def test_the_table_forgets_the_oldest_but_none_that_has_something_open(clock):
     assert quotas._addresses is not None
     assert len(quotas._clients._idle) == len(quotas._addresses._idle) == 10
     assert set(quotas._clients._busy) == {"holder"}
-    assert "address_queries" in str(refused(quotas.take, "queries", "x", HERE))
-    quotas.give("queries", "holder", HERE)
+    assert "address_queries" in str(expect_rejection(quotas.take, "queries", "x", ADDRESS))
+    quotas.give("queries", "holder", ADDRESS)
     assert not quotas._clients._busy
     assert len(quotas._clients._idle) == 10
 
 
-def test_who_was_heard_of_last_is_not_forgotten(clock):
-    """Least recently used goes first."""
-    quotas = Quotas(ONLY_CLIENTS, clock, known=2)
-    assert allowed(quotas, "a", None) == 5
+def test_least_recently_used_account_is_evicted_first(clock):
+    quotas = Quotas(CLIENT_LIMITS_ONLY, clock, known=2)
+    assert count_allowed_requests(quotas, "a", None) == 5
     quotas.request("b", None)
-    refused(quotas.request, "a", None)
+    expect_rejection(quotas.request, "a", None)
     quotas.request("c", None)
 
-    refused(quotas.request, "a", None)
+    expect_rejection(quotas.request, "a", None)
 
 
 @given(st.lists(st.floats(0, 1), max_size=200), st.integers(1, 20), st.integers(1, 50))
-def test_no_more_than_burst_and_rate_come_through_in_any_time(gaps, burst, rate):
-    """Whenever they come: of a window of t seconds, burst + rate * t."""
-    clock = Clock()
-    quotas = Quotas(replace(ONLY_CLIENTS, client_requests_s=float(rate), client_burst=burst), clock)
-    came: list[float] = []
+def test_any_time_window_allows_at_most_burst_plus_rate(gaps, burst, rate):
+    clock = FakeClock()
+    quotas = Quotas(replace(CLIENT_LIMITS_ONLY, client_requests_s=float(rate), client_burst=burst), clock)
+    allowed_at: list[float] = []
     for gap in gaps:
         clock.now += gap / rate
-        if allowed(quotas, "a", None, most=1):
-            came.append(clock.now)
+        if count_allowed_requests(quotas, "a", None, limit=1):
+            allowed_at.append(clock.now)
 
-    for first, start in enumerate(came):
-        for last in range(first, len(came)):
-            assert last - first + 1 <= burst + rate * (came[last] - start) + 1e-6
+    for first, start in enumerate(allowed_at):
+        for last in range(first, len(allowed_at)):
+            assert last - first + 1 <= burst + rate * (allowed_at[last] - start) + 1e-6

@@ -1,4 +1,4 @@
-"""The limits on clients where they are felt: requests with tokens, subscriptions and sockets of one client."""
+"""The quotas of clients in a running broker: requests, subscriptions and sockets."""
 
 from __future__ import annotations
 
@@ -8,18 +8,17 @@ from support.secured import SecuredBroker
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):
-    """A broker with few of each; twenty requests at once, then one in 1,000 seconds."""
+    """A broker with low quotas: a burst of 20 requests, and then one every 1000 seconds."""
     settings = ("client_requests_s=0.001", "client_burst=20", "client_subscriptions=2", "client_sockets=1")
     directory = tmp_path_factory.mktemp("quotas")
     with SecuredBroker(directory, *(f"limits.{setting}" for setting in settings)) as broker:
         yield broker
 
 
-def test_a_client_that_asks_too_often_is_told_when_to_come_back(secured):
-    """429 with Retry-After and the setting; others, at the same address, are answered."""
+def test_client_over_its_rate_gets_429_without_affecting_other_clients(secured):
     reader, other = secured.headers("reader"), secured.headers("all")
-    answers = [secured.http.get("/query", params={"query": "ASK {}"}, headers=reader) for _ in range(25)]
-    refused = [answer for answer in answers if answer.status_code != 200]
+    responses = [secured.http.get("/query", params={"query": "ASK {}"}, headers=reader) for _ in range(25)]
+    refused = [response for response in responses if response.status_code != 200]
 
     assert len(refused) == 5
     assert refused[0].status_code == 429
@@ -30,8 +29,7 @@ def test_a_client_that_asks_too_often_is_told_when_to_come_back(secured):
     assert secured.http.get("/health").status_code == 200
 
 
-def test_a_client_s_subscriptions_and_sockets_are_counted_over_its_connections(secured):
-    """What ends makes room; what fails takes none; a message that is refused leaves the socket as it is."""
+def test_subscription_and_socket_quotas_span_all_connections_of_a_client(secured):
     token = f"Bearer {secured.token('some')}"
 
     def subscribe(client, sparql="SELECT * { ?s ?p ?o }", **members):

@@ -1,4 +1,4 @@
-"""The certificate, and how it is changed while connections live."""
+"""The TLS ports, and reloading their certificate while connections are open."""
 
 from __future__ import annotations
 
@@ -35,22 +35,21 @@ def broker(authority):
     assert running.stop() == 0
 
 
-def config(authority):
+def make_tls_config(authority):
     return TlsConfig(certificate=str(authority.certificate), key=str(authority.key))
 
 
-def serial(url, authority, name="localhost"):
-    """That of the certificate which a new connection gets; an address as `name` is not told to the broker."""
-    place = urlsplit(url)
+def get_serial_number(url, authority, name="localhost"):
+    """Return the serial number of the certificate that a new connection gets. If `name` is an IP address, no SNI is sent."""
+    address = urlsplit(url)
     with (
-        socket.create_connection((place.hostname, place.port), 10) as plain,
+        socket.create_connection((address.hostname, address.port), 10) as plain,
         authority.context().wrap_socket(plain, server_hostname=name) as secure,
     ):
         return int(secure.getpeercert()["serialNumber"], 16)
 
 
-def test_what_is_wrong_is_told_with_its_settings(authority, tmp_path):
-    """And nothing of what is in the files."""
+def test_invalid_certificate_or_key_raises_an_error_that_names_the_settings(authority, tmp_path):
     (tmp_path / "text").write_text("-----BEGIN NONSENSE-----")
     for certificate, key in (
         (tmp_path / "nowhere", authority.key),
@@ -61,8 +60,7 @@ def test_what_is_wrong_is_told_with_its_settings(authority, tmp_path):
             Certificate(TlsConfig(certificate=str(certificate), key=str(key)))
 
 
-def test_a_key_with_a_password_is_refused(authority):
-    """Rather than asked for on the terminal."""
+def test_encrypted_key_is_rejected_without_a_prompt(authority):
     key = serialization.load_pem_private_key(authority.key.read_bytes(), None)
     authority.key.write_bytes(
         key.private_bytes(
@@ -72,18 +70,17 @@ def test_a_key_with_a_password_is_refused(authority):
         )
     )
     with pytest.raises(ConfigError, match="encrypted"):
-        Certificate(config(authority))
+        Certificate(make_tls_config(authority))
 
 
-def test_the_plain_ports_are_there_beside_it(broker, authority):
-    """All four speak to the same broker; plain paths and /secure on each."""
+def test_plain_and_tls_ports_serve_the_same_broker(broker, authority):
     with httpx.Client(verify=authority.context(), timeout=30) as http:
         for number, base in enumerate((broker.http, broker.https)):
             for prefix in ("", "/secure"):
                 text = f"INSERT DATA {{ <a> <p> '{number}{prefix}' }}"
                 assert http.post(f"{base}{prefix}/update", data={"update": text}).status_code == 200
-        answer = http.get(f"{broker.https}/query", params={"query": QUERY}).json()
-    assert len(answer["results"]["bindings"]) == 4
+        results = http.get(f"{broker.https}/query", params={"query": QUERY}).json()
+    assert len(results["results"]["bindings"]) == 4
     secure = {"ssl": authority.context()}
     over_https = f"{broker.https.replace('https', 'wss')}"
     for url, options in (
@@ -97,84 +94,83 @@ def test_the_plain_ports_are_there_beside_it(broker, authority):
             assert len(client.subscribe(QUERY)["addedResults"]["results"]["bindings"]) == 4
 
 
-def test_event_streams_and_graphs_come_over_it(broker, authority):
-    """The scheme is that of the URLs that the broker makes."""
+def test_graph_store_and_event_streams_work_over_tls(broker, authority):
     with httpx.Client(verify=authority.context(), base_url=broker.https, timeout=30) as http:
-        made = http.post("/rdf-graph-store", content="<a> <b> <c> .", headers={"Content-Type": "text/turtle"})
-        assert made.headers["location"].startswith(f"{broker.https}/rdf-graph-store/")
-        assert http.get(made.headers["location"]).status_code == 200
+        created = http.post(
+            "/rdf-graph-store", content="<a> <b> <c> .", headers={"Content-Type": "text/turtle"}
+        )
+        assert created.headers["location"].startswith(f"{broker.https}/rdf-graph-store/")
+        assert http.get(created.headers["location"]).status_code == 200
         with http.stream(
             "GET", "/subscribe", params={"query": QUERY}, headers={"Accept": "text/event-stream"}
         ) as events:
             assert next(events.iter_lines()).startswith("id: ")
 
 
-def test_old_versions_are_refused(broker, authority):
-    """TLS 1.2 and later; HTTP/1.1 is what is spoken."""
-    place = urlsplit(broker.https)
+def test_tls_before_version_1_2_is_rejected(broker, authority):
+    address = urlsplit(broker.https)
 
-    def version(newest):
+    def negotiate(newest):
         context = authority.context()
         context.set_alpn_protocols(["h2", "http/1.1"])
         context.minimum_version = ssl.TLSVersion.MINIMUM_SUPPORTED
         context.maximum_version = newest
         with (
-            socket.create_connection((place.hostname, place.port), 10) as plain,
+            socket.create_connection((address.hostname, address.port), 10) as plain,
             context.wrap_socket(plain, server_hostname="localhost") as secure,
         ):
             return secure.version(), secure.selected_alpn_protocol()
 
-    assert version(ssl.TLSVersion.MAXIMUM_SUPPORTED) == ("TLSv1.3", "http/1.1")
-    assert version(ssl.TLSVersion.TLSv1_2) == ("TLSv1.2", "http/1.1")
+    assert negotiate(ssl.TLSVersion.MAXIMUM_SUPPORTED) == ("TLSv1.3", "http/1.1")
+    assert negotiate(ssl.TLSVersion.TLSv1_2) == ("TLSv1.2", "http/1.1")
     with (
         pytest.warns(DeprecationWarning, match="TLSv1_1"),
         pytest.raises(OSError, match=r"(?i)ssl|reset|eof"),
     ):
-        version(ssl.TLSVersion.TLSv1_1)
+        negotiate(ssl.TLSVersion.TLSv1_1)
 
 
-def test_the_certificate_is_read_again_while_connections_live(broker, authority):
-    """On SIGHUP; whoever is connected notices nothing, also where no name is told."""
-    before = serial(broker.https, authority)
+def test_sighup_reloads_the_certificate_without_affecting_open_connections(broker, authority):
+    old_serial = get_serial_number(broker.https, authority)
     with (
         httpx.Client(verify=authority.context(), base_url=broker.https, timeout=30) as http,
         Subscriber(broker.wss, ssl=authority.context()) as client,
     ):
         client.subscribe(QUERY)
         assert http.get("/health").status_code == 200
-        now = authority.certify()
+        new_serial = authority.certify()
         broker.process.send_signal(signal.SIGHUP)
-        _wait_for(broker, "the certificate is that of")
+        _wait_for_log(broker, "reloaded the certificate")
         for url in (broker.https, broker.wss):
-            assert {serial(url, authority), serial(url, authority, "127.0.0.1")} == {now}
-        assert now != before
+            assert {get_serial_number(url, authority), get_serial_number(url, authority, "127.0.0.1")} == {
+                new_serial
+            }
+        assert new_serial != old_serial
         assert http.post("/update", data={"update": "INSERT DATA { <a> <p> 1 }"}).status_code == 200
         assert client.notification()["sequence"] == 1
 
 
-def test_a_bad_certificate_leaves_the_old_one(broker, authority):
-    """And is told in the log."""
-    before = serial(broker.https, authority)
+def test_failed_reload_keeps_the_previous_certificate(broker, authority):
+    before = get_serial_number(broker.https, authority)
     old = authority.key.read_bytes()
     authority.certify()
     authority.key.write_bytes(old)
     broker.process.send_signal(signal.SIGHUP)
-    _wait_for(broker, "the certificate stays as it was")
+    _wait_for_log(broker, "previous certificate")
 
-    assert serial(broker.https, authority) == before
+    assert get_serial_number(broker.https, authority) == before
 
 
 @pytest.mark.parametrize("port", ["https", "wss"])
-def test_who_says_nothing_is_let_go(authority, port):
-    """A handshake that does not end takes no longer than tls.handshake_s."""
+def test_silent_client_is_disconnected_after_the_handshake_timeout(authority, port):
     running = RunningBroker.start(*authority.settings(), "--set", "tls.handshake_s=0.3")
     try:
-        place = urlsplit(getattr(running, port))
-        with socket.create_connection((place.hostname, place.port), 30) as silent:
+        address = urlsplit(getattr(running, port))
+        with socket.create_connection((address.hostname, address.port), 30) as silent:
             assert silent.recv(100) == b""
     finally:
         assert running.stop() == 0
 
 
-def _wait_for(broker, words):
-    until(lambda: words in broker.log, what=lambda: broker.log[-500:])
+def _wait_for_log(broker, text):
+    until(lambda: text in broker.log, what=lambda: broker.log[-500:])

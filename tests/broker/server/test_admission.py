@@ -1,4 +1,4 @@
-"""The parts of security, put together."""
+"""The assembly of a broker's security components from its settings."""
 
 from __future__ import annotations
 
@@ -11,24 +11,28 @@ from triplewire.broker.security.authority import OpenAuthority
 from triplewire.broker.security.guarded import Guarded
 from triplewire.broker.server.wiring import admission
 
-CHEAP = {"enabled": True, "secret_kib": 1024}
+FAST_SECURITY_SETTINGS = {"enabled": True, "secret_kib": 1024}
 
 
-async def test_without_security_nobody_is_asked():
-    """And there is nothing to register at."""
-    with admission(Config()) as found:
-        assert isinstance(found.authority, OpenAuthority)
-        assert await found.authority.access(None) is OPEN
-        assert (found.routes, found.open_paths, found.reread()) == ((), frozenset(), True)
+async def test_without_security_every_client_has_full_access():
+    with admission(Config()) as access_control:
+        assert isinstance(access_control.authority, OpenAuthority)
+        assert await access_control.authority.access(None) is OPEN
+        assert (access_control.routes, access_control.open_paths, access_control.reread()) == (
+            (),
+            frozenset(),
+            True,
+        )
 
 
-async def test_with_it_a_token_is_asked_for(tmp_path):
-    """What it takes to get one is open, and nothing else."""
-    with admission(Config(security=SecurityConfig(**CHEAP, directory=str(tmp_path)))) as found:
-        assert isinstance(found.authority, Guarded)
+async def test_with_security_only_the_oauth_paths_are_open(tmp_path):
+    with admission(
+        Config(security=SecurityConfig(**FAST_SECURITY_SETTINGS, directory=str(tmp_path)))
+    ) as access_control:
+        assert isinstance(access_control.authority, Guarded)
         with pytest.raises(Unauthorized):
-            await found.authority.access(None)
-        assert found.open_paths == {
+            await access_control.authority.access(None)
+        assert access_control.open_paths == {
             "/oauth/register",
             "/oauth/token",
             "/oauth/revoke",
@@ -39,26 +43,23 @@ async def test_with_it_a_token_is_asked_for(tmp_path):
     assert {path.name for path in tmp_path.iterdir()} >= {"clients.db", "keys"}
 
 
-async def test_its_files_are_beside_the_data(tmp_path):
-    """Where no directory is given."""
-    config = Config(security=SecurityConfig(**CHEAP), store=StoreConfig(data=str(tmp_path)))
+async def test_security_files_default_to_the_data_directory(tmp_path):
+    config = Config(security=SecurityConfig(**FAST_SECURITY_SETTINGS), store=StoreConfig(data=str(tmp_path)))
     with admission(config):
         assert (tmp_path / "clients.db").exists()
 
 
-async def test_with_a_provider_alone_nobody_registers_here():
-    """Nothing is kept."""
-    config = Config(security=SecurityConfig(**CHEAP, provider="https://provider.example"))
-    with admission(config) as found:
-        assert isinstance(found.authority, Guarded)
-        assert (found.routes, found.open_paths) == ((), frozenset())
+async def test_external_provider_alone_adds_no_oauth_routes():
+    config = Config(security=SecurityConfig(**FAST_SECURITY_SETTINGS, provider="https://provider.example"))
+    with admission(config) as access_control:
+        assert isinstance(access_control.authority, Guarded)
+        assert (access_control.routes, access_control.open_paths) == ((), frozenset())
 
 
-async def test_wrong_permissions_are_told(tmp_path):
-    """And nothing stays open of what was begun."""
+async def test_invalid_permissions_file_raises_config_error(tmp_path):
     (tmp_path / "permissions.toml").write_text("[nonsense]\n")
     settings = SecurityConfig(
-        **CHEAP, directory=str(tmp_path), permissions=str(tmp_path / "permissions.toml")
+        **FAST_SECURITY_SETTINGS, directory=str(tmp_path), permissions=str(tmp_path / "permissions.toml")
     )
     with pytest.raises(ConfigError, match="nonsense"), admission(Config(security=settings)):
         pytest.fail("it starts")

@@ -1,4 +1,4 @@
-"""A process that joins the overlay; what it tells and how it leaves is in test_relay.py."""
+"""The start and end of a process's overlay node. test_relay.py covers its health and metrics pages."""
 
 from __future__ import annotations
 
@@ -13,30 +13,28 @@ from triplewire.broker.server.overlay_node import OverlayNode
 pytestmark = pytest.mark.slow
 
 
-def joining(**settings):
+def make_overlay_node(**settings):
     config = Config(relay=RelayConfig(trackers=("http://127.0.0.1:9",), port=0, **settings))
     return OverlayNode(config, None, OpenAuthority(), lambda: {"status": "ok"})
 
 
-async def test_authorities_that_can_t_be_read():
-    """Are told by the setting's name."""
+async def test_unreadable_ca_file_raises_an_error_that_names_the_setting():
     with pytest.raises(ConfigError, match=r"relay\.ca: .*nothing\.pem"):
-        joining(ca="nothing.pem")
+        make_overlay_node(ca="nothing.pem")
 
 
-async def test_it_says_where_it_is_and_leaves():
-    """What was set counts; where links come in it says itself."""
-    one = joining(node="n1")
+async def test_node_reports_its_actual_or_configured_link_url_and_closes():
+    overlay = make_overlay_node(node="n1")
     try:
-        assert await one.begin("http://127.0.0.1:8001") == f"ws://127.0.0.1:{one.node.port}/links"
-        assert one.node.health()["node"] == "n1"
+        assert await overlay.begin("http://127.0.0.1:8001") == f"ws://127.0.0.1:{overlay.node.port}/links"
+        assert overlay.node.health()["node"] == "n1"
     finally:
-        await one.node.close()
-    await one.node.close()
+        await overlay.node.close()
+    await overlay.node.close()
     with pytest.raises(ShuttingDown):
-        await one.node.ready("news")
-    other = joining(links_at="wss://here.example:1/links")
+        await overlay.node.ready("news")
+    configured = make_overlay_node(links_at="wss://here.example:1/links")
     try:
-        assert await other.begin("") == "wss://here.example:1/links"
+        assert await configured.begin("") == "wss://here.example:1/links"
     finally:
-        await other.node.close()
+        await configured.node.close()

@@ -1,4 +1,4 @@
-"""Where a broker is reached."""
+"""Opening and closing a broker's ports, and the addresses that they report."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from triplewire.gates.stream.port.server import StreamServer
 from triplewire.gates.tls import Certificate
 
 
-class Closing:
-    """A WebSocket gate that has nothing to say."""
+class ClosingGate:
+    """A WebSocket gate that closes every connection immediately."""
 
     async def handle(self, connection):
         await connection.close()
@@ -37,28 +37,27 @@ def config(tmp_path):
     )
 
 
-def router(config):
-    async def nothing(scope, receive, send):
+def make_router(config):
+    async def fallback_app(scope, receive, send):
         pass
 
-    return Router(config.http, config.limits, OpenAuthority(), nothing)
+    return Router(config.http, config.limits, OpenAuthority(), fallback_app)
 
 
 @pytest.mark.parametrize("secure", [False, True])
-async def test_each_port_is_told(config, secure):
-    """An address of IPv6 in brackets; "" where there is no certificate; nobody listens afterwards."""
+async def test_http_and_websocket_ports_listen_at_their_reported_addresses_until_closed(config, secure):
     tls = Certificate(config.tls) if secure else None
     async with (
-        websocket_ports(config, Closing(), tls) as websockets,
-        http_ports(config, router(config), websockets, tls, Quotas(config.limits)) as listening,
+        websocket_ports(config, ClosingGate(), tls) as websockets,
+        http_ports(config, make_router(config), websockets, tls, Quotas(config.limits)) as listening,
     ):
-        places = [listening.http, listening.websocket, listening.https, listening.wss]
+        addresses = [listening.http, listening.websocket, listening.https, listening.wss]
         assert listening.websocket.startswith("[::1]:")
-        assert [bool(place) for place in places] == [True, True, secure, secure]
-        open_ports = [int(place.rpartition(":")[2]) for place in places if place]
+        assert [bool(address) for address in addresses] == [True, True, secure, secure]
+        open_ports = [int(address.rpartition(":")[2]) for address in addresses if address]
         assert len(set(open_ports)) == len(open_ports)
-        for place in filter(None, places):
-            host, _, port = place.rpartition(":")
+        for address in filter(None, addresses):
+            host, _, port = address.rpartition(":")
             _, writer = await asyncio.open_connection(host.strip("[]"), int(port))
             writer.close()
             await writer.wait_closed()
@@ -67,17 +66,16 @@ async def test_each_port_is_told(config, secure):
 
 
 @pytest.mark.parametrize("secure", [False, True])
-async def test_the_stream_ports_are_told(config, secure):
-    """Over TLS the same answers come; nobody listens afterwards."""
+async def test_stream_ports_listen_at_their_reported_addresses_until_closed(config, secure):
     tls = Certificate(config.tls) if secure else None
     server = StreamServer({}, OpenAuthority(), config.limits, config.stream)
     async with stream_ports(config, server, None, tls) as (plain, over_tls):
         assert bool(over_tls) is secure
         context = ssl.create_default_context(cafile=config.tls.certificate)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        for place, how in ((plain, None), *([(over_tls, context)] if secure else [])):
-            port = int(place.rpartition(":")[2])
-            reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=how)
+        for address, tls_context in ((plain, None), *([(over_tls, context)] if secure else [])):
+            port = int(address.rpartition(":")[2])
+            reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=tls_context)
             writer.write(b"GET /nothing/stream HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
             assert (await reader.read()).startswith(b"HTTP/1.1 404 ")
             writer.close()
@@ -86,15 +84,16 @@ async def test_the_stream_ports_are_told(config, secure):
         await asyncio.open_connection("127.0.0.1", int(plain.rpartition(":")[2]))
 
 
-async def test_a_port_that_is_taken_stops_the_start(config):
-    """And leaves the others closed."""
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        port = taken.getsockname()[1]
-        wanted = Config(http=HttpConfig(port=port), websocket=WebSocketConfig(port=0))
+async def test_port_in_use_fails_the_start_and_closes_the_other_ports(config):
+    with socket.create_server(("127.0.0.1", 0)) as occupied:
+        port = occupied.getsockname()[1]
+        conflicting = Config(http=HttpConfig(port=port), websocket=WebSocketConfig(port=0))
         with pytest.raises(OSError, match="in use"):
             async with (
-                websocket_ports(wanted, Closing(), None) as websockets,
-                http_ports(wanted, router(wanted), websockets, None, Quotas(wanted.limits)),
+                websocket_ports(conflicting, ClosingGate(), None) as websockets,
+                http_ports(
+                    conflicting, make_router(conflicting), websockets, None, Quotas(conflicting.limits)
+                ),
             ):
                 pytest.fail("it listens")
         assert not websockets[0].is_serving()

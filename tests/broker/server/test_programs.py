@@ -1,4 +1,4 @@
-"""What programs that run until they are told to stop have in common."""
+"""The process setup and signal handling that the server programs share."""
 
 from __future__ import annotations
 
@@ -18,16 +18,15 @@ from triplewire.broker.server import programs
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_they_end_when_they_are_told(number, capsys, monkeypatch):
-    """By either signal; SIGHUP has them read files again."""
-    for name in ("give_back", "settle"):  # the memory of this process is others' too
+def test_program_reloads_on_sighup_and_drains_on_sigterm_or_sigint(number, capsys, monkeypatch):
+    for name in ("give_back", "settle"):  # these would change the memory management of the test process
         monkeypatch.setattr(programs, name, lambda: None)
     steps = []
 
     def reread():
         steps.append("reread")
         asyncio.get_running_loop().call_later(
-            0.05, lambda: (steps.append("told"), os.kill(os.getpid(), number))
+            0.05, lambda: (steps.append("signaled"), os.kill(os.getpid(), number))
         )
 
     @contextlib.asynccontextmanager
@@ -38,13 +37,13 @@ def test_they_end_when_they_are_told(number, capsys, monkeypatch):
         steps.append("drained")
 
     programs.run(program(), lambda _: ["here", "ready"])
-    assert steps == ["reread", "told", "drained"]
+    assert steps == ["reread", "signaled", "drained"]
     assert capsys.readouterr().out == "here\nready\n"
 
 
 @pytest.fixture
-def as_before():
-    """Limits and loggers of this process are others' too."""
+def restored_limits():
+    """Restore the limit on open files and the logger levels after the test."""
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     levels = {name: logging.getLogger(name).level for name in ("uvicorn", "httpx", "httpcore", "urllib3")}
     yield limits
@@ -53,9 +52,8 @@ def as_before():
         logging.getLogger(name).setLevel(level)
 
 
-def test_they_may_have_many_files_open(as_before):
-    """As many as the system allows; and other libraries are quiet."""
-    hard = as_before[1]
+def test_process_setup_raises_the_open_file_limit_and_quiets_library_loggers(restored_limits):
+    hard = restored_limits[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(1000, hard), hard))
     programs.prepare(LogConfig())
     assert resource.getrlimit(resource.RLIMIT_NOFILE) == (hard, hard)

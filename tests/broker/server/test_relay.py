@@ -1,4 +1,4 @@
-"""`triplewire relay`, put together: streams, links and pages of one process among others, with a real tracker."""
+"""`triplewire relay` as a whole: the streams, links and pages of several relays with a real tracker."""
 
 from __future__ import annotations
 
@@ -23,20 +23,20 @@ from triplewire.gates.web.metrics import RELAY_FIGURES
 
 
 @pytest.fixture
-async def tracked():
-    """A tracker's URL."""
+async def tracker_url():
+    """The URL of a running tracker."""
     config = load(environment={}, overrides=["tracker.port=0", "tracker.collect_s=0"])
     async with tracker.running(config) as running:
         yield running.url
 
 
 @pytest.fixture
-async def relay_of(tracked):
-    """Makes relays of the stream `news`, which end in the end; the last first."""
+async def start_relay(tracker_url):
+    """A function that starts a relay of the stream `news`. The relays stop in reverse order after the test."""
     async with contextlib.AsyncExitStack() as stack:
 
         async def make(node, *overrides):
-            settings = [f"relay.trackers={tracked}", f"relay.node={node}", "streams.news.overlay=true"]
+            settings = [f"relay.trackers={tracker_url}", f"relay.node={node}", "streams.news.overlay=true"]
             ports = ["relay.port=0", "stream.port=0"]
             config = load(environment={}, overrides=[*settings, *ports, *overrides])
             return await stack.enter_async_context(relaying.running(config))
@@ -52,66 +52,64 @@ def pages(relay):
     return "http" + relay.places.links.removeprefix("ws").removesuffix("/links")
 
 
-def item(text):
+def make_event(text):
     return new_item("urn:test", "text/plain", text.encode())
 
 
 @contextlib.asynccontextmanager
 async def followed(url, **options):
-    """The bodies that come at a stream, from now on."""
-    got = []
+    """Consume a stream for the duration of the block, and yield the growing list of its event bodies."""
+    bodies = []
 
-    async def follow():
+    async def consume():
         async with AsyncStreamConsumer(url, **options) as consumer:
-            async for each in consumer:
-                got.append(each.body.decode())  # noqa: PERF401 - it never ends
+            async for event in consumer:
+                bodies.append(event.body.decode())  # noqa: PERF401 - the stream never ends
 
-    task = asyncio.create_task(follow())
+    task = asyncio.create_task(consume())
     try:
-        yield got
+        yield bodies
     finally:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
 
 
-async def met(url, *gots):
-    """Publish until all have an item, and forget what they have."""
+async def wait_until_connected(url, *body_lists):
+    """Publish until every list has received an event, then clear the lists."""
     async with AsyncStreamPublisher(url) as publisher:
         async with asyncio.timeout(60):
-            while not all(gots):
-                await publisher.publish(item("hello"))
+            while not all(body_lists):
+                await publisher.publish(make_event("hello"))
                 await asyncio.sleep(0.05)
-        end = item("end")
+        end = make_event("end")
         await publisher.publish(end)
-        await until(lambda: all(got[-1] == "end" for got in gots))
-        for got in gots:
-            got.clear()
+        await until(lambda: all(bodies[-1] == "end" for bodies in body_lists))
+        for bodies in body_lists:
+            bodies.clear()
 
 
-async def test_relays_have_one_stream(relay_of):
-    """What is published at one comes to consumers of all, once and in its order."""
-    one, two, three = [await relay_of(name) for name in ("r1", "r2", "r3")]
-    assert (one.node, one.streams) == ("r1", ["news"])
-    async with followed(news(one)) as here, followed(news(two)) as there, followed(news(three)) as beyond:
-        await met(news(one), here, there, beyond)
-        async with AsyncStreamPublisher(news(one)) as first, AsyncStreamPublisher(news(three)) as second:
+async def test_events_reach_the_consumers_of_all_relays_once_and_in_order(start_relay):
+    r1, r2, r3 = [await start_relay(name) for name in ("r1", "r2", "r3")]
+    assert (r1.node, r1.streams) == ("r1", ["news"])
+    async with followed(news(r1)) as at_r1, followed(news(r2)) as at_r2, followed(news(r3)) as at_r3:
+        await wait_until_connected(news(r1), at_r1, at_r2, at_r3)
+        async with AsyncStreamPublisher(news(r1)) as first, AsyncStreamPublisher(news(r3)) as second:
             for number in range(20):
-                await first.publish(item(f"a{number}"))
-                await second.publish(item(f"b{number}"), item(f"c{number}"))
-        await until(lambda: len(here) == len(there) == len(beyond) == 60)
-    for got in (here, there, beyond):
-        assert [each for each in got if each[0] == "a"] == [f"a{number}" for number in range(20)]
-        assert [each for each in got if each[0] != "a"] == [
+                await first.publish(make_event(f"a{number}"))
+                await second.publish(make_event(f"b{number}"), make_event(f"c{number}"))
+        await until(lambda: len(at_r1) == len(at_r2) == len(at_r3) == 60)
+    for bodies in (at_r1, at_r2, at_r3):
+        assert [body for body in bodies if body[0] == "a"] == [f"a{number}" for number in range(20)]
+        assert [body for body in bodies if body[0] != "a"] == [
             f"{kind}{number}" for number in range(20) for kind in "bc"
         ]
 
 
-async def test_what_a_relay_tells(relay_of):
-    """Its state, every figure in it with Prometheus' own manners, and where it is."""
-    one, two = await relay_of("r1"), await relay_of("r2")
-    async with followed(news(two)) as got, httpx.AsyncClient(timeout=60) as client:
-        await met(news(one), got)
-        health = (await client.get(f"{pages(two)}/health")).json()
+async def test_relay_reports_its_health_metrics_and_directory(start_relay):
+    r1, r2 = await start_relay("r1"), await start_relay("r2")
+    async with followed(news(r2)) as bodies, httpx.AsyncClient(timeout=60) as client:
+        await wait_until_connected(news(r1), bodies)
+        health = (await client.get(f"{pages(r2)}/health")).json()
         assert health["status"] == "ok"
         assert (health["relay"]["node"], health["relay"]["links"], health["streams"]["consumers"]) == (
             "r2",
@@ -121,9 +119,9 @@ async def test_what_a_relay_tells(relay_of):
         assert health["streams"]["of"]["news"]["followers"] == 1
         assert health["streams"]["of"]["news"]["came"] == health["streams"]["taken"] > 0
         assert {field.name for field in fields(NodeCounts)} <= {
-            place.partition(".")[2] for place, *_ in RELAY_FIGURES
+            health_path.partition(".")[2] for health_path, *_ in RELAY_FIGURES
         }
-        page = await client.get(f"{pages(two)}/metrics")
+        page = await client.get(f"{pages(r2)}/metrics")
         assert page.headers["content-type"].startswith("text/plain")
         families = {family.name: family for family in text_string_to_metric_families(page.text)}
         for _, name, _ in RELAY_FIGURES:
@@ -131,17 +129,20 @@ async def test_what_a_relay_tells(relay_of):
             assert family.type == ("counter" if name.endswith("_total") else "gauge")
             assert family.documentation
         assert families["triplewire_relay_items"].samples[0].value == health["streams"]["taken"]
-        listed = (await client.get(f"http://{two.places.stream}/streams")).json()
-        assert [each["@id"] for each in listed["dcat:dataset"]] == [news(two)]
+        listed = (await client.get(f"http://{r2.places.stream}/streams")).json()
+        assert [dataset["@id"] for dataset in listed["dcat:dataset"]] == [news(r2)]
 
 
-async def test_a_relay_tells_that_it_can_not_keep_its_stream(relay_of, monkeypatch):
-    """Which, and why; and a figure."""
+async def test_relay_reports_a_stream_whose_history_cannot_be_stored(start_relay, monkeypatch):
     monkeypatch.setattr(History, "trouble", "the disk is full")
-    relay = await relay_of("r1")
+    relay = await start_relay("r1")
     async with httpx.AsyncClient(timeout=60) as client:
-        told = (await client.get(f"{pages(relay)}/health")).json()["streams"]
-        assert (told["conflicts"], told["not_kept"], told["of"]["news"]["not_kept"]) == (
+        streams_health = (await client.get(f"{pages(relay)}/health")).json()["streams"]
+        assert (
+            streams_health["conflicts"],
+            streams_health["not_kept"],
+            streams_health["of"]["news"]["not_kept"],
+        ) == (
             0,
             1,
             "the disk is full",
@@ -150,9 +151,8 @@ async def test_a_relay_tells_that_it_can_not_keep_its_stream(relay_of, monkeypat
         assert "\ntriplewire_stream_histories_failing 1.0\n" in page
 
 
-async def test_who_may_see_that_where_somebody_has_to_say_who_they_are(relay_of):
-    """Anybody whether it is well; the rest is for administrators."""
-    relay = await relay_of(
+async def test_secured_relay_shows_anonymous_clients_only_its_status(start_relay):
+    relay = await start_relay(
         "r1", "security.enabled=true", "security.provider=http://127.0.0.1:9", "security.provider_timeout_s=1"
     )
     async with httpx.AsyncClient(timeout=60) as client:
@@ -162,14 +162,13 @@ async def test_who_may_see_that_where_somebody_has_to_say_who_they_are(relay_of)
         assert refused.headers["www-authenticate"].startswith("Bearer")
     async with AsyncStreamPublisher(news(relay)) as publisher:
         with pytest.raises(BrokerRefused) as error:
-            await publisher.publish(item("x"))
+            await publisher.publish(make_event("x"))
         assert error.value.status == 401
 
 
-async def test_a_stream_that_is_kept_is_there_after_a_restart(tracked, tmp_path):
-    """With store.data; the numbers go on."""
+async def test_persistent_stream_survives_a_restart(tracker_url, tmp_path):
     overrides = [
-        f"relay.trackers={tracked}",
+        f"relay.trackers={tracker_url}",
         "relay.port=0",
         "stream.port=0",
         "streams.news.overlay=true",
@@ -180,16 +179,16 @@ async def test_a_stream_that_is_kept_is_there_after_a_restart(tracked, tmp_path)
     for text in ("before", "after"):
         async with relaying.running(config) as relay:
             async with AsyncStreamPublisher(news(relay)) as publisher:
-                await publisher.publish(item(text))
+                await publisher.publish(make_event(text))
             async with httpx.AsyncClient(timeout=60) as client:
-                asked = {"past-events-limit": "9", "non-blocking": "1"}
-                kept = await client.get(f"{news(relay)}/long-polling", params=asked)
-    assert b"before" in kept.content
-    assert b"after" in kept.content
+                params = {"past-events-limit": "9", "non-blocking": "1"}
+                history = await client.get(f"{news(relay)}/long-polling", params=params)
+    assert b"before" in history.content
+    assert b"after" in history.content
 
 
 @pytest.mark.parametrize(
-    ("config", "wrong"),
+    ("config", "expected_text"),
     [
         (Config(), r"relay\.trackers"),
         (Config(relay=RelayConfig(trackers=("http://x",))), "none has overlay"),
@@ -202,71 +201,70 @@ async def test_a_stream_that_is_kept_is_there_after_a_restart(tracked, tmp_path)
         ),
     ],
 )
-async def test_what_can_t_be_relayed(config, wrong):
-    """Says why, before anything is opened."""
-    with pytest.raises(ConfigError, match=wrong):
+async def test_invalid_relay_settings_raise_config_error_before_the_start(config, expected_text):
+    with pytest.raises(ConfigError, match=expected_text):
         async with relaying.running(config):
             pytest.fail("it runs")
 
 
-async def test_what_is_said_at_the_start(relay_of, tracked):
-    """Each place, then `ready`."""
-    relay = await relay_of("r1")
-    config = Config(relay=RelayConfig(trackers=(tracked,)))
+async def test_banner_lists_the_addresses_and_ends_with_ready(start_relay, tracker_url):
+    relay = await start_relay("r1")
+    config = Config(relay=RelayConfig(trackers=(tracker_url,)))
     assert relaying.announcement(config, relay) == [
         f"streams    http://{relay.places.stream}/   (news)",
         f"links      {relay.places.links}   (the node r1)",
-        f"trackers   {tracked}",
+        f"trackers   {tracker_url}",
         "ready",
     ]
 
 
 @pytest.mark.parametrize("kept_s", [600.0, 0.2])
 @pytest.mark.slow
-async def test_a_consumer_that_comes_back_misses_nothing_in_silence(relay_of, kept_s):
-    """Though nobody followed there meanwhile; what is not kept any more by then is told as a gap."""
-    one, two = (
-        await relay_of("r1", f"relay.kept_s={kept_s}"),
-        await relay_of("r2", "relay.linger_s=0.1", "relay.gap_tries=1"),
+async def test_returning_consumer_gets_every_missed_event_or_a_gap(start_relay, kept_s):
+    r1, r2 = (
+        await start_relay("r1", f"relay.kept_s={kept_s}"),
+        await start_relay("r2", "relay.linger_s=0.1", "relay.gap_tries=1"),
     )
     gaps = []
-    async with followed(news(one)) as here, AsyncStreamPublisher(news(one)) as publisher:
-        async with followed(news(two)) as there:
-            await met(news(one), here, there)
-            await publisher.publish(item("a0"))
-            await until(lambda: there == ["a0"])
+    async with followed(news(r1)) as at_r1, AsyncStreamPublisher(news(r1)) as publisher:
+        async with followed(news(r2)) as at_r2:
+            await wait_until_connected(news(r1), at_r1, at_r2)
+            await publisher.publish(make_event("a0"))
+            await until(lambda: at_r2 == ["a0"])
         async with asyncio.timeout(60):
-            while await members(two):  # noqa: ASYNC110 - of another process, as it were
+            while await count_memberships(r2):  # noqa: ASYNC110 - the relay's state is visible only over HTTP
                 await asyncio.sleep(0.05)
         for number in range(1, 21):
-            await publisher.publish(item(f"a{number}"))
-        await until(lambda: len(here) == 21)
+            await publisher.publish(make_event(f"a{number}"))
+        await until(lambda: len(at_r1) == 21)
         await asyncio.sleep(2 * kept_s if kept_s < 1 else 0)
-        last_seen = await newest(two)
-        async with followed(news(two), last_seen=last_seen, on_gap=gaps.append) as again:
+        last_seen = await get_newest_event_id(r2)
+        async with followed(news(r2), last_seen=last_seen, on_gap=gaps.append) as resumed:
             if kept_s > 1:
-                await until(lambda: len(again) == 20, 60)
+                await until(lambda: len(resumed) == 20, 60)
             count = 20
-            while not again or again[-1][0] != "b":  # at the next item, once the relay is back
-                await publisher.publish(item(f"b{count}"))
+            while (
+                not resumed or resumed[-1][0] != "b"
+            ):  # once the relay has rejoined, the next event reveals the gap
+                await publisher.publish(make_event(f"b{count}"))
                 count += 1
                 await asyncio.sleep(0.1)
-            await until(lambda: again[-1] == f"b{count - 1}")
+            await until(lambda: resumed[-1] == f"b{count - 1}")
     missed = sum(gap.missing.last - gap.missing.first + 1 for gap in gaps)
-    assert len(again) + missed == count
-    assert again == sorted(again, key=lambda text: int(text[1:]))
+    assert len(resumed) + missed == count
+    assert resumed == sorted(resumed, key=lambda text: int(text[1:]))
     assert (missed == 0) == (kept_s > 1)
 
 
-async def members(relay):
-    """How many streams it is in."""
+async def count_memberships(relay):
+    """Return the number of overlays of which the relay is a member."""
     async with httpx.AsyncClient(timeout=60) as client:
         return (await client.get(f"{pages(relay)}/health")).json()["relay"]["members"]
 
 
-async def newest(relay):
-    """The id of the newest item that it keeps."""
+async def get_newest_event_id(relay):
+    """Return the ID of the newest event in the relay's history."""
     async with httpx.AsyncClient(timeout=60) as client:
-        asked = {"past-events-limit": "1", "non-blocking": "1"}
-        kept = (await client.get(f"{news(relay)}/long-polling", params=asked)).text
-    return kept.split("Event-Id: ")[1].split("\r\n")[0]
+        params = {"past-events-limit": "1", "non-blocking": "1"}
+        history = (await client.get(f"{news(relay)}/long-polling", params=params)).text
+    return history.split("Event-Id: ")[1].split("\r\n")[0]

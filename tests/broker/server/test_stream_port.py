@@ -1,4 +1,4 @@
-"""The stream port, and where it is."""
+"""The URL at which clients and other machines reach the stream port."""
 
 from __future__ import annotations
 
@@ -18,32 +18,30 @@ async def port():
     return StreamPort(config, {}, OpenAuthority(), Quotas(config.limits))
 
 
-async def test_where_all_addresses_are_listened_at_the_caller_s_name_is_told(port):
-    """0.0.0.0 is no place to go to."""
-    for at, hostname, place in (
+async def test_wildcard_address_is_replaced_by_the_host_name_that_the_client_used(port):
+    for address, hostname, origin in (
         ("0.0.0.0:7", "sensors.example", "http://sensors.example:7"),
         ("[::]:7", "::1", "http://[::1]:7"),
         ("0.0.0.0:7", None, "http://0.0.0.0:7"),
         ("127.0.0.1:7", "sensors.example", "http://127.0.0.1:7"),
     ):
-        port._at = at
-        assert port.origin(hostname, "http") == port.origin(hostname, "https") == place
+        port._at = address
+        assert port.origin(hostname, "http") == port.origin(hostname, "https") == origin
 
 
-async def test_who_comes_over_tls_is_told_the_port_over_tls(port):
-    """Where there is one; who does not come so is not sent there, as it may not trust the certificate."""
+async def test_only_https_clients_are_directed_to_the_tls_port(port):
+    """Other clients may not trust the certificate."""
     port._at, port._at_tls = "127.0.0.1:7", "0.0.0.0:8"
     assert port.origin("sensors.example", "https") == "https://sensors.example:8"
     assert port.origin("sensors.example", "http") == "http://127.0.0.1:7"
 
 
-async def test_other_machines_are_told_this_one_s_name(port, monkeypatch):
-    """Where all addresses are listened at; over TLS where that is, and as it is set otherwise."""
+async def test_public_url_uses_the_machines_host_name_and_prefers_tls(port, monkeypatch):
     monkeypatch.setattr(socket, "gethostname", lambda: "relay7")
-    for at, at_tls, place in (
+    for address, tls_address, url in (
         ("0.0.0.0:7", "", "http://relay7:7"),
         ("[::]:7", "[::]:8", "https://relay7:8"),
         ("10.0.0.5:7", "", "http://10.0.0.5:7"),
     ):
-        port._at, port._at_tls = at, at_tls
-        assert port.reached == place
+        port._at, port._at_tls = address, tls_address
+        assert port.reached == url

@@ -1,4 +1,4 @@
-"""Streams and what serves them, put together."""
+"""The assembly of a broker's streams and their port."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from triplewire.broker.server.streams import Streams
 
 
 @pytest.fixture
-async def streams_of():
+async def make_streams():
     broker = Running()
 
     def make(host="127.0.0.1", **streams):
@@ -24,33 +24,31 @@ async def streams_of():
     await broker.scheduler.close()
 
 
-async def test_they_are_there_until_the_block_ends(streams_of):
-    """With their directory and their figures."""
-    streams = streams_of(events=StreamConfig(title="What happens"))
-    async with streams.served(None) as (place, over_tls, links), httpx.AsyncClient(timeout=60) as client:
+async def test_streams_directory_and_health_are_served_until_the_block_ends(make_streams):
+    streams = make_streams(events=StreamConfig(title="What happens"))
+    async with streams.served(None) as (address, over_tls, links), httpx.AsyncClient(timeout=60) as client:
         assert over_tls == links == ""
-        listed = await client.get(f"http://{place}/streams")
+        listed = await client.get(f"http://{address}/streams")
         (only,) = listed.json()["dcat:dataset"]
-        assert (only["@id"], only["dct:title"]) == (f"http://{place}/events", "What happens")
-        answer = await client.post(
-            f"http://{place}/events/publish",
+        assert (only["@id"], only["dct:title"]) == (f"http://{address}/events", "What happens")
+        response = await client.post(
+            f"http://{address}/events/publish",
             content=b'{"Event-Id": "e1", "Source-Id": "s", "Syntax": "text/plain", "Body": "x"}',
             headers={"Content-Type": "application/json"},
         )
-        assert answer.status_code == 200
-        told = streams.health()
-        assert (told["count"], told["taken"], told["consumers"], told["shed"]) == (1, 1, 0, 0)
-        assert told["of"]["events"]["kept"] == 1
-        assert (told["workers"], told["replaced"], told["selections"]) == (0, 0, 0)
+        assert response.status_code == 200
+        health = streams.health()
+        assert (health["count"], health["taken"], health["consumers"], health["shed"]) == (1, 1, 0, 0)
+        assert health["of"]["events"]["kept"] == 1
+        assert (health["workers"], health["replaced"], health["selections"]) == (0, 0, 0)
     async with httpx.AsyncClient(timeout=60) as client:
         with pytest.raises(httpx.ConnectError):
-            await client.get(f"http://{place}/streams")
+            await client.get(f"http://{address}/streams")
     assert streams.health()["count"] == 0
 
 
-async def test_a_stream_that_can_t_be_made_stops_the_start(streams_of):
-    """And leaves no port open."""
-    streams = streams_of(a=StreamConfig(kind="relay", url="nonsense"))
+async def test_invalid_stream_setting_fails_the_start(make_streams):
+    streams = make_streams(a=StreamConfig(kind="relay", url="nonsense"))
     with pytest.raises(ConfigError, match=r"streams\.a\.url"):
         async with streams.served(None):
             pytest.fail("it listens")

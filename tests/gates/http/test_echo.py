@@ -1,18 +1,16 @@
-"""/echo, as SEPA has it."""
+"""SEPA's /echo endpoint."""
 
 from __future__ import annotations
 
 
-def test_a_request_comes_back(sparql):
-    """Its method, its headers and its body, and no secret that a proxy may have added."""
+def test_echo_returns_method_headers_and_body_without_secrets(sparql):
     headers = {"X-One": "1", "Cookie": "secret"}
-    told = sparql.http.post("/echo", content="ciao é", headers=headers).json()
-    assert (told["method"], told["protocol"], told["body"]) == ("POST", "HTTP", "ciao é")
-    assert told["headers"]["x-one"] == "1"
-    assert "cookie" not in told["headers"]
+    echoed = sparql.http.post("/echo", content="ciao é", headers=headers).json()
+    assert (echoed["method"], echoed["protocol"], echoed["body"]) == ("POST", "HTTP", "ciao é")
+    assert echoed["headers"]["x-one"] == "1"
+    assert "cookie" not in echoed["headers"]
     assert sparql.http.get("/echo").json()["body"] == ""
 
 
-def test_it_has_a_bound(sparql):
-    """It is for looking, not for loading."""
+def test_echo_rejects_a_large_body(sparql):
     assert sparql.http.post("/echo", content="x" * 70_000).status_code == 413

@@ -1,4 +1,4 @@
-"""Percent-encoding undone in pieces, wherever they are cut."""
+"""Percent-decoding in chunks gives the same result wherever the chunks are split."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ PARTS = st.lists(
 
 
 @pytest.fixture(autouse=True, scope="module")
-def small_pieces():
-    """Many borders in little data."""
+def small_chunks():
+    """Use tiny chunks, so that little data has many chunk boundaries."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(parameters, "PIECE", 3)
         patch.setattr(parameters, "REST_S", 0)
@@ -26,20 +26,17 @@ def small_pieces():
 
 
 @given(PARTS.map(b"".join))
-async def test_pieces_are_decoded_as_the_whole_is(data):
-    """Also what is no escape."""
+async def test_decoding_in_chunks_equals_decoding_at_once(data):
     assert await unescaped(data) == unquote_to_bytes(data.replace(b"+", b" "))
 
 
 @given(st.text())
-async def test_what_was_encoded_comes_back(text):
-    """Any text."""
+async def test_quoted_text_round_trips(text):
     assert (await unescaped(quote_plus(text).encode())).decode() == text
 
 
 @pytest.mark.parametrize("shift", range(4))
-async def test_an_escape_at_the_border_of_real_pieces_is_not_cut(shift, monkeypatch):
-    """The same with their real size."""
+async def test_escape_at_a_real_chunk_boundary_is_not_split(shift, monkeypatch):
     monkeypatch.setattr(parameters, "PIECE", PIECE)
     data = b"x" * (PIECE - shift) + b"%41%42"
 

@@ -1,4 +1,4 @@
-"""Who the client is behind proxies, and that nobody can say so who is not trusted."""
+"""The client's address and URL behind reverse proxies, which only trusted addresses may report."""
 
 from __future__ import annotations
 
@@ -9,29 +9,29 @@ from support.running import RunningBroker
 
 from triplewire.gates.http.forwarded import Forwarded
 
-HERE, THERE = "10.0.0.1", "10.0.0.2"
+PROXY, OTHER_PROXY = "10.0.0.1", "10.0.0.2"
 
 
-async def told(peer, *headers):
-    """What the application sees: the client's address, the scheme and the host."""
-    seen = {}
+async def apply_proxy_headers(peer, *headers):
+    """Return the client address, scheme and host that the application sees for a request from `peer`."""
+    seen_scope = {}
 
     async def application(scope, _receive, _send):
-        seen.update(scope)
+        seen_scope.update(scope)
 
     scope = {"client": (peer, 5), "scheme": "http", "headers": [(b"host", b"inner"), *headers]}
     await Forwarded(application, ["10.0.0.0/24", "::1"])(scope, None, None)
-    host = dict(seen["headers"])[b"host"].decode()
-    return seen["client"][0], seen["scheme"], host
+    host = dict(seen_scope["headers"])[b"host"].decode()
+    return seen_scope["client"][0], seen_scope["scheme"], host
 
 
 @pytest.mark.parametrize(
     ("peer", "headers", "expected"),
     [
-        (HERE, [], (HERE, "http", "inner")),
-        (HERE, [(b"x-forwarded-for", b"1.2.3.4")], ("1.2.3.4", "http", "inner")),
+        (PROXY, [], (PROXY, "http", "inner")),
+        (PROXY, [(b"x-forwarded-for", b"1.2.3.4")], ("1.2.3.4", "http", "inner")),
         (
-            HERE,
+            PROXY,
             [
                 (b"x-forwarded-for", b"1.2.3.4"),
                 (b"x-forwarded-proto", b"https"),
@@ -39,7 +39,7 @@ async def told(peer, *headers):
             ],
             ("1.2.3.4", "https", "a.org"),
         ),
-        (HERE, [(b"x-forwarded-for", b"6.6.6.6, 1.2.3.4, 10.0.0.2")], ("1.2.3.4", "http", "inner")),
+        (PROXY, [(b"x-forwarded-for", b"6.6.6.6, 1.2.3.4, 10.0.0.2")], ("1.2.3.4", "http", "inner")),
         ("1.2.3.4", [(b"x-forwarded-for", b"6.6.6.6")], ("1.2.3.4", "http", "inner")),
         (
             "::1",
@@ -47,22 +47,20 @@ async def told(peer, *headers):
             ("2001:db8::1", "https", "a.org:8443"),
         ),
         (
-            HERE,
+            PROXY,
             [(b"forwarded", b"for=6.6.6.6;host=evil, for=1.2.3.4;proto=https;host=a.org")],
             ("1.2.3.4", "https", "a.org"),
         ),
-        (HERE, [(b"forwarded", b"for=_hidden;proto=https")], (HERE, "https", "inner")),
-        (HERE, [(b"x-forwarded-for", b"1.2.3.4:555")], ("1.2.3.4", "http", "inner")),
-        (HERE, [(b"x-forwarded-for", b'";,=')], (HERE, "http", "inner")),
+        (PROXY, [(b"forwarded", b"for=_hidden;proto=https")], (PROXY, "https", "inner")),
+        (PROXY, [(b"x-forwarded-for", b"1.2.3.4:555")], ("1.2.3.4", "http", "inner")),
+        (PROXY, [(b"x-forwarded-for", b'";,=')], (PROXY, "http", "inner")),
     ],
 )
-async def test_what_is_believed(peer, headers, expected):
-    """From the last hop on, up to the first address that is not trusted."""
-    assert await told(peer, *headers) == expected
+async def test_hops_are_trusted_from_the_last_up_to_the_first_untrusted_address(peer, headers, expected):
+    assert await apply_proxy_headers(peer, *headers) == expected
 
 
-def test_one_client_behind_a_proxy_does_not_shut_out_the_others():
-    """Each has requests of its own."""
+def test_clients_behind_one_proxy_have_separate_rate_limits():
     broker = RunningBroker.start(
         "--set=http.trusted_proxies=127.0.0.1",
         "--set=limits.address_requests_s=0.001",
@@ -71,15 +69,15 @@ def test_one_client_behind_a_proxy_does_not_shut_out_the_others():
     )
     try:
 
-        def ask(address):
+        def get_query_status(address):
             headers = {"X-Forwarded-For": address}
             return httpx.get(
                 f"{broker.http}/query", params={"query": "ASK {}"}, headers=headers, timeout=30
             ).status_code
 
-        assert [ask("1.2.3.4") for _ in range(4)] == [200, 200, 200, 429]
-        assert ask("1.2.3.5") == 200
-        with Raw(broker.http) as raw:  # behind a head that is known, too
+        assert [get_query_status("1.2.3.4") for _ in range(4)] == [200, 200, 200, 429]
+        assert get_query_status("1.2.3.5") == 200
+        with Raw(broker.http) as raw:  # also for cached heads on the fast path
             statuses = []
             for address in ("1.2.3.6",) * 4 + ("1.2.3.7",):
                 head = f"X-Forwarded-For: {address}\r\nContent-Type: application/sparql-update\r\nContent-Length: 14"
@@ -98,16 +96,15 @@ def test_one_client_behind_a_proxy_does_not_shut_out_the_others():
 @pytest.mark.parametrize(
     ("peer", "prefix", "expected"),
     [
-        (HERE, b"/a/", "/a"),
-        (HERE, b"/a/b-1", "/a/b-1"),
+        (PROXY, b"/a/", "/a"),
+        (PROXY, b"/a/b-1", "/a/b-1"),
         ("1.2.3.4", b"/a", None),
-        (HERE, b"//evil.example", None),
-        (HERE, b"/a b", None),
-        (HERE, b"a", None),
+        (PROXY, b"//evil.example", None),
+        (PROXY, b"/a b", None),
+        (PROXY, b"a", None),
     ],
 )
-async def test_the_path_that_a_proxy_took_away(peer, prefix, expected):
-    """It is a path, and nothing that makes another host of a URL."""
+async def test_forwarded_prefix_is_accepted_only_as_a_plain_path_from_a_trusted_proxy(peer, prefix, expected):
     seen = {}
 
     async def application(scope, _receive, _send):

@@ -1,4 +1,4 @@
-"""Many clients write a head, and then its body: both are taken together, and nobody waits for a body that does not come."""
+"""The fast path briefly holds the head of a short POST, for clients that write the head and the body separately."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ from triplewire.gates.http.response import Written
 HEAD = b"POST /update HTTP/1.1\r\nHost: x\r\nContent-Length: 4\r\n\r\n"
 
 
-class Application:
-    """Answers 200 with the body where it is not called, else 201; at /early 404, without reading one."""
+class EchoApplication:
+    """An application that echoes the body with 200 on the fast path and 201 over ASGI. /early gets 404 without a read."""
 
-    def prepared(self, _):
+    def prepare(self, _):
         return lambda body, *_: Written(200, b"content-length: 4\r\n", body)
 
     async def __call__(self, scope, receive, send):
@@ -41,7 +41,7 @@ class Client:
         self.reader, self.writer, self.state = reader, writer, state
 
     async def send(self, *parts):
-        """Each comes by itself."""
+        """Write each part so that the server receives it separately."""
         for part in parts:
             self.writer.write(part)
             await run_ready_tasks()
@@ -53,13 +53,13 @@ class Client:
 
 
 @pytest.fixture
-def connected(monkeypatch):
-    """A client of a server that waits so long for a body."""
+def connect_client(monkeypatch):
+    """A function that connects a client to a server whose fast path waits `wait_s` for a body."""
 
     @asynccontextmanager
     async def connect(wait_s, keep_alive_s=60):
         monkeypatch.setattr(fast_path, "_MAX_BODY_WAIT_S", wait_s)
-        application, state = Application(), ServerState()
+        application, state = EchoApplication(), ServerState()
         config = uvicorn.Config(
             application, log_config=None, access_log=False, timeout_keep_alive=keep_alive_s
         )
@@ -80,8 +80,8 @@ def connected(monkeypatch):
     return connect
 
 
-async def test_they_are_answered_as_if_they_had_come_at_once(connected):
-    async with connected(60) as client:
+async def test_head_and_body_in_separate_writes_take_the_fast_path(connect_client):
+    async with connect_client(60) as client:
         for body in (b"abcd", b"\r\n\r\n", b"efgh"):
             await client.send(HEAD, body)
             assert await client.response() == (200, body)
@@ -92,16 +92,16 @@ async def test_they_are_answered_as_if_they_had_come_at_once(connected):
 
 
 @pytest.mark.parametrize(("delay_s", "parts"), [(61, [b"abcd"]), (0, [b"ab", b"cd"])])
-async def test_a_body_that_is_late_or_in_parts_takes_the_longer_way(connected, delay_s, parts):
-    async with connected(60, keep_alive_s=600) as client:
+async def test_late_or_split_body_takes_the_general_path(connect_client, delay_s, parts):
+    async with connect_client(60, keep_alive_s=600) as client:
         await client.send(HEAD)
         await advance_loop_clock(delay_s)
         await client.send(*parts)
         assert await client.response() == (201, b"abcd")
 
 
-async def test_a_refusal_needs_no_body(connected):
-    async with connected(0.05) as client:
+async def test_request_is_rejected_even_if_its_body_never_arrives(connect_client):
+    async with connect_client(0.05) as client:
         await client.send(HEAD.replace(b"update", b"early"))
         assert await client.response() == (404, b"")
 
@@ -115,14 +115,14 @@ async def test_a_refusal_needs_no_body(connected):
         (HEAD.replace(b"update", b"early").replace(b"Content-Length: 4", b"Transfer-Encoding: chunked"), 404),
     ],
 )
-async def test_other_heads_are_read_at_once(connected, head, status):
-    async with connected(60) as client:
+async def test_head_is_not_held_for_expect_long_or_chunked_bodies(connect_client, head, status):
+    async with connect_client(60) as client:
         await client.send(head)
         assert await client.response() == (status, b"")
 
 
-async def test_a_request_that_has_begun_outlasts_keep_alive_and_the_server_s_end(connected):
-    async with connected(600) as client:
+async def test_held_head_survives_the_keep_alive_timeout_and_shutdown(connect_client):
+    async with connect_client(600) as client:
         await client.send(HEAD + b"abcd", HEAD)
         assert await client.response() == (200, b"abcd")
         await advance_loop_clock(61)
@@ -132,8 +132,8 @@ async def test_a_request_that_has_begun_outlasts_keep_alive_and_the_server_s_end
         assert await client.response() == (201, b"efgh")
 
 
-async def test_keep_alive_is_counted_from_the_last_request(connected):
-    async with connected(600, keep_alive_s=100) as client:
+async def test_keep_alive_is_counted_from_the_last_request(connect_client):
+    async with connect_client(600, keep_alive_s=100) as client:
         for _ in range(4):
             await client.send(HEAD + b"abcd")
             assert await client.response() == (200, b"abcd")

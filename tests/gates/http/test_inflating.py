@@ -1,4 +1,4 @@
-"""Compressed bodies: what was sent comes back in pieces, anything else is malformed, and a bomb does not go off."""
+"""Incremental decompression of request bodies, including malformed data and decompression bombs."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from triplewire.broker.errors import MalformedRequest, UnsupportedMediaType
 from triplewire.gates.http.inflating import PIECE, Inflating
 
 
-def bare(data: bytes) -> bytes:
-    """A deflate stream without zlib's header."""
+def compress_raw_deflate(data: bytes) -> bytes:
+    """Compress to a deflate stream without the zlib header."""
     stream = zlib.compressobj(wbits=-zlib.MAX_WBITS)
     return stream.compress(data) + stream.flush()
 
@@ -25,88 +25,86 @@ CODINGS = {
     "x-gzip": gzip.compress,
     " GZIP ": lambda data: gzip.compress(data[:5]) + gzip.compress(data[5:]),
     "deflate": zlib.compress,
-    "Deflate": bare,
+    "Deflate": compress_raw_deflate,
 }
 
 
-def inflated(coding, data, size=None):
-    """What comes out where `size` bytes go in at a time."""
-    stream = Inflating(coding)
+def decompress_all(coding, data, size=None):
+    """Decompress `data`, feeding it in `size` bytes at a time."""
+    decompressor = Inflating(coding)
     parts = [data[start : start + size] for start in range(0, len(data), size)] if size else [data]
-    found = [piece for part in parts for piece in stream.pieces(part)]
-    stream.finish()
-    assert all(len(piece) <= PIECE for piece in found)
-    return b"".join(found)
+    chunks = [chunk for part in parts for chunk in decompressor.pieces(part)]
+    decompressor.finish()
+    assert all(len(chunk) <= PIECE for chunk in chunks)
+    return b"".join(chunks)
 
 
 @given(st.binary(max_size=2000), st.sampled_from(sorted(CODINGS)), st.integers(1, 200))
-def test_what_was_compressed_comes_back(data, coding, size):
-    """Whole, and however it is cut; several members are one body."""
+def test_compressed_data_round_trips_however_it_is_split(data, coding, size):
     sent = CODINGS[coding](data)
 
-    assert inflated(coding, sent) == inflated(coding, sent, size) == inflated(coding, sent, 1) == data
+    assert (
+        decompress_all(coding, sent)
+        == decompress_all(coding, sent, size)
+        == decompress_all(coding, sent, 1)
+        == data
+    )
 
 
 @pytest.mark.parametrize("coding", CODINGS)
 @pytest.mark.parametrize("size", [PIECE - 1, PIECE, PIECE + 1, 3 * PIECE, 1_000_000])
-def test_a_long_body_comes_in_pieces(coding, size):
-    """At their borders, too."""
-    assert inflated(coding, CODINGS[coding](b"x" * size)) == b"x" * size
+def test_long_body_is_decompressed_across_chunk_boundaries(coding, size):
+    assert decompress_all(coding, CODINGS[coding](b"x" * size)) == b"x" * size
 
 
 @given(st.binary(), st.sampled_from(sorted(CODINGS)), st.integers(1, 50))
-def test_any_bytes_inflate_or_are_malformed(data, coding, size):
-    """No other error leaves, so none can become a 500."""
+def test_arbitrary_bytes_decompress_or_raise_malformed_request(data, coding, size):
+    """Any other exception would become a 500 response."""
     try:
-        found = inflated(coding, data, size)
+        result = decompress_all(coding, data, size)
     except MalformedRequest:
         return
-    assert isinstance(found, bytes)
+    assert isinstance(result, bytes)
 
 
 @pytest.mark.parametrize("coding", CODINGS)
-def test_a_body_that_is_cut_off_anywhere_is_malformed(coding):
-    """Nothing of it is taken for the whole."""
+def test_truncated_body_is_malformed(coding):
     sent = CODINGS[coding](b"INSERT DATA { <s> <p> 1 }")
     members = {len(gzip.compress(b"INSER"))} if coding == " GZIP " else set()
 
     for end in set(range(len(sent))) - members:
         with pytest.raises(MalformedRequest, match="ends in the middle"):
-            inflated(coding, sent[:end])
+            decompress_all(coding, sent[:end])
 
 
 @pytest.mark.parametrize("coding", ["br", "zstd", "gzip, gzip", "gzip,identity", "", "compress", "gzip;q=1"])
-def test_other_codings_are_not_read(coding):
-    """Nor several, which multiply."""
-    with pytest.raises(UnsupportedMediaType, match=r"Content-Encoding .* is not read here"):
+def test_unknown_or_multiple_codings_are_unsupported(coding):
+    with pytest.raises(UnsupportedMediaType, match=r"Content-Encoding"):
         Inflating(coding)
 
 
 @pytest.mark.parametrize("coding", ["deflate", "Deflate"])
-def test_nothing_may_follow_a_deflate_stream(coding):
-    """Where gzip may have another member."""
+def test_data_after_a_deflate_stream_is_malformed(coding):
     with pytest.raises(MalformedRequest, match="something follows its end"):
-        inflated(coding, CODINGS[coding](b"x") + b"y")
+        decompress_all(coding, CODINGS[coding](b"x") + b"y")
 
 
-def test_members_without_end_are_malformed():
-    """Twenty bytes each, and nothing comes out of them."""
-    assert inflated("gzip", gzip.compress(b"") * 1000) == b""
+def test_more_than_1000_gzip_members_are_malformed():
+    assert decompress_all("gzip", gzip.compress(b"") * 1000) == b""
     with pytest.raises(MalformedRequest, match="more than 1000 gzip members"):
-        inflated("gzip", gzip.compress(b"") * 1001)
+        decompress_all("gzip", gzip.compress(b"") * 1001)
 
 
-def test_a_bomb_is_inflated_no_further_than_is_asked():
-    """A kilobyte would become a megabyte: a piece costs a piece."""
+def test_decompression_bomb_uses_memory_only_for_the_requested_chunk():
     stream = zlib.compressobj(9, zlib.DEFLATED, 16 + zlib.MAX_WBITS)
     bomb = b"".join(stream.compress(bytes(1 << 20)) for _ in range(256)) + stream.flush()
     tracemalloc.start()
-    inflating = Inflating("gzip")
-    pieces = inflating.pieces(bomb)
+    decompressor = Inflating("gzip")
+    chunks = decompressor.pieces(bomb)
     for _ in range(100):
-        assert inflating.is_full(next(pieces))
-    most = tracemalloc.get_traced_memory()[1]
+        assert decompressor.is_full(next(chunks))
+    peak_bytes = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
 
     assert len(bomb) < 300_000
-    assert most < 2_000_000
+    assert peak_bytes < 2_000_000

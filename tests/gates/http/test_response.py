@@ -1,4 +1,4 @@
-"""What every response has: CORS for pages of any origin, compression for large bodies, errors in SEPA's form."""
+"""What all responses have in common: CORS headers, compression of large bodies, and SEPA's error format."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ PATHS = [
     "/",
     "/nowhere",
 ]
-LONG = (
+LARGE_RESULTS_QUERY = (
     "SELECT ?x { VALUES ?x { "
     + " ".join(f"<http://example.org/thing/{number}>" for number in range(300))
     + " } }"
@@ -27,8 +27,8 @@ LONG = (
 
 @pytest.mark.parametrize("origin", ["https://dashboard.example.org", "null", "http://localhost:3000"])
 @pytest.mark.parametrize("path", PATHS)
-def test_a_preflight_is_204_for_any_origin(sparql, path, origin):
-    """Method and headers are allowed as they are asked for (vaimee/SEPA#12: it was 500)."""
+def test_preflight_allows_any_origin_method_and_header(sparql, path, origin):
+    """SEPA's engine responded with 500 (vaimee/SEPA#12)."""
     response = sparql.http.options(
         path,
         headers={
@@ -60,8 +60,8 @@ def test_a_preflight_is_204_for_any_origin(sparql, path, origin):
         ("POST", "/health", 405),
     ],
 )
-def test_every_response_may_be_read_by_a_page_of_any_origin(sparql, method, path, status):
-    """Errors too, or a browser shows its own; without an Origin the headers are spared."""
+def test_every_response_has_cors_headers_if_the_request_has_an_origin(sparql, method, path, status):
+    """Errors need them too, or the browser hides the error from the page."""
     response = sparql.http.request(method, path, headers=ORIGIN)
 
     assert response.status_code == status
@@ -80,8 +80,7 @@ def test_every_response_may_be_read_by_a_page_of_any_origin(sparql, method, path
         ("/subscribe", "GET, POST, OPTIONS"),
     ],
 )
-def test_options_tells_the_methods(sparql, path, allow):
-    """Also where no browser asks."""
+def test_options_lists_the_allowed_methods(sparql, path, allow):
     response = sparql.http.options(path)
 
     assert response.status_code == 204
@@ -108,10 +107,9 @@ def test_options_tells_the_methods(sparql, path, allow):
         ("", False),
     ],
 )
-def test_a_large_answer_is_compressed_for_those_who_take_it(sparql, accept, compressed):
-    """RFC 9110, 12.5.3; the length is that of the bytes sent."""
+def test_large_response_is_compressed_if_the_client_accepts_gzip(sparql, accept, compressed):
     with sparql.http.stream(
-        "GET", "/query", params={"query": LONG}, headers={"Accept-Encoding": accept}
+        "GET", "/query", params={"query": LARGE_RESULTS_QUERY}, headers={"Accept-Encoding": accept}
     ) as response:
         body = b"".join(response.iter_raw())
 
@@ -121,15 +119,13 @@ def test_a_large_answer_is_compressed_for_those_who_take_it(sparql, accept, comp
     assert (gzip.decompress(body) if compressed else body).count(b'"uri"') == 300
 
 
-def test_a_small_answer_is_not_compressed(sparql):
-    """Below http.gzip_bytes it would cost more than it saves."""
+def test_small_response_is_not_compressed(sparql):
     response = sparql.http.get("/query", params={"query": "ASK {}"}, headers={"Accept-Encoding": "gzip"})
 
     assert "content-encoding" not in response.headers
 
 
-def test_an_error_is_sepas_flat_object(sparql):
-    """Three members; the status is that of HTTP."""
+def test_error_body_is_sepas_flat_json_object(sparql):
     response = sparql.query("SELECT")
 
     assert set(response.json()) == {"error", "status_code", "error_description"}

@@ -1,4 +1,4 @@
-"""A path leads to its gate, also under /secure and with a slash at its end; what leads nowhere is told so."""
+"""Routing of paths to gates, including the /secure prefix, trailing slashes and unknown paths."""
 
 from __future__ import annotations
 
@@ -8,14 +8,13 @@ import pytest
 @pytest.mark.parametrize(
     "path", ["/query", "/query/", "/secure/query", "/secure/query/", "/sparql", "/secure/sparql", "/%71uery"]
 )
-def test_a_query_path_answers_queries(sparql, path):
-    """SEPA's clients use /secure; a slash at the end is no reason to fail."""
+def test_every_spelling_of_the_query_path_serves_queries(sparql, path):
+    """SEPA's clients use the /secure prefix."""
     assert sparql.http.get(path, params={"query": "ASK {}"}).json()["boolean"] is True
 
 
 @pytest.mark.parametrize("path", ["/update", "/update/", "/secure/update", "/secure/sparql"])
-def test_an_update_path_takes_updates(sparql, path):
-    """The same gate under each."""
+def test_every_spelling_of_the_update_path_accepts_updates(sparql, path):
     assert sparql.http.post(path, data={"update": "INSERT DATA {}"}).status_code == 200
 
 
@@ -34,8 +33,7 @@ def test_an_update_path_takes_updates(sparql, path):
     ],
 )
 @pytest.mark.parametrize("method", ["GET", "POST", "PUT"])
-def test_an_unknown_path_is_not_found(sparql, method, path):
-    """404 in SEPA's flat form, with the paths there are."""
+def test_unknown_path_gets_404_with_the_valid_paths(sparql, method, path):
     response = sparql.http.request(method, path)
 
     assert response.status_code == 404
@@ -46,8 +44,7 @@ def test_an_unknown_path_is_not_found(sparql, method, path):
     assert "/query, /update, /sparql, /rdf-graph-store, /subscribe" in response.json()["error_description"]
 
 
-def test_a_path_has_its_own_methods(sparql):
-    """405 with Allow, in the same form."""
+def test_wrong_method_gets_405_with_an_allow_header(sparql):
     response = sparql.http.post("/health")
 
     assert response.status_code == 405

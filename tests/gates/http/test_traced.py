@@ -1,4 +1,4 @@
-"""A gate whose writes are traced."""
+"""The tracing of a gate's writes by `TracedGate`."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from triplewire.gates.http.request import ClientGone
 from triplewire.gates.http.router import TracedGate
 
 
-class Tracing:
-    """Writes down what it is told."""
+class RecordingTracer:
+    """A tracer that records the start and end of each trace."""
 
     def __init__(self, *, samples=True):
         self.samples = samples
@@ -23,18 +23,18 @@ class Tracing:
         self.begun.append((traceparent, tracestate))
         return Course(10) if self.samples else None
 
-    def end(self, course, failure=None):  # noqa: ARG002 - a protocol's
+    def end(self, trace, failure=None):  # noqa: ARG002 - the tracer's signature
         self.ended.append(failure)
 
 
-class Inner:
-    """A gate that does as it is told."""
+class RecordingGate:
+    """A gate that records the current trace, and then raises `error` if one is given."""
 
     def __init__(self, error=None):
         self.error = error
         self.courses = []
 
-    async def serve(self, request, response):  # noqa: ARG002 - a protocol's
+    async def serve(self, request, response):  # noqa: ARG002 - the gate's signature
         self.courses.append(COURSE.get())
         if self.error is not None:
             raise self.error
@@ -43,36 +43,33 @@ class Inner:
 REQUEST = SimpleNamespace(header={"traceparent": "00-a", "tracestate": None}.get)
 
 
-async def test_the_gate_within_has_a_course():
-    """And nobody after it."""
-    tracing, inner = Tracing(), Inner()
-    await TracedGate(inner, tracing).serve(REQUEST, None)
-    assert [type(course) for course in inner.courses] == [Course]
+async def test_trace_is_current_only_while_the_gate_serves():
+    tracer, inner = RecordingTracer(), RecordingGate()
+    await TracedGate(inner, tracer).serve(REQUEST, None)
+    assert [type(trace) for trace in inner.courses] == [Course]
     assert COURSE.get() is None
-    assert tracing.begun == [("00-a", None)]
-    assert tracing.ended == [None]
+    assert tracer.begun == [("00-a", None)]
+    assert tracer.ended == [None]
 
 
-async def test_what_is_not_sampled_has_none():
-    """And no end either."""
-    tracing, inner = Tracing(samples=False), Inner()
-    await TracedGate(inner, tracing).serve(REQUEST, None)
+async def test_unsampled_request_has_no_trace():
+    tracer, inner = RecordingTracer(samples=False), RecordingGate()
+    await TracedGate(inner, tracer).serve(REQUEST, None)
     assert inner.courses == [None]
-    assert tracing.ended == []
+    assert tracer.ended == []
 
 
 @pytest.mark.parametrize(
-    ("error", "told"),
+    ("error", "expected_failure"),
     [
         (MalformedRequest("no"), (MalformedRequest.code, 400)),
         (ClientGone(), None),
         (KeyError("x"), ("KeyError", 500)),
     ],
 )
-async def test_how_it_ended_is_told(error, told):
-    """The error goes on to whoever answers it."""
-    tracing = Tracing()
+async def test_failure_is_recorded_in_the_trace_and_raised_again(error, expected_failure):
+    tracer = RecordingTracer()
     with pytest.raises(type(error)):
-        await TracedGate(Inner(error), tracing).serve(REQUEST, None)
-    assert tracing.ended == [told]
+        await TracedGate(RecordingGate(error), tracer).serve(REQUEST, None)
+    assert tracer.ended == [expected_failure]
     assert COURSE.get() is None

@@ -1,4 +1,4 @@
-"""Authorization servers of real parts for the tests of this folder."""
+"""Fixtures that build authorization servers from real components."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ async def office(tmp_path):
 
 @pytest.fixture
 async def offices(tmp_path):
-    """Makes servers with other settings on the same folder, one at a time."""
-    made = []
+    """A function that replaces the current server by one with other settings, on the same directory."""
+    servers = []
 
     def make(**settings):
-        for earlier in made:
+        for earlier in servers:
             earlier.close()
-        made.clear()
-        made.append(Office(tmp_path, settings))
-        return made[0]
+        servers.clear()
+        servers.append(Office(tmp_path, settings))
+        return servers[0]
 
     yield make
-    for office in made:
+    for office in servers:
         office.close()

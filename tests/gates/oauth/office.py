@@ -1,4 +1,4 @@
-"""An authorization server of real parts on a FastAPI application, called without a socket."""
+"""An authorization server with real components in a FastAPI application, called without a socket."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def registration_of(identity: Any, **members: Any) -> dict[str, Any]:
 
 @dataclass
 class Office:
-    """The server, and what a test asks of it; as the router does, it says who a bearer is."""
+    """An authorization server with methods that act as its clients. Like the router, it authenticates bearer tokens."""
 
     folder: Path
     settings: dict[str, Any] = field(default_factory=dict)
@@ -113,39 +113,39 @@ class Office:
         transport = httpx.ASGITransport(self, client=(address or self.address, 4711))
         return httpx.AsyncClient(transport=transport, base_url="http://anything.example")
 
-    async def post(self, path: str, *, address: str | None = None, **what: Any) -> httpx.Response:
+    async def post(self, path: str, *, address: str | None = None, **options: Any) -> httpx.Response:
         async with self.http(address) as http:
-            return await http.post(path, **what)
+            return await http.post(path, **options)
 
-    async def get(self, path: str, **what: Any) -> httpx.Response:
+    async def get(self, path: str, **options: Any) -> httpx.Response:
         async with self.http() as http:
-            return await http.get(path, **what)
+            return await http.get(path, **options)
 
-    async def delete(self, path: str, **what: Any) -> httpx.Response:
+    async def delete(self, path: str, **options: Any) -> httpx.Response:
         async with self.http() as http:
-            return await http.delete(path, **what)
+            return await http.delete(path, **options)
 
     async def register(self, identity: str) -> str:
-        """A new client's secret."""
-        # From this machine, as administrators must.
+        """Register a client and return its secret."""
+        # Administrators may register only from this machine.
         response = await self.post(
             "/oauth/register", json=registration_of(identity), headers=JSON, address="127.0.0.1"
         )
         assert response.status_code == 201, response.text
         return str(response.json()["credentials"]["client_secret"])
 
-    async def token(self, client_id: str, secret: str, **what: Any) -> httpx.Response:
-        """SEPA's way."""
+    async def token(self, client_id: str, secret: str, **options: Any) -> httpx.Response:
+        """Request a token as SEPA's clients do."""
         headers = JSON | {"Authorization": basic(client_id, secret)}
-        return await self.post("/oauth/token", headers=headers, content='""', **what)
+        return await self.post("/oauth/token", headers=headers, content='""', **options)
 
     async def form_token(self, name: str, secret: str, **fields: str) -> httpx.Response:
-        """RFC 6749's way."""
+        """Request a token with a form, as in RFC 6749."""
         data = {"grant_type": "client_credentials"} | fields
         return await self.post("/oauth/token", data=data, headers={"Authorization": basic(name, secret)})
 
     async def bearer(self, identity: str) -> dict[str, str]:
-        """The header of a new client with a token."""
+        """Register a client, get a token, and return it as an Authorization header."""
         response = await self.token(identity, await self.register(identity))
         return {"Authorization": f"Bearer {response.json()['access_token']}"}
 
@@ -164,7 +164,7 @@ async def opened(folder, **settings):
 
 
 def is_error(response: httpx.Response, status: int, code: str) -> bool:
-    """Whether it is SEPA's flat error object, which is one of RFC 6749 as well, and nothing caches it."""
+    """Assert that the response is an uncached error in SEPA's format with this status and code, and return True."""
     document = response.json()
     assert set(document) == {"error", "status_code", "error_description"}, document
     assert document["status_code"] == response.status_code

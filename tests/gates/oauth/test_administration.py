@@ -1,4 +1,4 @@
-"""What administrators do, and that nobody else does it."""
+"""The administration of clients and keys, which needs the admin scope."""
 
 from __future__ import annotations
 
@@ -11,12 +11,17 @@ from triplewire.broker.rights import Access, Scope
 
 from .office import is_error
 
-WAYS = [("GET", "/oauth/clients"), ("DELETE", "/oauth/clients/sensor"), ("POST", "/oauth/jwks/rotate")]
+ADMIN_ROUTES = [
+    ("GET", "/oauth/clients"),
+    ("DELETE", "/oauth/clients/sensor"),
+    ("POST", "/oauth/jwks/rotate"),
+]
 
 
-@pytest.mark.parametrize(("method", "path"), [*WAYS, *((method, f"/secure{path}") for method, path in WAYS)])
-async def test_without_a_token_nobody_may(office, method, path):
-    """401, and nothing happens."""
+@pytest.mark.parametrize(
+    ("method", "path"), [*ADMIN_ROUTES, *((method, f"/secure{path}") for method, path in ADMIN_ROUTES)]
+)
+async def test_admin_route_without_a_token_gets_401_and_changes_nothing(office, method, path):
     await office.register("sensor")
     async with office.http() as http:
         response = await http.request(method, path)
@@ -26,9 +31,8 @@ async def test_without_a_token_nobody_may(office, method, path):
     assert len(office.keys.jwks()["keys"]) == 1
 
 
-@pytest.mark.parametrize(("method", "path"), WAYS)
-async def test_without_the_scope_nobody_may(office, method, path):
-    """403, and nothing happens."""
+@pytest.mark.parametrize(("method", "path"), ADMIN_ROUTES)
+async def test_admin_route_without_the_admin_scope_gets_403_and_changes_nothing(office, method, path):
     headers = await office.bearer("sensor")
     async with office.http() as http:
         assert is_error(await http.request(method, path, headers=headers), 403, "insufficient_scope")
@@ -36,8 +40,7 @@ async def test_without_the_scope_nobody_may(office, method, path):
 
 
 @pytest.mark.parametrize("access", [None, "", True, object(), Access("sensor", frozenset())])
-async def test_whatever_else_stands_for_an_access(office, access):
-    """Only one with the scope admin is one."""
+async def test_admin_route_rejects_anything_but_an_admin_access_in_the_scope(office, access):
 
     async def application(scope, receive, send):
         scope["triplewire.access"] = access
@@ -48,8 +51,7 @@ async def test_whatever_else_stands_for_an_access(office, access):
         assert (await http.get("/oauth/clients")).status_code in {401, 403}
 
 
-async def test_the_clients_there_are(office):
-    """Ids and times; neither secrets nor hashes."""
+async def test_client_list_has_ids_and_times_but_no_secrets(office):
     headers = await office.bearer("boss")
     await office.register("sensor")
     await office.register("reader")
@@ -67,22 +69,20 @@ async def test_the_clients_there_are(office):
     assert "argon2" not in response.text
 
 
-async def test_clients_come_in_pages(office, monkeypatch):
-    """Each begins after the last of the one before."""
-    monkeypatch.setattr("triplewire.gates.oauth.routes._PAGE", 2)
+async def test_client_list_is_paginated(office, monkeypatch):
+    monkeypatch.setattr("triplewire.gates.oauth.routes._CLIENTS_PER_PAGE", 2)
     headers = await office.bearer("boss")
     for identity in ("sensor", "reader", "idle"):
         await office.register(identity)
-    found, after = [], ""
+    client_ids, after = [], ""
     while after is not None:
         page = (await office.get("/oauth/clients", headers=headers, params={"after": after})).json()
-        found += [client["client_id"] for client in page["clients"]]
+        client_ids += [client["client_id"] for client in page["clients"]]
         after = page["next"]
-    assert found == ["boss", "idle", "reader", "sensor"]
+    assert client_ids == ["boss", "idle", "reader", "sensor"]
 
 
-async def test_a_client_is_revoked_with_all_its_tokens(office, caplog):
-    """At once; it does not come in by its secret, nor registers again. Who did it is logged."""
+async def test_revoked_client_loses_its_tokens_and_cannot_log_in_or_register(office, caplog):
     caplog.set_level("INFO")
     headers = await office.bearer("boss")
     secret = await office.register("sensor")
@@ -100,11 +100,10 @@ async def test_a_client_is_revoked_with_all_its_tokens(office, caplog):
         json={"register": {"client_identity": "sensor", "grant_types": ["client_credentials"]}},
     )
     assert is_error(response, 401, "not_authorized_identity")
-    assert "'boss' revoked" in caplog.text
+    assert "'boss' requested the revocation" in caplog.text
 
 
-async def test_a_client_may_be_readmitted(office):
-    """It registers again; what it had is no good."""
+async def test_readmitted_client_can_register_again_but_old_tokens_stay_invalid(office):
     headers = await office.bearer("boss")
     sensor = await office.bearer("sensor")
     response = await office.delete("/oauth/clients/sensor", headers=headers, params={"readmit": "true"})
@@ -117,8 +116,7 @@ async def test_a_client_may_be_readmitted(office):
 @pytest.mark.parametrize(
     "identity", ["http://example.org/a?b=c#d", "a b", "ü/%2F", "'; DROP TABLE clients; --"]
 )
-async def test_a_client_of_any_name_is_revoked(offices, identity):
-    """Percent-encoded in the path."""
+async def test_client_with_special_characters_in_its_id_can_be_revoked(offices, identity):
     office = offices(registration="open")
     headers = await office.bearer("boss")
     await office.register(identity)
@@ -130,28 +128,25 @@ async def test_a_client_of_any_name_is_revoked(offices, identity):
     assert office.clients.find("boss") is not None
 
 
-async def test_a_client_that_is_not_there(office):
-    """404."""
+async def test_revoking_an_unknown_client_gets_404(office):
     headers = await office.bearer("boss")
     assert is_error(await office.delete("/oauth/clients/nobody", headers=headers), 404, "not_found")
 
 
-async def test_one_token_is_revoked_by_its_identifier(office):
-    """The client and its other tokens stay."""
+async def test_revoking_by_jti_keeps_the_clients_other_tokens(office):
     headers = await office.bearer("boss")
     secret = await office.register("sensor")
-    one, other = [(await office.token("sensor", secret)).json()["access_token"] for _ in range(2)]
-    jti = office.tokens.check(one).jti
+    revoked, other = [(await office.token("sensor", secret)).json()["access_token"] for _ in range(2)]
+    jti = office.tokens.check(revoked).jti
     response = await office.delete("/oauth/clients/sensor", headers=headers, params={"jti": jti})
     assert response.status_code == 204
     with pytest.raises(Unauthorized, match="revoked"):
-        await office.guarded.access(one)
+        await office.guarded.access(revoked)
     assert (await office.guarded.access(other)).client == "sensor"
 
 
 @pytest.mark.parametrize("jti", ["", "a\nb", "x" * 257])
-async def test_an_identifier_that_is_none(office, jti):
-    """400; the client stays."""
+async def test_invalid_jti_gets_400_and_keeps_the_client(office, jti):
     headers = await office.bearer("boss")
     await office.register("sensor")
     response = await office.delete("/oauth/clients/sensor", headers=headers, params={"jti": jti})
@@ -159,8 +154,7 @@ async def test_an_identifier_that_is_none(office, jti):
     assert office.clients.find("sensor") is not None
 
 
-async def test_a_new_key_signs(office):
-    """The old one verifies what it signed."""
+async def test_rotated_key_signs_and_the_old_key_still_verifies(office):
     headers = await office.bearer("boss")
     response = await office.post("/oauth/jwks/rotate", headers=headers)
     assert response.status_code == 201
@@ -170,16 +164,14 @@ async def test_a_new_key_signs(office):
     assert (await office.get("/oauth/clients", headers=headers)).status_code == 200
 
 
-async def test_keys_have_an_end(office):
-    """Who rotates without end is told to wait."""
+async def test_too_many_key_rotations_get_429(office):
     headers = await office.bearer("boss")
     responses = [await office.post("/oauth/jwks/rotate", headers=headers) for _ in range(17)]
     assert is_error(responses[-1], 429, "too_many_requests")
     assert json.loads(responses[0].content)["kid"] in {key["kid"] for key in office.keys.jwks()["keys"]}
 
 
-async def test_the_scope_is_of_now(office):
-    """Who is no administrator any more, is none with an old token."""
+async def test_former_administrator_cannot_use_an_old_token(office):
     headers = await office.bearer("boss")
     path = office.folder / "permissions.toml"
     path.write_text(path.read_text().replace('["admin", "query"]', '["query"]'))

@@ -1,4 +1,4 @@
-"""Answers and refusals, and what becomes of errors."""
+"""The JSON responses and error responses of the authorization server."""
 
 from __future__ import annotations
 
@@ -17,28 +17,24 @@ REQUEST = Request(
 )
 
 
-def test_no_cache_keeps_an_answer():
-    """RFC 6749, 5.1; unless it is said."""
+def test_response_is_not_cacheable_by_default():
     assert answer({}).headers["cache-control"] == "no-store"
     assert answer({}, cache="public, max-age=300").headers["cache-control"] == "public, max-age=300"
 
 
 @pytest.mark.parametrize("text", ["ü", "\ud800", "\0", "\U0001f511"])
-def test_any_text_can_be_answered(text):
-    """As JSON that can be read."""
+def test_any_text_is_encoded_as_valid_json(text):
     assert isinstance(json.loads(bytes(answer({"name": text}).body)), dict)
 
 
-def test_a_token_in_both_shapes():
-    """Flat and wrapped, the same."""
+def test_token_response_has_the_token_both_flat_and_wrapped():
     issued = Issued("a.b.c", "jti", 1.0, 1.0, frozenset({Scope.UPDATE, Scope.QUERY}))
-    found = json.loads(bytes(token_answer(Grant(issued, 7), 201).body))
+    result = json.loads(bytes(token_answer(Grant(issued, 7), 201).body))
     flat = {"access_token": "a.b.c", "token_type": "bearer", "expires_in": 7, "scope": "query update"}
-    assert found == {**flat, "token": flat}
+    assert result == {**flat, "token": flat}
 
 
-def test_headers_that_a_status_asks_for():
-    """WWW-Authenticate for 401, Retry-After for 429."""
+def test_error_response_has_the_headers_that_its_status_requires():
     refused = refusal(Unauthorized("no", challenge='Basic realm="x"'))
     assert (refused.status_code, refused.headers["www-authenticate"]) == (401, 'Basic realm="x"')
     late = TooManyRequests("later")
@@ -55,8 +51,9 @@ def test_headers_that_a_status_asks_for():
         (RuntimeError("hidden detail"), 500, "ERROR"),
     ],
 )
-async def test_what_becomes_of_an_error(error, status, level, caplog):
-    """The sender's own is a line; ours has its traceback in the log, and no details in the answer."""
+async def test_only_internal_errors_log_a_traceback_and_no_details_reach_the_client(
+    error, status, level, caplog
+):
     caplog.set_level("INFO", "triplewire.gates.oauth")
 
     async def fail(_):

@@ -1,4 +1,4 @@
-"""What a request says: JSON once or twice, forms, credentials; what can't be read is the sender's to mend."""
+"""Parsing of OAuth requests: bodies, JSON, forms and Basic credentials."""
 
 from __future__ import annotations
 
@@ -34,12 +34,11 @@ def request(body=(), **headers):
     return Request({"type": "http", "method": "POST", "path": "/", "headers": fields}, receive)
 
 
-def encoded(text):
+def encode_basic_auth(text):
     return "Basic " + base64.b64encode(text.encode()).decode()
 
 
-async def test_a_body_in_parts():
-    """Whole, up to its bound."""
+async def test_body_is_read_from_its_parts_up_to_the_size_limit():
     assert await body_of(request([b"ab", b"", b"cd"]), 1.0) == b"abcd"
     assert await body_of(request(), 1.0) == b""
     assert len(await body_of(request([b"x" * 1024] * 64), 1.0)) == BODY_BYTES
@@ -48,8 +47,7 @@ async def test_a_body_in_parts():
 
 
 @pytest.mark.parametrize("coding", ["gzip", "br", "gzip, identity"])
-async def test_a_body_with_a_content_coding(coding):
-    """Is not inflated here."""
+async def test_compressed_body_is_unsupported(coding):
     with pytest.raises(UnsupportedMediaType):
         await body_of(request([b"x"], content_encoding=coding), 1.0)
 
@@ -60,8 +58,7 @@ async def test_a_body_with_a_content_coding(coding):
         lambda d: st.lists(d) | st.dictionaries(st.text(), d),
     )
 )
-def test_json_once_or_twice_is_the_same(document):
-    """For all that is not a text itself."""
+def test_doubly_encoded_json_parses_like_plain_json(document):
     once = json.dumps(document)
     if not isinstance(document, str):
         assert json_of(once.encode()) == document
@@ -69,8 +66,7 @@ def test_json_once_or_twice_is_the_same(document):
 
 
 @given(st.binary(max_size=100))
-def test_any_bytes_are_json_or_refused(data):
-    """No other error."""
+def test_arbitrary_bytes_parse_as_json_or_raise_invalid_client_metadata(data):
     code = "invalid_client_metadata"
     try:
         json_of(data)
@@ -80,8 +76,7 @@ def test_any_bytes_are_json_or_refused(data):
 
 
 @pytest.mark.parametrize("opening", ["[", '{"a":', '"[', "[[]" * 10 + "["])
-def test_json_that_is_too_deep(opening):
-    """Is not JSON, as far as it concerns us."""
+def test_deeply_nested_json_is_rejected(opening):
     with pytest.raises(RequestError, match="not JSON, or nested too deep"):
         json_of((opening * 10_000).encode())
 
@@ -96,13 +91,11 @@ def test_json_that_is_too_deep(opening):
         ({}, False),
     ],
 )
-def test_forms_and_json(headers, form):
-    """By the media type; without one it is JSON."""
+def test_media_type_distinguishes_form_from_json(headers, form):
     assert is_form(request(**headers)) == form
 
 
-def test_fields_of_a_form():
-    """Once or not at all; without a value they are not there (RFC 6749, 3.2)."""
+def test_empty_form_field_is_absent_and_a_repeated_field_is_rejected():
     form = form_of(b"a=1&b=&c=x&c=y&d=%20+")
     assert (field_of(form, "a"), field_of(form, "b"), field_of(form, "z"), field_of(form, "d")) == (
         "1",
@@ -127,23 +120,21 @@ def test_fields_of_a_form():
         ("%ff:x", [("%ff", "x"), ("\ufffd", "x")]),
     ],
 )
-def test_credentials_are_split_at_the_last_colon(text, readings):
-    """Then percent-decoded, where there is something to decode."""
-    assert basic_of(request(authorization=encoded(text))) == readings
+def test_basic_credentials_are_split_at_the_last_colon_and_then_percent_decoded(text, readings):
+    assert basic_of(request(authorization=encode_basic_auth(text))) == readings
 
 
 @given(st.text(st.characters(min_codepoint=33, max_codepoint=255), max_size=50))
-def test_any_header_is_credentials_or_refused(value):
-    """With a code of SEPA's, and nothing of what was sent in the text."""
+def test_arbitrary_authorization_header_parses_or_is_rejected_without_being_echoed(value):
     for authorization in (value, f"Basic {value}"):
-        asked = request(authorization=authorization)
-        refused = None
+        http_request = request(authorization=authorization)
+        rejection = None
         try:
-            assert basic_of(asked)
+            assert basic_of(http_request)
         except Unauthorized as error:
-            refused = error
-        if refused is None:
-            assert has_basic(asked)
+            rejection = error
+        if rejection is None:
+            assert has_basic(http_request)
         else:
-            assert refused.code in {"unauthorized_client", "invalid_request", "invalid_client"}
-            assert len(value) < 12 or value not in refused.description
+            assert rejection.code in {"unauthorized_client", "invalid_request", "invalid_client"}
+            assert len(value) < 12 or value not in rejection.description

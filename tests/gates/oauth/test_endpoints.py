@@ -1,4 +1,4 @@
-"""Registration, tokens and revocation: both shapes, every error of theirs, and whatever bodies there are."""
+"""The register, token and revoke endpoints, in the styles of SEPA and of the RFCs, with their errors."""
 
 from __future__ import annotations
 
@@ -36,8 +36,7 @@ async def register(office, document, **headers):
         json.dumps(registration_of("sensor", name="ignored", alias=None)),
     ],
 )
-async def test_a_listed_identity_registers(office, body):
-    """SEPA's answer: client_id, secret, and the public key that signs."""
+async def test_listed_identity_registers_and_gets_credentials_and_the_public_key(office, body):
     response = await register(office, body)
     assert response.status_code == 201
     assert response.headers["cache-control"] == "no-store"
@@ -50,30 +49,27 @@ async def test_a_listed_identity_registers(office, body):
 
 
 @pytest.mark.parametrize("path", ["/oauth/register", "/secure/oauth/register", "/oauth/token"])
-async def test_where_registrations_are_taken(office, path):
-    """sepy sends it to the token path when its first call is a query."""
+async def test_registration_is_accepted_on_the_register_and_token_paths(office, path):
+    """sepy uses the token path if its first call is a query."""
     response = await office.post(path, json=SENSOR, headers=JSON)
     assert response.status_code == 201
     assert "client_secret" in response.json()["credentials"]
 
 
-async def test_who_may_not_is_not_told_whether_it_is_there(office):
-    """The same for an identity that is not listed and for one that has registered."""
+async def test_unlisted_and_already_registered_identities_get_the_same_error(office):
     await office.register("sensor")
     responses = [await register(office, registration_of(identity)) for identity in ("sensor", "stranger")]
     assert all(is_error(response, 401, "not_authorized_identity") for response in responses)
     assert responses[0].json() == responses[1].json()
 
 
-async def test_the_first_secret_stays_good_when_somebody_registers_again(office):
-    """Nobody takes over a client by its name."""
+async def test_second_registration_is_rejected_and_keeps_the_first_secret(office):
     secret = await office.register("sensor")
     assert is_error(await register(office, SENSOR), 401, "not_authorized_identity")
     assert (await office.token("sensor", secret)).status_code == 201
 
 
-async def test_registering_again_where_the_policy_lets(offices):
-    """Another secret; the old one is not good any more."""
+async def test_reregistration_replaces_the_secret_if_the_policy_allows_it(offices):
     office = offices(reregistration=True)
     first = await office.register("sensor")
     assert (await office.token("sensor", first)).status_code == 201
@@ -82,8 +78,7 @@ async def test_registering_again_where_the_policy_lets(offices):
     assert (await office.token("sensor", second)).status_code == 201
 
 
-async def test_of_two_that_register_at_once_one_wins(office):
-    """And its secret is the one that is good."""
+async def test_exactly_one_of_concurrent_registrations_succeeds(office):
     responses = await asyncio.gather(*(register(office, SENSOR) for _ in range(10)))
     won = [response for response in responses if response.status_code == 201]
     assert len(won) == 1
@@ -124,13 +119,11 @@ async def test_of_two_that_register_at_once_one_wins(office):
         (json.dumps(json.dumps(json.dumps(SENSOR))), "invalid_client_metadata"),
     ],
 )
-async def test_registrations_that_are_none(office, document, code):
-    """400, and what was expected."""
+async def test_invalid_registration_gets_400_with_the_matching_code(office, document, code):
     assert is_error(await register(office, document), 400, code)
 
 
-async def test_a_body_over_its_bound(office):
-    """Not even read to its end."""
+async def test_oversized_body_gets_413(office):
     assert is_error(await register(office, " " * 65_537), 413, "too_large")
     assert is_error(await office.post("/oauth/token", content="x" * 65_537, headers=JSON), 413, "too_large")
 
@@ -138,8 +131,7 @@ async def test_a_body_over_its_bound(office):
 @pytest.mark.parametrize(
     "identity", ["'; DROP TABLE clients; --", "Größe 1", "a:b:c", "αισθητήρας", "x" * 256, "a+b%41", "100% +"]
 )
-async def test_identities_of_any_characters_log_in(offices, identity):
-    """Both ways; what is in a name means nothing."""
+async def test_identity_with_special_characters_can_log_in(offices, identity):
     office = offices(registration="open")
     secret = await office.register(identity)
     for response in (await office.token(identity, secret), await office.form_token(identity, secret)):
@@ -148,16 +140,14 @@ async def test_identities_of_any_characters_log_in(offices, identity):
         assert claims["client_id"] == claims["sub"] == identity
 
 
-async def test_a_restart_forgets_no_client(offices):
-    """Nor who has registered already."""
+async def test_registered_clients_survive_a_restart(offices):
     secret = await offices().register("sensor")
     office = offices()
     assert (await office.token("sensor", secret)).status_code == 201
     assert is_error(await register(office, SENSOR), 401, "not_authorized_identity")
 
 
-async def test_the_test_client(offices):
-    """Registers as often as it likes, its secret is its name, its tokens live 5 s; it is no administrator."""
+async def test_sepa_test_identity_gets_short_lived_tokens_without_the_admin_scope(offices):
     office = offices(test_identity=True, registration="closed")
     for _ in range(3):
         assert await office.register("SEPATest") == "SEPATest"
@@ -170,8 +160,7 @@ async def test_the_test_client(offices):
     assert office.clients.page() == []
 
 
-async def test_the_test_client_without_the_setting(offices):
-    """It is nobody, also where it was there before; nobody logs in with what everybody knows."""
+async def test_sepa_test_identity_is_not_special_unless_enabled(offices):
     await offices(test_identity=True).register("SEPATest")
     office = offices()
     assert is_error(await register(office, registration_of("SEPATest")), 401, "not_authorized_identity")
@@ -181,13 +170,12 @@ async def test_the_test_client_without_the_setting(offices):
     assert is_error(await office.token("SEPATest", "SEPATest"), 400, "unauthorized_client")
 
 
-# Tokens as SEPA has them
+# Tokens in SEPA's style
 
 
 @pytest.mark.parametrize("path", ["/oauth/token", "/secure/oauth/token", "/oauth/register"])
 @pytest.mark.parametrize("body", ["", '""', "null", "{}", '{"grant_type": 1}', "[" * 10_000, "nonsense"])
-async def test_a_token_as_sepa_has_it(office, path, body):
-    """201, flat and wrapped, whatever the body is."""
+async def test_sepa_token_request_gets_201_regardless_of_its_body(office, path, body):
     secret = await office.register("sensor")
     headers = JSON | {"Authorization": basic("sensor", secret)}
     response = await office.post(path, headers=headers, content=body)
@@ -226,16 +214,14 @@ async def test_a_token_as_sepa_has_it(office, path, body):
         (basic("x" * 20_000, "y" * 20_000), 400, "unauthorized_client"),
     ],
 )
-async def test_errors_as_sepa_has_them(office, authorization, status, code):
-    """With their statuses; unknown and wrong are the same."""
+async def test_invalid_sepa_credentials_get_sepas_error_codes(office, authorization, status, code):
     await office.register("sensor")
     headers = JSON | ({} if authorization is None else {"Authorization": authorization})
     assert is_error(await office.post("/oauth/token", headers=headers, content='""'), status, code)
 
 
 @pytest.mark.parametrize("scheme", ["basic", "BASIC", "Basic  "])
-async def test_the_scheme_is_of_any_case(office, scheme):
-    """RFC 9110, 11.1."""
+async def test_basic_scheme_is_case_insensitive(office, scheme):
     secret = await office.register("sensor")
     credentials = base64.b64encode(f"sensor:{secret}".encode()).decode()
     headers = JSON | {"Authorization": f"{scheme} {credentials}"}
@@ -254,8 +240,7 @@ async def test_the_scheme_is_of_any_case(office, scheme):
         {},
     ],
 )
-async def test_headers_that_are_fine(office, headers):
-    """Parameters, wildcards, or none at all."""
+async def test_json_media_types_wildcards_and_missing_headers_are_accepted(office, headers):
     secret = await office.register("sensor")
     headers |= {"Authorization": basic("sensor", secret)}
     assert (await office.post("/oauth/token", headers=headers)).status_code == 201
@@ -272,16 +257,14 @@ async def test_headers_that_are_fine(office, headers):
         ({"Accept": "application/xml, text/turtle;q=0.9"}, "accept_error"),
     ],
 )
-async def test_headers_that_are_something_else(office, path, headers, code):
-    """400, with SEPA's codes."""
+async def test_non_json_content_type_or_accept_gets_400(office, path, headers, code):
     assert is_error(await office.post(path, headers=JSON | headers, content=json.dumps(SENSOR)), 400, code)
 
 
-# Tokens as RFC 6749 has them
+# Tokens according to RFC 6749
 
 
-async def test_a_token_by_a_form(office):
-    """200; the client in the header or in the form; for all that it may do, or for what it asks."""
+async def test_form_token_request_gets_200_with_the_requested_and_permitted_scopes(office):
     secret = await office.register("sensor")
     response = await office.form_token("sensor", secret)
     assert response.status_code == 200
@@ -312,8 +295,7 @@ async def test_a_token_by_a_form(office):
         ({"grant_type": "client_credentials", "client_id": "other"}, 400, "invalid_request"),
     ],
 )
-async def test_errors_as_the_standard_has_them(office, fields, status, code):
-    """RFC 6749, 5.2."""
+async def test_invalid_form_token_request_gets_the_error_codes_of_rfc_6749(office, fields, status, code):
     headers = {"Authorization": basic("sensor", await office.register("sensor"))}
     response = await office.post("/oauth/token", data=fields, headers=headers | {"Content-Type": FORM})
     assert is_error(response, status, code)
@@ -338,8 +320,9 @@ FORM = "application/x-www-form-urlencoded"
     ],
 )
 @pytest.mark.parametrize("path", ["/oauth/token", "/oauth/revoke"])
-async def test_a_client_that_does_not_show_itself(office, path, authorization, fields):
-    """401 and the scheme, whatever is wrong."""
+async def test_missing_or_wrong_credentials_get_401_with_a_basic_challenge(
+    office, path, authorization, fields
+):
     await office.register("sensor")
     headers = (
         {}
@@ -352,8 +335,8 @@ async def test_a_client_that_does_not_show_itself(office, path, authorization, f
     assert response.headers["www-authenticate"].startswith("Basic ")
 
 
-async def test_percent_encoding_is_the_second_reading(offices):
-    """RFC 6749, 2.3.1 has it, SEPA's clients do not; a client whose name looks encoded is meant as it is."""
+async def test_credentials_are_tried_literally_before_percent_decoding(offices):
+    """RFC 6749, 2.3.1 percent-encodes credentials, but SEPA's clients do not."""
     office = offices(registration="open")
     plain, encoded = await office.register("a b:c"), await office.register("d%20e")
     assert (await office.form_token("a+b%3Ac", plain)).status_code == 200
@@ -364,38 +347,33 @@ async def test_percent_encoding_is_the_second_reading(offices):
 
 
 @pytest.mark.parametrize("content", [b"grant_type=%ff", b"\xff", b"&".join([b"a=b"] * 2000)])
-async def test_forms_that_are_none(office, content):
-    """Not UTF-8, or of too many fields."""
+async def test_malformed_form_gets_invalid_request(office, content):
     response = await office.post("/oauth/token", content=content, headers={"Content-Type": FORM})
     assert is_error(response, 400, "invalid_request")
 
 
-async def test_a_form_is_no_registration(office):
-    """JSON is."""
+async def test_registration_as_a_form_is_rejected(office):
     response = await office.post("/oauth/register", data={"client_identity": "sensor"})
     assert is_error(response, 400, "content_type_error")
 
 
-async def test_a_client_that_may_nothing_gets_no_token(office):
-    """By either way."""
+async def test_client_without_scopes_gets_no_token(office):
     secret = await office.register("idle")
     assert is_error(await office.token("idle", secret), 400, "invalid_scope")
     assert is_error(await office.form_token("idle", secret), 400, "invalid_scope")
 
 
-# While the last token is good
+# Token requests while the previous token is still valid
 
 
-async def test_a_new_token_each_time(office):
-    """The default; both are good."""
+async def test_each_request_gets_a_new_token_by_default(office):
     secret = await office.register("sensor")
     tokens = {(await office.token("sensor", secret)).json()["access_token"] for _ in range(2)}
     assert len(tokens) == 2
     assert len({office.tokens.check(token).jti for token in tokens}) == 2
 
 
-async def test_the_same_token_while_it_is_good(offices):
-    """With what is left of its life; another for other scopes, or after a revocation."""
+async def test_policy_same_returns_the_valid_token_until_scopes_change_or_it_is_revoked(offices):
     office = offices(token_while_valid="same")
     secret = await office.register("sensor")
     first = (await office.token("sensor", secret)).json()
@@ -411,8 +389,8 @@ async def test_the_same_token_while_it_is_good(offices):
     assert third["access_token"] != other["access_token"]
 
 
-async def test_no_token_while_one_is_good(offices):
-    """As SEPA's paper has it; the others get theirs."""
+async def test_policy_refuse_rejects_a_client_that_has_a_valid_token(offices):
+    """SEPA's paper specifies this behavior."""
     office = offices(token_while_valid="refuse")
     sensor, reader = await office.register("sensor"), await office.register("reader")
     assert (await office.token("sensor", sensor)).status_code == 201
@@ -429,47 +407,43 @@ async def revoke(office, client_id, secret, **fields):
     return await office.post("/oauth/revoke", data=fields, headers=headers)
 
 
-async def test_a_client_revokes_its_token(office):
-    """And everybody who listens hears of it; its other tokens stay good."""
+async def test_client_revokes_one_token_and_listeners_are_notified(office):
     secret = await office.register("sensor")
-    one, other = [(await office.token("sensor", secret)).json()["access_token"] for _ in range(2)]
-    heard = []
-    office.guarded.listen(lambda: heard.append(1))
-    assert (await office.guarded.access(one)).client == "sensor"
-    response = await revoke(office, "sensor", secret, token=one, token_type_hint="access_token")
+    revoked, other = [(await office.token("sensor", secret)).json()["access_token"] for _ in range(2)]
+    listener_calls = []
+    office.guarded.listen(lambda: listener_calls.append(1))
+    assert (await office.guarded.access(revoked)).client == "sensor"
+    response = await revoke(office, "sensor", secret, token=revoked, token_type_hint="access_token")
     assert response.status_code == 200
-    assert heard == [1]
-    assert office.guarded.known(one) is None
+    assert listener_calls == [1]
+    assert office.guarded.known(revoked) is None
     with pytest.raises(Unauthorized, match="revoked"):
-        await office.guarded.access(one)
+        await office.guarded.access(revoked)
     assert (await office.guarded.access(other)).client == "sensor"
-    assert (await revoke(office, "sensor", secret, token=one)).status_code == 200
+    assert (await revoke(office, "sensor", secret, token=revoked)).status_code == 200
 
 
 @pytest.mark.parametrize("token", ["x", "a.b.c", "\0", "x" * 50_000, "ü"])
-async def test_an_unknown_token_is_revoked_already(office, token):
+async def test_revoking_an_unknown_token_succeeds(office, token):
     """RFC 7009, 2.2."""
     assert (await revoke(office, "sensor", await office.register("sensor"), token=token)).status_code == 200
 
 
-async def test_the_token_of_another_stays_good(office):
-    """RFC 7009, 2.1."""
+async def test_client_cannot_revoke_the_token_of_another_client(office):
     sensor, reader = await office.register("sensor"), await office.register("reader")
     token = (await office.token("sensor", sensor)).json()["access_token"]
     assert is_error(await revoke(office, "reader", reader, token=token), 400, "invalid_grant")
     assert (await office.guarded.access(token)).client == "sensor"
 
 
-async def test_a_revocation_without_a_token(office):
-    """And one that is no form."""
+async def test_revocation_without_a_token_field_gets_invalid_request(office):
     secret = await office.register("sensor")
     assert is_error(await revoke(office, "sensor", secret), 400, "invalid_request")
     response = await office.post("/oauth/revoke", json={"token": "x"})
     assert is_error(response, 400, "invalid_request")
 
 
-async def test_a_revoked_token_stays_so_over_a_restart(offices):
-    """The file knows."""
+async def test_revocation_survives_a_restart(offices):
     office = offices()
     secret = await office.register("sensor")
     token = (await office.token("sensor", secret)).json()["access_token"]
@@ -490,8 +464,9 @@ async def test_a_revoked_token_stays_so_over_a_restart(offices):
         ("127.0.0.1", {"Via": "1.1 proxy"}, 401),
     ],
 )
-async def test_administrators_register_on_this_machine(office, address, headers, status):
-    """And not through a proxy on it."""
-    asked = registration_of("boss")
-    response = await office.post("/oauth/register", json=asked, headers=JSON | headers, address=address)
+async def test_administrator_can_register_only_directly_from_this_machine(office, address, headers, status):
+    registration = registration_of("boss")
+    response = await office.post(
+        "/oauth/register", json=registration, headers=JSON | headers, address=address
+    )
     assert response.status_code == status

@@ -1,4 +1,4 @@
-"""Tokens by policy, with a clock of the test."""
+"""The policies for issuing tokens, with a simulated clock."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from triplewire.broker.telemetry import metrics
 NOW = 1_800_000_000.0
 
 
-class Desk:
-    """Permissions, an issuer and revocations of which the test decides; `now` is its clock."""
+class FakeBackend:
+    """A stand-in for the permissions, the token issuer, the revocations and the clock."""
 
     def __init__(self):
         self.now = NOW
@@ -42,89 +42,81 @@ class Desk:
 
 
 @pytest.fixture
-def desk():
-    return Desk()
+def backend():
+    return FakeBackend()
 
 
-def grants(desk, **settings):
+def make_grants(backend, **settings):
     security = SecurityConfig(**{"token_s": 100.0} | settings)
-    return Grants(security, Registration(security, desk), desk, desk, desk.clock)
+    return Grants(security, Registration(security, backend), backend, backend, backend.clock)
 
 
-def test_what_is_asked_and_permitted(desk):
-    """Never more than either."""
-    made = grants(desk)
-    assert made.grant("a").issued.scopes == {Scope.QUERY, Scope.UPDATE}
-    assert made.grant("a", frozenset({Scope.QUERY, Scope.ADMIN})).issued.scopes == {Scope.QUERY}
-    for asked in (frozenset({Scope.ADMIN}), frozenset()):
+def test_token_has_only_scopes_that_are_both_requested_and_permitted(backend):
+    grants = make_grants(backend)
+    assert grants.grant("a").issued.scopes == {Scope.QUERY, Scope.UPDATE}
+    assert grants.grant("a", frozenset({Scope.QUERY, Scope.ADMIN})).issued.scopes == {Scope.QUERY}
+    for requested in (frozenset({Scope.ADMIN}), frozenset()):
         with pytest.raises(RequestError, match="none of these scopes") as refused:
-            made.grant("a", asked)
+            grants.grant("a", requested)
         assert refused.value.code == "invalid_scope"
-    assert desk.issued == 2
+    assert backend.issued == 2
 
 
-def test_lives_are_told_in_whole_seconds(desk):
-    """Rather too short than too long."""
-    assert grants(desk, token_s=7.9).grant("a").expires_in == 7
-    assert grants(desk, test_identity=True).grant("SEPATest").expires_in == 5
+def test_token_lifetime_is_rounded_down_to_whole_seconds(backend):
+    assert make_grants(backend, token_s=7.9).grant("a").expires_in == 7
+    assert make_grants(backend, test_identity=True).grant("SEPATest").expires_in == 5
 
 
-def test_the_same_is_another_when_it_ends(desk):
-    """A second before its end it is not given any more."""
-    made = grants(desk, token_while_valid="same")
-    assert made.grant("a").issued.token == "token 1"
-    desk.now += 98.5
-    found = made.grant("a")
-    assert (found.issued.token, found.expires_in) == ("token 1", 1)
-    desk.now += 0.6
-    assert made.grant("a").issued.token == "token 2"
-    assert made.grant("b").issued.token == "token 3"
+def test_policy_same_issues_a_new_token_one_second_before_expiry(backend):
+    grants = make_grants(backend, token_while_valid="same")
+    assert grants.grant("a").issued.token == "token 1"
+    backend.now += 98.5
+    grant = grants.grant("a")
+    assert (grant.issued.token, grant.expires_in) == ("token 1", 1)
+    backend.now += 0.6
+    assert grants.grant("a").issued.token == "token 2"
+    assert grants.grant("b").issued.token == "token 3"
 
 
 @pytest.mark.parametrize("revoked", ["jti 1", ("a", NOW)])
 @pytest.mark.parametrize("policy", ["same", "refuse"])
-def test_a_revoked_token_is_not_good(desk, policy, revoked):
-    """By its identifier, or with all of its client."""
-    made = grants(desk, token_while_valid=policy)
-    made.grant("a")
-    desk.revoked.add(revoked)
-    assert made.grant("a").issued.token == "token 2"
+def test_revoked_token_is_replaced_by_a_new_one(backend, policy, revoked):
+    grants = make_grants(backend, token_while_valid=policy)
+    grants.grant("a")
+    backend.revoked.add(revoked)
+    assert grants.grant("a").issued.token == "token 2"
 
 
-def test_the_same_is_another_when_permissions_are_others(desk):
-    """What it says would not be true."""
-    made = grants(desk, token_while_valid="same")
-    made.grant("a")
-    desk.scopes = frozenset({Scope.QUERY})
-    assert made.grant("a").issued.scopes == {Scope.QUERY}
+def test_policy_same_issues_a_new_token_after_permissions_change(backend):
+    grants = make_grants(backend, token_while_valid="same")
+    grants.grant("a")
+    backend.scopes = frozenset({Scope.QUERY})
+    assert grants.grant("a").issued.scopes == {Scope.QUERY}
 
 
-def test_refused_while_the_last_is_good(desk):
-    """And given again at its end."""
-    made = grants(desk, token_while_valid="refuse")
-    made.grant("a")
-    desk.now += 98
+def test_policy_refuse_issues_a_token_only_when_the_last_one_expires(backend):
+    grants = make_grants(backend, token_while_valid="refuse")
+    grants.grant("a")
+    backend.now += 98
     with pytest.raises(RequestError, match="still good") as refused:
-        made.grant("a")
+        grants.grant("a")
     assert refused.value.code == "invalid_grant"
-    desk.now += 1.5
-    assert made.grant("a").issued.token == "token 2"
+    backend.now += 1.5
+    assert grants.grant("a").issued.token == "token 2"
 
 
 @pytest.mark.parametrize(("policy", "kept"), [("new", 0), ("same", 3), ("refuse", 3)])
-def test_no_more_tokens_are_remembered_than_may_be(desk, policy, kept):
-    """And none where none has to be."""
-    made = grants(desk, token_while_valid=policy, tokens_known=3)
+def test_number_of_remembered_tokens_is_bounded(backend, policy, kept):
+    grants = make_grants(backend, token_while_valid=policy, tokens_known=3)
     for number in range(10):
-        made.grant(f"client {number}")
-    assert len(made._last) == kept
-    assert "token 1" not in repr(made.grant("another"))
+        grants.grant(f"client {number}")
+    assert len(grants._last) == kept
+    assert "token 1" not in repr(grants.grant("another"))
 
 
-def test_tokens_that_are_made_are_counted(desk):
-    """The same one, told again, is not another."""
-    made = grants(desk, token_while_valid="same")
+def test_only_newly_issued_tokens_are_counted(backend):
+    grants = make_grants(backend, token_while_valid="same")
     with counting(issued=metrics.ISSUED) as counted:
         for client in ("a", "a", "b"):
-            made.grant(client)
+            grants.grant(client)
     assert counted == {"issued": 2}

@@ -1,4 +1,4 @@
-"""What others read: where things are, and the keys that verify."""
+"""The public documents of the authorization server: its metadata and its keys."""
 
 from __future__ import annotations
 
@@ -14,35 +14,33 @@ from .office import ISSUER, Office
 @pytest.mark.parametrize(
     "path", ["/.well-known/oauth-authorization-server", "/.well-known/openid-configuration"]
 )
-async def test_where_things_are(office, path):
-    """RFC 8414, 2: made from the issuer, whatever Host says."""
+async def test_metadata_urls_are_based_on_the_issuer_and_not_the_host_header(office, path):
     async with office.http() as http:
         response = await http.get(path, headers={"Host": "evil.example", "X-Forwarded-Host": "evil.example"})
     assert response.status_code == 200
     assert "max-age" in response.headers["cache-control"]
-    found = response.json()
-    assert found["issuer"] == ISSUER
-    assert found["token_endpoint"] == f"{ISSUER}/oauth/token"
-    assert found["registration_endpoint"] == f"{ISSUER}/oauth/register"
-    assert found["revocation_endpoint"] == f"{ISSUER}/oauth/revoke"
-    assert found["jwks_uri"] == f"{ISSUER}/oauth/jwks"
-    assert found["grant_types_supported"] == ["client_credentials"]
-    assert found["token_endpoint_auth_methods_supported"] == ["client_secret_basic", "client_secret_post"]
-    assert found["scopes_supported"] == ["admin", "publish", "query", "subscribe", "update"]
+    metadata = response.json()
+    assert metadata["issuer"] == ISSUER
+    assert metadata["token_endpoint"] == f"{ISSUER}/oauth/token"
+    assert metadata["registration_endpoint"] == f"{ISSUER}/oauth/register"
+    assert metadata["revocation_endpoint"] == f"{ISSUER}/oauth/revoke"
+    assert metadata["jwks_uri"] == f"{ISSUER}/oauth/jwks"
+    assert metadata["grant_types_supported"] == ["client_credentials"]
+    assert metadata["token_endpoint_auth_methods_supported"] == ["client_secret_basic", "client_secret_post"]
+    assert metadata["scopes_supported"] == ["admin", "publish", "query", "subscribe", "update"]
     assert "evil" not in response.text
 
 
-async def test_what_it_says_is_there(office):
-    """Each address answers, and its methods are those that work."""
-    found = (await office.get("/.well-known/oauth-authorization-server")).json()
+async def test_every_endpoint_in_the_metadata_exists(office):
+    metadata = (await office.get("/.well-known/oauth-authorization-server")).json()
     for name in ("token_endpoint", "registration_endpoint", "revocation_endpoint"):
-        response = await office.post(found[name].removeprefix(ISSUER))
+        response = await office.post(metadata[name].removeprefix(ISSUER))
         assert response.status_code in {400, 401}, name
-    assert (await office.get(found["jwks_uri"].removeprefix(ISSUER))).status_code == 200
+    assert (await office.get(metadata["jwks_uri"].removeprefix(ISSUER))).status_code == 200
 
 
-async def test_an_issuer_with_a_path(tmp_path):
-    """RFC 8414, 3.1: its metadata is between the host and the path; OpenID's behind the path."""
+async def test_metadata_of_an_issuer_with_a_path_is_at_both_standard_locations(tmp_path):
+    """RFC 8414, 3.1 puts the well-known segment before the issuer's path, and OpenID puts it after."""
     office = Office(tmp_path, issuer="https://example.org/broker/")
     try:
         for path in (
@@ -50,22 +48,20 @@ async def test_an_issuer_with_a_path(tmp_path):
             "/.well-known/oauth-authorization-server/broker",
             "/broker/.well-known/openid-configuration",
         ):
-            found = (await office.get(path)).json()
-            assert found["issuer"] == "https://example.org/broker/"
-            assert found["token_endpoint"] == "https://example.org/broker/oauth/token"
+            metadata = (await office.get(path)).json()
+            assert metadata["issuer"] == "https://example.org/broker/"
+            assert metadata["token_endpoint"] == "https://example.org/broker/oauth/token"
     finally:
         office.close()
 
 
-def test_other_paths_are_in_it():
-    """As the settings have them."""
-    found = document(PathsConfig(token="/t", keys="/k"), ISSUER)
-    assert (found["token_endpoint"], found["jwks_uri"]) == (f"{ISSUER}/t", f"{ISSUER}/k")
+def test_metadata_uses_the_configured_paths():
+    metadata = document(PathsConfig(token="/t", keys="/k"), ISSUER)
+    assert (metadata["token_endpoint"], metadata["jwks_uri"]) == (f"{ISSUER}/t", f"{ISSUER}/k")
 
 
 @pytest.mark.parametrize("algorithm", ["RS256", "ES256"])
-async def test_the_keys_verify_tokens(offices, algorithm):
-    """With a library that knows nothing of us; no private part is in them."""
+async def test_published_keys_verify_tokens_and_contain_no_private_parts(offices, algorithm):
     office = offices(algorithm=algorithm)
     token = (await office.bearer("sensor"))["Authorization"].removeprefix("Bearer ")
     response = await office.get("/oauth/jwks")
@@ -77,8 +73,7 @@ async def test_the_keys_verify_tokens(offices, algorithm):
     assert claims["client_id"] == "sensor"
 
 
-async def test_heads(office):
-    """As GET, without the body."""
+async def test_keys_and_metadata_support_head(office):
     async with office.http() as http:
         for path in ("/oauth/jwks", "/.well-known/oauth-authorization-server"):
             response = await http.head(path)

@@ -1,4 +1,4 @@
-"""Where the routes are, what the OpenAPI description says of them, and that no body makes a 500."""
+"""The OAuth routes, their OpenAPI description, and their robustness against arbitrary requests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from support.examples import examples
 
 from .office import JSON, Office, registration_of
 
-OPEN = {
+PUBLIC_ROUTES = {
     "/oauth/register": {"post"},
     "/oauth/token": {"post"},
     "/oauth/revoke": {"post"},
@@ -21,27 +21,29 @@ OPEN = {
     "/.well-known/oauth-authorization-server": {"get"},
     "/.well-known/openid-configuration": {"get"},
 }
-ADMIN = {
+ADMIN_ROUTES = {
     "/oauth/jwks/rotate": {"post"},
     "/oauth/clients": {"get"},
     "/oauth/clients/{client_id}": {"delete"},
 }
 
 
-async def test_the_description_has_all_of_them(office):
-    """Each once, with its own name, and what its body is."""
+async def test_openapi_describes_every_route_once(office):
     description = office.application.openapi()
-    assert {path: set(methods) for path, methods in description["paths"].items()} == OPEN | ADMIN
-    operations = [one for methods in description["paths"].values() for one in methods.values()]
+    assert {
+        path: set(methods) for path, methods in description["paths"].items()
+    } == PUBLIC_ROUTES | ADMIN_ROUTES
+    operations = [
+        method_entry for methods in description["paths"].values() for method_entry in methods.values()
+    ]
     assert len({operation["operationId"] for operation in operations}) == len(operations)
     assert all(len(operation["description"]) > 20 for operation in operations)
     body = description["paths"]["/oauth/register"]["post"]["requestBody"]["content"]
     assert body["application/json"]["schema"]["required"] == ["register"]
 
 
-@pytest.mark.parametrize("path", [path for path in OPEN if path.startswith("/oauth")])
-async def test_other_methods_are_not_there(office, path):
-    """405."""
+@pytest.mark.parametrize("path", [path for path in PUBLIC_ROUTES if path.startswith("/oauth")])
+async def test_unsupported_method_gets_405(office, path):
     async with office.http() as http:
         assert (await http.put(path)).status_code == 405
 
@@ -102,17 +104,16 @@ MEDIA = st.sampled_from(["application/json", "application/x-www-form-urlencoded"
     suppress_health_check=[HealthCheck.function_scoped_fixture],
     database=None,
 )
-def test_no_request_is_our_failure(tmp_path, path, body, headers):
-    """Whatever it is, the answer is JSON of a right form, and never 500."""
+def test_arbitrary_request_gets_well_formed_json_and_never_500(tmp_path, path, body, headers):
 
-    async def ask():
+    async def send_request():
         office = Office(tmp_path, {"attempts_per_minute": 0, "test_identity": True})
         try:
             return await office.post(path, content=body, headers=headers)
         finally:
             office.close()
 
-    response = asyncio.run(ask())
+    response = asyncio.run(send_request())
     assert response.status_code < 500, response.text
     document = response.json()
     if response.status_code >= 400:
@@ -122,8 +123,7 @@ def test_no_request_is_our_failure(tmp_path, path, body, headers):
         assert set(document) >= {"credentials"} or "access_token" in document or document == {}
 
 
-async def test_a_body_that_does_not_come(office):
-    """504 when its time is up; a client that hangs up is nobody's failure."""
+async def test_missing_body_gets_504_and_a_disconnect_is_not_an_internal_error(office):
     sent = []
 
     async def receive():
@@ -132,7 +132,7 @@ async def test_a_body_that_does_not_come(office):
     async def send(event):
         sent.append(event)
 
-    async def gone():
+    async def receive_disconnect():
         return {"type": "http.disconnect"}
 
     scope = {
@@ -151,5 +151,5 @@ async def test_a_body_that_does_not_come(office):
     assert sent[0]["status"] == 504
     assert b"body_timeout_s" in sent[1]["body"]
     sent.clear()
-    await office.application(dict(scope), gone, send)
+    await office.application(dict(scope), receive_disconnect, send)
     assert sent[0]["status"] == 400

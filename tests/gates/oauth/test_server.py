@@ -1,4 +1,4 @@
-"""Guessing, races, and what is told to the log."""
+"""The authorization server under guessing and races, and what it logs."""
 
 from __future__ import annotations
 
@@ -15,38 +15,38 @@ from .office import JSON, basic, is_error, registration_of
 
 
 @pytest.fixture
-def trials(monkeypatch):
-    """The hashes that secrets were tried against."""
-    tried = []
+def verified_hashes(monkeypatch):
+    """The list of the hashes against which secrets were verified."""
+    hashes = []
     verify = PasswordHasher.verify
     monkeypatch.setattr(
-        PasswordHasher, "verify", lambda self, *args: tried.append(args[0]) or verify(self, *args)
+        PasswordHasher, "verify", lambda self, *args: hashes.append(args[0]) or verify(self, *args)
     )
-    return tried
+    return hashes
 
 
-async def test_unknown_and_wrong_cost_the_same(office, trials):
-    """One run of Argon2 of the same costs each: its time tells nobody who is registered."""
+async def test_unknown_client_and_wrong_secret_cost_the_same_hash(office, verified_hashes):
+    """Otherwise the response time would reveal who is registered."""
     await office.register("sensor")
     for name in ("sensor", "nobody", "x%20y", "sensor%20"):
-        trials.clear()
+        verified_hashes.clear()
         assert is_error(await office.token(name, "wrong"), 400, "unauthorized_client")
-        assert [hashed.split("$")[1:4] for hashed in trials] == [["argon2id", "v=19", "m=64,t=1,p=1"]]
+        assert [hashed.split("$")[1:4] for hashed in verified_hashes] == [
+            ["argon2id", "v=19", "m=64,t=1,p=1"]
+        ]
 
 
-async def test_who_logs_in_again_is_not_tried_again(office, trials):
-    """The secret was right a moment ago; a wrong one is tried each time."""
+async def test_correct_secret_is_cached_but_a_wrong_one_is_verified_each_time(office, verified_hashes):
     secret = await office.register("sensor")
     for _ in range(3):
         assert (await office.token("sensor", secret)).status_code == 201
-    assert len(trials) == 1
+    assert len(verified_hashes) == 1
     for _ in range(2):
         assert is_error(await office.token("sensor", f"{secret}x"), 400, "unauthorized_client")
-    assert len(trials) == 3
+    assert len(verified_hashes) == 3
 
 
-async def test_guessing_ends(offices):
-    """429 and Retry-After, for a right secret, too; other addresses are not concerned."""
+async def test_address_with_too_many_failures_gets_429_without_affecting_others(offices):
     office = offices(attempts_per_minute=5)
     secret = await office.register("sensor")
     for _ in range(5):
@@ -62,35 +62,32 @@ async def test_guessing_ends(offices):
     assert (await office.token("sensor", secret, address="192.0.2.2")).status_code == 201
 
 
-async def test_a_hundred_guesses_at_once_are_no_more_than_one_after_the_other(offices, trials):
-    """Those that wait for their turn are looked at again."""
+async def test_concurrent_guesses_cannot_exceed_the_attempt_limit(offices, verified_hashes):
     office = offices(attempts_per_minute=5)
     await office.register("sensor")
     responses = await asyncio.gather(*(office.token("sensor", f"guess {number}") for number in range(100)))
     assert {response.status_code for response in responses} == {400, 429}
-    assert len(trials) <= 6  # two are tried at a time
+    assert len(verified_hashes) <= 6  # two secrets are verified at a time
 
 
-async def _full(workers):
-    while workers._room:  # noqa: ASYNC110 - nobody tells
+async def _wait_until_full(pool):
+    while pool._room:  # noqa: ASYNC110 - there is no event for this
         await asyncio.sleep(0.01)
 
 
-async def test_too_many_at_once(office, monkeypatch):
-    """The queue has an end; who was in it is served."""
-    go = threading.Event()
-    monkeypatch.setattr(office.parts.secrets, "matches", lambda *_: go.wait(30))
+async def test_login_beyond_the_hashing_queue_gets_429_and_queued_logins_finish(office, monkeypatch):
+    unblock = threading.Event()
+    monkeypatch.setattr(office.parts.secrets, "matches", lambda *_: unblock.wait(30))
     waiting = [asyncio.create_task(office.token("nobody", "x", address=f"10.0.0.{n}")) for n in range(102)]
-    await asyncio.wait_for(_full(office.server._trials), 30)
+    await asyncio.wait_for(_wait_until_full(office.server._trials), 30)
     response = await office.token("nobody", "x")
     assert is_error(response, 429, "too_many_requests")
     assert response.headers["retry-after"] == "1"
-    go.set()
+    unblock.set()
     assert {response.status_code for response in await asyncio.gather(*waiting)} == {400}
 
 
-async def test_a_client_that_was_right_is_not_locked_out(offices):
-    """By a stranger behind the same proxy; but neither is the stranger let in."""
+async def test_recently_authenticated_client_is_not_locked_out_by_failures_from_its_address(offices):
     office = offices(attempts_per_minute=3)
     secret = await office.register("sensor")
     assert (await office.token("sensor", secret)).status_code == 201
@@ -100,8 +97,7 @@ async def test_a_client_that_was_right_is_not_locked_out(offices):
     assert (await office.token("sensor", secret)).status_code == 201
 
 
-async def test_guessing_identities_ends(offices):
-    """Whether they are not listed or registered already."""
+async def test_failed_registrations_count_against_the_attempt_limit(offices):
     office = offices(attempts_per_minute=4)
     await office.register("sensor")
     for identity in ("a", "b", "sensor", "sensor"):
@@ -111,24 +107,21 @@ async def test_guessing_identities_ends(offices):
     assert is_error(response, 429, "too_many_requests")
 
 
-async def test_guessing_the_test_client_ends(offices):
-    """Though everybody knows it."""
+async def test_failed_logins_of_the_test_identity_count_against_the_attempt_limit(offices):
     office = offices(attempts_per_minute=3, test_identity=True)
     for _ in range(3):
         await office.token("SEPATest", "wrong")
     assert is_error(await office.token("SEPATest", "wrong"), 429, "too_many_requests")
 
 
-async def test_successes_do_not_count(offices):
-    """However many."""
+async def test_successful_logins_do_not_count_against_the_attempt_limit(offices):
     office = offices(attempts_per_minute=2, reregistration=True)
     for _ in range(5):
         secret = await office.register("sensor")
         assert (await office.token("sensor", secret)).status_code == 201
 
 
-async def test_no_token_for_a_client_that_was_revoked_while_it_logged_in(office, monkeypatch):
-    """The secret was right, then the client was revoked, then a token was asked for."""
+async def test_client_revoked_during_login_gets_no_token(office, monkeypatch):
     secret = await office.register("sensor")
     login = await office.server.login([("sensor", secret)], "192.0.2.1")
     await office.server.revoke_client("sensor", readmit=False)
@@ -137,8 +130,7 @@ async def test_no_token_for_a_client_that_was_revoked_while_it_logged_in(office,
     assert is_error(await office.token("sensor", secret), 400, "unauthorized_client")
 
 
-async def test_no_token_for_a_secret_that_was_replaced_while_it_logged_in(offices):
-    """As with a revoked client."""
+async def test_secret_replaced_during_login_gets_no_token(offices):
     office = offices(reregistration=True)
     login = await office.server.login([("sensor", await office.register("sensor"))], "192.0.2.1")
     await office.register("sensor")
@@ -146,8 +138,7 @@ async def test_no_token_for_a_secret_that_was_replaced_while_it_logged_in(office
         await office.server.grant(login)
 
 
-async def test_an_old_secret_of_a_readmitted_client_is_not_recalled(office):
-    """The name is the same, the client is not."""
+async def test_cached_secret_is_invalid_after_the_client_is_readmitted(office):
     old = await office.register("sensor")
     assert (await office.token("sensor", old)).status_code == 201
     await office.server.revoke_client("sensor", readmit=True)
@@ -156,8 +147,7 @@ async def test_an_old_secret_of_a_readmitted_client_is_not_recalled(office):
     assert (await office.token("sensor", new)).status_code == 201
 
 
-async def test_what_can_not_be_stored(office, monkeypatch, caplog):
-    """500 without details for the sender; the log has them."""
+async def test_storage_failure_gets_500_with_details_only_in_the_log(office, monkeypatch, caplog):
 
     def fail(*_, **__):
         cause = OSError("disk full at /secret/path")
@@ -170,8 +160,7 @@ async def test_what_can_not_be_stored(office, monkeypatch, caplog):
     assert "/secret/path" in caplog.text
 
 
-async def test_as_many_clients_as_may_be(offices):
-    """One more is refused with 503, and nobody is blamed for it."""
+async def test_registration_over_the_client_limit_gets_503_and_is_not_a_failed_attempt(offices):
     office = offices(registration="open", clients=2, attempts_per_minute=1)
     await office.register("one")
     await office.register("two")
@@ -180,8 +169,7 @@ async def test_as_many_clients_as_may_be(offices):
         assert is_error(response, 503, "storing_credentials")
 
 
-async def test_neither_secrets_nor_tokens_are_logged_or_stored(office, caplog, tmp_path):
-    """Whatever is logged, and whatever was wrong; of a secret there is a hash, of a token nothing."""
+async def test_secrets_and_tokens_are_neither_logged_nor_stored(office, caplog, tmp_path):
     caplog.set_level(logging.DEBUG)
     secret = await office.register("sensor")
     token = (await office.token("sensor", secret)).json()["access_token"]
@@ -197,7 +185,7 @@ async def test_neither_secrets_nor_tokens_are_logged_or_stored(office, caplog, t
     await office.post("/oauth/revoke", data={"token": f"{token}x"}, headers=headers)
     await office.post("/oauth/revoke", data={"token": token}, headers=headers)
     await office.server.revoke_client("sensor", readmit=False)
-    assert "client 'sensor' is registered" in caplog.text
+    assert "client 'sensor' registered" in caplog.text
     assert "client 'sensor' is revoked" in caplog.text
     files = b"".join(path.read_bytes() for path in (tmp_path / "security").iterdir() if path.is_file())
     assert b"argon2id" in files
@@ -207,8 +195,7 @@ async def test_neither_secrets_nor_tokens_are_logged_or_stored(office, caplog, t
     assert secret not in repr(await office.server.login([("sensor", secret)], "192.0.2.9"))
 
 
-async def test_nothing_that_takes_time_is_on_the_loop(offices, monkeypatch):
-    """Trials, hashes, the file and the signing of tokens have threads of their own."""
+async def test_hashing_storage_and_signing_run_outside_the_event_loop(offices, monkeypatch):
     office = offices(reregistration=True)
     threads = {}
 
@@ -235,14 +222,13 @@ async def test_nothing_that_takes_time_is_on_the_loop(offices, monkeypatch):
     await office.post("/oauth/jwks/rotate", headers=boss)
     await office.get("/oauth/clients", headers=boss)
     await office.delete("/oauth/clients/sensor", headers=boss)
-    trials = {name: threads.pop(name) for name in ("hash", "matches")}
-    assert all(name.startswith("triplewire-secrets") for names in trials.values() for name in names)
+    verified_hashes = {name: threads.pop(name) for name in ("hash", "matches")}
+    assert all(name.startswith("triplewire-secrets") for names in verified_hashes.values() for name in names)
     assert set(threads) == {"add", "check", "find", "page", "revoke", "revoke_token", "issue", "rotate"}
     assert {name for names in threads.values() for name in names} == {"triplewire-clients_0"}
 
 
-async def test_waiting_for_a_turn_is_no_failure(offices):
-    """TooManyRequests of the queue does not count as an attempt."""
+async def test_rejection_by_a_full_queue_is_not_a_failed_attempt(offices):
     office = offices(attempts_per_minute=1)
     office.server._trials._room = 0
     with pytest.raises(TooManyRequests, match="log in or register at once"):

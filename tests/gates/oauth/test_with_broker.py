@@ -1,4 +1,4 @@
-"""The authorization server of a real broker over TLS, used by a client library that knows only the standards."""
+"""The authorization server of a real broker over TLS, used by a standard OAuth client library."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from triplewire.clients import cli
 
 from .office import JSON, basic, is_error, registration_of
 
-with warnings.catch_warnings(record=True):  # that it will want another httpx
+with warnings.catch_warnings(record=True):  # Authlib warns that it will require another httpx
     from authlib.integrations.httpx_client import OAuth2Client
 
 PERMISSIONS = """
@@ -31,8 +31,8 @@ write = ["*"]
 """
 
 
-class Closed:
-    """A broker that needs tokens, its directories, and what a client knows of it; it can be started again."""
+class RestartableBroker:
+    """A broker with security enabled that can be restarted, with methods to create its clients."""
 
     def __init__(self, folder):
         self.folder = folder
@@ -64,8 +64,8 @@ class Closed:
         self.broker.kill()
         self.start()
 
-    def http(self, **what):
-        return httpx.Client(verify=self.trust, base_url=self.base, timeout=30, **what)
+    def http(self, **options):
+        return httpx.Client(verify=self.trust, base_url=self.base, timeout=30, **options)
 
     def register(self, identity):
         with self.http() as http:
@@ -88,45 +88,43 @@ class Closed:
 
 
 @pytest.fixture(scope="module")
-def closed(tmp_path_factory):
-    made = Closed(tmp_path_factory.mktemp("closed"))
-    yield made
-    assert made.broker.stop() == 0
+def secured(tmp_path_factory):
+    secured_broker = RestartableBroker(tmp_path_factory.mktemp("closed"))
+    yield secured_broker
+    assert secured_broker.broker.stop() == 0
 
 
 @pytest.fixture(scope="module")
-def secrets(closed):
-    return {identity: closed.register(identity) for identity in ("sensor", "boss")}
+def secrets(secured):
+    return {identity: secured.register(identity) for identity in ("sensor", "boss")}
 
 
 @pytest.mark.parametrize("method", ["client_secret_basic", "client_secret_post"])
-def test_a_client_of_the_standards(closed, secrets, method):
-    """Discovery, a token, its use, its revocation, by Authlib."""
-    with closed.session("sensor", secrets["sensor"], method) as session:
-        found = httpx.get(
-            f"{closed.base}/.well-known/oauth-authorization-server", verify=closed.trust, timeout=30
+def test_authlib_can_discover_fetch_use_and_revoke_a_token(secured, secrets, method):
+    with secured.session("sensor", secrets["sensor"], method) as session:
+        metadata = httpx.get(
+            f"{secured.base}/.well-known/oauth-authorization-server", verify=secured.trust, timeout=30
         ).json()
-        assert method in found["token_endpoint_auth_methods_supported"]
-        token = session.fetch_token(f"{closed.base}/oauth/token", scope="query")
+        assert method in metadata["token_endpoint_auth_methods_supported"]
+        token = session.fetch_token(f"{secured.base}/oauth/token", scope="query")
         assert (token["token_type"], token["scope"], token["expires_in"]) == ("bearer", "query", 3600)
-        answer = session.get("/query", params={"query": "ASK {}"})
-        assert (answer.status_code, answer.json()["boolean"]) == (200, True)
+        query_response = session.get("/query", params={"query": "ASK {}"})
+        assert (query_response.status_code, query_response.json()["boolean"]) == (200, True)
         refused = session.post("/update", data={"update": "INSERT DATA { <a:a> <a:a> 1 }"})
         assert refused.status_code == 403
-        response = session.revoke_token(f"{closed.base}/oauth/revoke", token["access_token"])
+        response = session.revoke_token(f"{secured.base}/oauth/revoke", token["access_token"])
         assert response.status_code == 200
         assert session.get("/query", params={"query": "ASK {}"}).status_code == 401
 
 
 @pytest.mark.slow
-def test_one_who_guesses_is_stopped_and_others_are_served(closed, secrets):
-    """Two hundred wrong secrets at once: few are tried, the rest are told to wait; queries go on meanwhile."""
-    stranger = httpx.HTTPTransport(verify=closed.trust, local_address="127.0.0.2")
+def test_flood_of_wrong_secrets_is_throttled_while_other_clients_are_served(secured, secrets):
+    guesser_transport = httpx.HTTPTransport(verify=secured.trust, local_address="127.0.0.2")
     with (
-        closed.http(transport=stranger) as http,
-        closed.session("sensor", secrets["sensor"]) as session,
+        secured.http(transport=guesser_transport) as http,
+        secured.session("sensor", secrets["sensor"]) as session,
     ):
-        session.fetch_token(f"{closed.base}/oauth/token")
+        session.fetch_token(f"{secured.base}/oauth/token")
 
         def guess(number):
             headers = JSON | {"Authorization": basic("sensor", f"guess {number}")}
@@ -136,17 +134,16 @@ def test_one_who_guesses_is_stopped_and_others_are_served(closed, secrets):
             guesses = pool.map(guess, range(200))
             for _ in range(20):
                 assert session.get("/query", params={"query": "ASK {}"}).status_code == 200
-            found = list(guesses)
-        assert {response.status_code for response in found} == {400, 429}
-        assert sum(response.status_code == 400 for response in found) <= 22
-        assert all("retry-after" in response.headers for response in found if response.status_code == 429)
-        assert session.fetch_token(f"{closed.base}/oauth/token")["expires_in"] == 3600
+            responses = list(guesses)
+        assert {response.status_code for response in responses} == {400, 429}
+        assert sum(response.status_code == 400 for response in responses) <= 22
+        assert all("retry-after" in response.headers for response in responses if response.status_code == 429)
+        assert session.fetch_token(f"{secured.base}/oauth/token")["expires_in"] == 3600
 
 
-def test_the_description_tells_of_it(closed, secrets):
-    """For whoever has a token: the OpenAPI document has its paths."""
-    with closed.session("boss", secrets["boss"]) as session:
-        session.fetch_token(f"{closed.base}/oauth/token")
+def test_openapi_document_lists_the_oauth_paths(secured, secrets):
+    with secured.session("boss", secrets["boss"]) as session:
+        session.fetch_token(f"{secured.base}/oauth/token")
         response = session.get("/openapi.json")
     assert response.status_code == 200
     assert {"/oauth/token", "/oauth/register", "/oauth/revoke"} <= json.loads(response.content)[
@@ -154,19 +151,18 @@ def test_the_description_tells_of_it(closed, secrets):
     ].keys()
 
 
-def test_what_was_revoked_stays_so(closed, secrets):
-    """Also where the broker is killed right after it has answered; what is good stays good."""
+def test_revocation_and_valid_tokens_survive_a_kill(secured, secrets):
     boss, sensor = secrets["boss"], secrets["sensor"]
     headers = {}
-    with closed.http() as http:
+    with secured.http() as http:
         for name, secret in (("boss", boss), ("sensor", sensor)):
             response = http.post("/oauth/token", headers=JSON | {"Authorization": basic(name, secret)})
             headers[name] = {"Authorization": f"Bearer {response.json()['token']['access_token']}"}
         assert http.get("/query", params={"query": "ASK {}"}, headers=headers["sensor"]).status_code == 200
         assert http.delete("/oauth/clients/sensor", headers=headers["boss"]).status_code == 204
         assert http.get("/query", params={"query": "ASK {}"}, headers=headers["sensor"]).status_code == 401
-    closed.restart()
-    with closed.http() as http:
+    secured.restart()
+    with secured.http() as http:
         assert http.get("/query", params={"query": "ASK {}"}, headers=headers["sensor"]).status_code == 401
         response = http.post("/oauth/token", headers=JSON | {"Authorization": basic("sensor", sensor)})
         assert is_error(response, 400, "unauthorized_client")
@@ -176,16 +172,18 @@ def test_what_was_revoked_stays_so(closed, secrets):
         assert http.get("/oauth/clients").status_code == 401
         response = http.post("/oauth/token", headers=JSON | {"Authorization": basic("boss", boss)})
         assert response.status_code == 201
-    assert_hidden(closed, boss, sensor, *(header["Authorization"][7:] for header in headers.values()))
+    assert_secrets_are_hidden(
+        secured, boss, sensor, *(header["Authorization"][7:] for header in headers.values())
+    )
 
 
-def assert_hidden(closed, *secrets):
-    """No log of a broker at DEBUG has them, nor the file of clients."""
-    log = closed.logs + closed.broker.log
-    assert "client 'sensor' is registered" in log
-    kept = b"".join(path.read_bytes() for path in (closed.folder / "security").glob("clients.db*"))
-    assert b"$argon2id$v=19$m=19456,t=2,p=1$" in kept
+def assert_secrets_are_hidden(secured, *secrets):
+    """Assert that neither the debug log nor the client database contains any of the secrets."""
+    log = secured.logs + secured.broker.log
+    assert "client 'sensor' registered" in log
+    stored = b"".join(path.read_bytes() for path in (secured.folder / "security").glob("clients.db*"))
+    assert b"$argon2id$v=19$m=19456,t=2,p=1$" in stored
     for secret in secrets:
         assert secret not in log
         assert secret.rpartition(".")[2] not in log
-        assert secret.encode() not in kept
+        assert secret.encode() not in stored

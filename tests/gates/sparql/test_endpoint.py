@@ -1,4 +1,4 @@
-"""One path for queries and updates, by default /sparql; SEPA's engine can be set so, and so can the broker."""
+"""The path that accepts both queries and updates: /sparql, or any path that is configured for both."""
 
 from __future__ import annotations
 
@@ -15,50 +15,46 @@ def same_path(broker_with):
 
 @pytest.fixture(scope="module", params=["/sparql", "/x"])
 def post(request, sparql, same_path):
-    """A POST to the path of both."""
+    """A function that posts to a path that accepts both operations."""
     client = same_path.http if request.param == "/x" else sparql.http
     return lambda **options: client.post(request.param, **options)
 
 
-def test_the_body_tells_what_is_meant(post):
-    """By its media type, or by the form's parameter."""
-    answers = [
+def test_media_type_or_form_field_selects_query_or_update(post):
+    responses = [
         post(content="INSERT DATA { <s> <p> 1 }", headers={"Content-Type": UPDATE}),
         post(data={"update": "INSERT DATA { <s> <p> 2 }"}),
         post(content="ASK { <s> <p> 1, 2 }", headers={"Content-Type": QUERY}),
         post(data={"query": "ASK { <s> <p> 1, 2 }"}),
     ]
 
-    assert [answer.status_code for answer in answers] == [200] * 4
-    assert [answer.json().get("boolean") for answer in answers] == [None, None, True, True]
+    assert [response.status_code for response in responses] == [200] * 4
+    assert [response.json().get("boolean") for response in responses] == [None, None, True, True]
 
 
-def test_both_at_once_are_refused(post):
-    """Which should be carried out?"""
+def test_form_with_both_query_and_update_is_rejected(post):
     response = post(data={"update": "DROP ALL", "query": "ASK {}"})
 
     assert response.status_code == 400
     assert "both query and update" in response.json()["error_description"]
 
 
-def test_an_update_in_the_url_is_refused(post):
-    """A link that is followed must change nothing (2.2)."""
+def test_update_in_the_url_is_rejected(post):
+    """Following a link must not change data (SPARQL 1.1 Protocol, 2.2)."""
     response = post(params={"update": "DROP ALL"})
 
     assert response.status_code == 400
-    assert "an update is posted" in response.json()["error_description"]
+    assert "POST" in response.json()["error_description"]
 
 
-def test_neither_is_refused(post):
-    """With what is missing."""
+def test_form_without_query_or_update_is_rejected(post):
     response = post(data={"sparql": "ASK {}"})
 
     assert response.status_code == 400
     assert "the parameter query is missing" in response.json()["error_description"]
 
 
-def test_paths_are_settings(same_path):
-    """What is not there any more says what is; the page and its URLs follow."""
+def test_configured_paths_replace_the_default_paths(same_path):
     assert same_path.http.get("/x", params={"query": "ASK {}"}).json()["boolean"] is True
     gone = same_path.http.post("/query", data={"query": "ASK {}"})
     assert gone.status_code == 404

@@ -1,4 +1,4 @@
-"""How a query would be followed, asked over HTTP."""
+"""The /explain endpoint."""
 
 from __future__ import annotations
 
@@ -10,62 +10,60 @@ DIRECT = {"Content-Type": "application/sparql-query"}
 
 
 @pytest.mark.parametrize(
-    "ask",
+    "send_request",
     [
         lambda client: client.get("/explain", params={"query": QUERY}),
         lambda client: client.post("/explain", data={"query": QUERY}),
         lambda client: client.post("/explain", content=QUERY, headers=DIRECT),
     ],
 )
-def test_in_words_and_by_patterns(sparql, ask):
-    """In each way that a query can be sent."""
-    answer = ask(sparql.http)
-    assert answer.status_code == 200
-    assert answer.headers["content-type"] == "application/json"
-    told = answer.json()
-    assert told["followed"].startswith("joined from the change outwards, no query needed")
-    assert told["touched_by"][0] == "?s <urn:p> ?v in the default graph"
+def test_explanation_has_a_description_and_patterns_for_every_request_encoding(sparql, send_request):
+    response = send_request(sparql.http)
+    assert response.status_code == 200
+    assert response.headers["content-type"] == "application/json"
+    explanation = response.json()
+    assert explanation["followed"].startswith("joined from the change outwards, no query needed")
+    assert explanation["touched_by"][0] == "?s <urn:p> ?v in the default graph"
 
 
-def test_what_is_said_is_what_then_stands(sparql):
-    """The same words as in the list of what stands."""
+def test_explanation_matches_the_entry_of_a_live_subscription(sparql):
     text = "SELECT ?o { <urn:said:s> <urn:said:p> ?o }"
     followed = sparql.http.get("/explain", params={"query": text}).json()["followed"]
     with sparql.http.stream(
         "GET", "/subscribe", params={"query": text}, headers={"Accept": "text/event-stream"}
     ) as stream:
         assert next(stream.iter_lines())
-        (unit,) = [one for one in sparql.http.get("/units").json()["units"] if "urn:said" in one["query"]]
+        (unit,) = [
+            entry for entry in sparql.http.get("/units").json()["units"] if "urn:said" in entry["query"]
+        ]
     assert followed.partition(";")[0] == unit["followed"]
 
 
-def test_when_time_alone_may_change_the_results(sparql):
-    """At the first stored time that is to come, when a period begins, or after a while; else nothing is said."""
+def test_next_is_the_earliest_time_at_which_the_clock_may_change_the_results(sparql):
 
-    def next_of(condition):
+    def get_next_change(condition):
         text = f"SELECT ?s {{ ?s <urn:ends> ?t FILTER({condition}) }}"
         return sparql.http.get("/explain", params={"query": text}).json().get("next")
 
-    assert next_of("?t < NOW()") is None
+    assert get_next_change("?t < NOW()") is None
     times = " ".join(f"'{year}-05-06T07:08:09Z'^^xsd:dateTime," for year in (2001, 2099, 2098))
     sparql.update(f"INSERT DATA {{ <urn:a> <urn:ends> {times} 'never' }}")
-    assert next_of("?t < NOW()") == "2098-05-06T07:08:09Z"
-    assert next_of("?t < NOW() - 'PT1M'^^xsd:duration") == "2098-05-06T07:09:09Z"
-    assert next_of("YEAR(?t) < YEAR(NOW())").endswith("-01-01T00:00:00Z")
-    assert next_of("STR(?t) < STR(NOW())")
-    assert next_of("?t < 5") is None
+    assert get_next_change("?t < NOW()") == "2098-05-06T07:08:09Z"
+    assert get_next_change("?t < NOW() - 'PT1M'^^xsd:duration") == "2098-05-06T07:09:09Z"
+    assert get_next_change("YEAR(?t) < YEAR(NOW())").endswith("-01-01T00:00:00Z")
+    assert get_next_change("STR(?t) < STR(NOW())")
+    assert get_next_change("?t < 5") is None
 
 
-def test_a_query_of_chance_is_touched_by_all(sparql):
-    """And one that is cut off says why it is evaluated."""
-    told = sparql.http.get("/explain", params={"query": "SELECT (RAND() AS ?t) { ?s ?p ?o }"}).json()
-    assert told["touched_by"] == ["every change"]
-    cut = sparql.http.get("/explain", params={"query": "SELECT * { ?s <urn:p> ?o } LIMIT 1"}).json()
-    assert cut["followed"].startswith("full: LIMIT")
+def test_random_and_limited_queries_are_explained_as_fully_evaluated(sparql):
+    explanation = sparql.http.get("/explain", params={"query": "SELECT (RAND() AS ?t) { ?s ?p ?o }"}).json()
+    assert explanation["touched_by"] == ["every change"]
+    limited = sparql.http.get("/explain", params={"query": "SELECT * { ?s <urn:p> ?o } LIMIT 1"}).json()
+    assert limited["followed"].startswith("full: LIMIT")
 
 
 @pytest.mark.parametrize(
-    ("ask", "status"),
+    ("send_request", "status"),
     [
         (lambda client: client.get("/explain"), 400),
         (lambda client: client.post("/explain", content="ASK {}" + " " * 2_000_000, headers=DIRECT), 413),
@@ -73,18 +71,16 @@ def test_a_query_of_chance_is_touched_by_all(sparql):
         (lambda client: client.put("/explain", content="x"), 405),
     ],
 )
-def test_what_is_no_question(sparql, ask, status):
-    """Refused as the query operation refuses it."""
-    answer = ask(sparql.http)
-    assert answer.status_code == status
-    assert answer.json()["error_description"]
+def test_invalid_request_is_rejected_as_by_the_query_operation(sparql, send_request, status):
+    response = send_request(sparql.http)
+    assert response.status_code == status
+    assert response.json()["error_description"]
 
 
-def test_whoever_may_subscribe_may_ask(tmp_path):
-    """Nobody else."""
-    with SecuredBroker(tmp_path) as closed:
-        asked = {"params": {"query": QUERY}}
-        assert closed.http.get("/explain", **asked).status_code == 401
-        reader = closed.headers("reader")
-        assert closed.http.get("/explain", **asked, headers=reader).status_code == 403
-        assert closed.http.get("/explain", **asked, headers=closed.headers("all")).status_code == 200
+def test_explain_requires_the_subscribe_scope(tmp_path):
+    with SecuredBroker(tmp_path) as secured:
+        options = {"params": {"query": QUERY}}
+        assert secured.http.get("/explain", **options).status_code == 401
+        reader = secured.headers("reader")
+        assert secured.http.get("/explain", **options, headers=reader).status_code == 403
+        assert secured.http.get("/explain", **options, headers=secured.headers("all")).status_code == 200

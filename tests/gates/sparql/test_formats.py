@@ -1,4 +1,4 @@
-"""Content negotiation: each form of answer in each of its formats, and the one that Accept wants most."""
+"""Content negotiation for the results of each query form."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ CSV, TSV = "text/csv; charset=utf-8", "text/tab-separated-values; charset=utf-8"
 TURTLE, TRIPLES = "text/turtle; charset=utf-8", "application/n-triples; charset=utf-8"
 SELECT = "SELECT ?s ?o WHERE { ?s ?p ?o }"
 CONSTRUCT = "CONSTRUCT WHERE { ?s ?p ?o }"
-# What a browser sends.
+# The Accept header of a browser.
 BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,*/*;q=0.8"
 
 
 @pytest.fixture(scope="module", autouse=True)
 def dataset(sparql):
-    """One triple, with a text that each format must escape."""
+    """Insert one triple with a literal that every format must escape."""
     sparql.update("""INSERT DATA { <http://ex/s> <http://ex/p> "a\\"b,\\t<é>"@en }""")
 
 
@@ -72,7 +72,7 @@ GRAPHS = {
 
 
 def asked(sparql, query, accept):
-    """The answer to a query with this Accept header, or without one."""
+    """Send a query with this Accept header, or without one if `accept` is None, and return the response."""
     request = sparql.http.build_request("GET", "/query", params={"query": query})
     del request.headers["accept"]
     if accept is not None:
@@ -81,8 +81,8 @@ def asked(sparql, query, accept):
 
 
 @pytest.mark.parametrize(("accept", "content_type"), RESULTS.items())
-def test_results_come_in_the_format_that_accept_wants_most(sparql, accept, content_type):
-    """RFC 9110, 12.5.1: the most specific range counts; JSON where it is all the same."""
+def test_select_results_use_the_most_preferred_format(sparql, accept, content_type):
+    """The most specific media range counts (RFC 9110, 12.5.1), and JSON is the default."""
     response = asked(sparql, SELECT, accept)
 
     assert response.status_code == 200
@@ -91,8 +91,7 @@ def test_results_come_in_the_format_that_accept_wants_most(sparql, accept, conte
 
 
 @pytest.mark.parametrize(("accept", "content_type"), GRAPHS.items())
-def test_triples_come_in_the_format_that_accept_wants_most(sparql, accept, content_type):
-    """Turtle where it is all the same."""
+def test_graph_results_use_the_most_preferred_format(sparql, accept, content_type):
     for query in (CONSTRUCT, "DESCRIBE <http://ex/s>"):
         response = asked(sparql, query, accept)
 
@@ -114,8 +113,7 @@ def test_triples_come_in_the_format_that_accept_wants_most(sparql, accept, conte
         (CONSTRUCT, "text/csv", "application/n-triples"),
     ],
 )
-def test_what_cannot_be_made_is_refused_with_what_can(sparql, query, accept, offered):
-    """406, and the list."""
+def test_unavailable_format_gets_406_with_the_available_formats(sparql, query, accept, offered):
     response = asked(sparql, query, accept)
 
     assert response.status_code == 406
@@ -123,8 +121,7 @@ def test_what_cannot_be_made_is_refused_with_what_can(sparql, query, accept, off
     assert offered in response.json()["error_description"]
 
 
-def test_each_format_of_results_holds_the_same_rows(sparql):
-    """JSON, XML, CSV and TSV."""
+def test_json_xml_csv_and_tsv_contain_the_same_rows(sparql):
     value = 'a"b,\t<é>'
     [row] = json.loads(asked(sparql, SELECT, JSON).content)["results"]["bindings"]
     assert row == {
@@ -155,8 +152,7 @@ def test_each_format_of_results_holds_the_same_rows(sparql):
     ],
     ids=str,
 )
-def test_each_format_of_triples_holds_the_same_triples(sparql, format_):
-    """Seven formats, as Oxigraph reads them again."""
+def test_every_rdf_format_contains_the_same_triples(sparql, format_):
     response = asked(sparql, CONSTRUCT, format_.media_type)
     [quad] = pyoxigraph.parse(response.content, format=format_)
 
@@ -164,15 +160,14 @@ def test_each_format_of_triples_holds_the_same_triples(sparql, format_):
 
 
 @pytest.mark.parametrize("accept", [JSON, XML])
-def test_an_ask_can_be_had_in_every_format(sparql, accept):
-    """Of CSV and TSV the standard says nothing; a word is better than an error."""
+def test_ask_result_is_available_in_every_results_format(sparql, accept):
+    """The standard does not define ASK for CSV and TSV, but a word is more useful than an error."""
     assert b"true" in asked(sparql, "ASK { ?s ?p ?o }", accept).content
     assert asked(sparql, "ASK { ?s ?p ?o }", "text/csv").text == "true"
     assert asked(sparql, "ASK { ?s ?p ?o }", "text/tab-separated-values").text == "true"
 
 
-def test_several_accept_headers_are_one_list(sparql):
-    """RFC 9110, 5.3."""
+def test_repeated_accept_headers_are_combined(sparql):
     response = sparql.http.get(
         "/query", params={"query": SELECT}, headers=[("Accept", "image/png"), ("Accept", "text/csv;q=0.2")]
     )

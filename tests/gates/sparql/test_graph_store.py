@@ -11,41 +11,38 @@ G = {"graph": "http://ex/g"}
 
 
 @pytest.fixture(autouse=True)
-def empty(sparql):
-    """Nothing is there."""
+def empty_dataset(sparql):
+    """Empty the dataset."""
     sparql.update("DROP ALL")
 
 
 @pytest.fixture
 def put(sparql):
-    """PUT a document of Turtle."""
+    """A function that sends a Turtle document by PUT."""
     return lambda text, url=STORE, **graph: sparql.http.put(
         url, content=text, params=graph or None, headers=TURTLE
     )
 
 
-def texts(sparql, graph=None):
-    """The objects in a graph."""
+def get_objects(sparql, graph=None):
+    """Return the sorted objects of the triples in a graph."""
     where = f"GRAPH <{graph}> {{ ?s ?p ?o }}" if graph else "?s ?p ?o"
     return sorted(row["o"] for row in sparql.rows(f"SELECT ?o {{ {where} }}"))
 
 
-def test_a_put_makes_a_graph_and_replaces_it(sparql, put):
-    """201 for a new one, 204 for one that was there; what was in it is gone."""
+def test_put_creates_a_graph_with_201_and_replaces_it_with_204(sparql, put):
     assert put("<s> <p> 1, 2 .", graph="http://ex/g").status_code == 201
     assert put("<s> <p> 3 .", graph="http://ex/g").status_code == 204
-    assert texts(sparql, "http://ex/g") == ["3"]
+    assert get_objects(sparql, "http://ex/g") == ["3"]
 
 
-def test_a_post_merges(sparql, put):
-    """201 for a new graph, 204 for one that was there."""
+def test_post_merges_into_a_graph(sparql, put):
     assert sparql.http.post(STORE, content="<s> <p> 1 .", params=G, headers=TURTLE).status_code == 201
     assert sparql.http.post(STORE, content="<s> <p> 2 .", params=G, headers=TURTLE).status_code == 204
-    assert texts(sparql, "http://ex/g") == ["1", "2"]
+    assert get_objects(sparql, "http://ex/g") == ["1", "2"]
 
 
-def test_a_get_gives_the_graph_in_the_format_that_is_asked_for(sparql, put):
-    """Turtle where it is all the same."""
+def test_get_returns_the_graph_in_the_requested_format(sparql, put):
     put("<http://ex/s> <http://ex/p> 'é' .", graph="http://ex/g")
     plain = sparql.http.get(STORE, params=G)
     triples = sparql.http.get(STORE, params=G, headers={"Accept": "application/n-triples"})
@@ -56,8 +53,7 @@ def test_a_get_gives_the_graph_in_the_format_that_is_asked_for(sparql, put):
     assert sparql.http.get(STORE, params=G, headers={"Accept": "text/csv"}).status_code == 406
 
 
-def test_a_graph_that_is_not_there_is_not_found(sparql):
-    """404 for GET, HEAD and DELETE."""
+def test_missing_graph_gets_404(sparql):
     for method in ("GET", "HEAD", "DELETE"):
         response = sparql.http.request(method, STORE, params=G)
 
@@ -66,8 +62,7 @@ def test_a_graph_that_is_not_there_is_not_found(sparql):
             assert "there is no graph <http://ex/g>" in response.json()["error_description"]
 
 
-def test_a_head_has_the_headers_of_a_get(sparql, put):
-    """And no body."""
+def test_head_has_the_headers_of_get_and_no_body(sparql, put):
     put("<s> <p> 1 .", graph="http://ex/g")
     head, got = sparql.http.head(STORE, params=G), sparql.http.get(STORE, params=G)
 
@@ -75,31 +70,29 @@ def test_a_head_has_the_headers_of_a_get(sparql, put):
     assert head.headers["content-length"] == str(len(got.content))
 
 
-def test_a_delete_drops_the_graph(sparql, put):
-    """An empty graph is there until it is dropped."""
+def test_empty_graph_exists_until_it_is_deleted(sparql, put):
     assert put("", graph="http://ex/g").status_code == 201
     assert sparql.http.get(STORE, params=G).status_code == 200
     assert sparql.http.delete(STORE, params=G).status_code == 204
     assert sparql.http.get(STORE, params=G).status_code == 404
 
 
-def test_the_default_graph_is_always_there(sparql, put):
-    """It is never new, and DELETE empties it."""
+def test_default_graph_always_exists_and_delete_empties_it(sparql, put):
     assert sparql.http.get(f"{STORE}?default").status_code == 200
     assert put("<s> <p> 1 .", f"{STORE}?default").status_code == 204
     assert sparql.http.post(f"{STORE}?default", content="<s> <p> 2 .", headers=TURTLE).status_code == 204
-    assert texts(sparql) == ["1", "2"]
+    assert get_objects(sparql) == ["1", "2"]
     assert sparql.http.delete(f"{STORE}?default").status_code == 204
-    assert texts(sparql) == []
+    assert get_objects(sparql) == []
 
 
 @pytest.mark.parametrize(
     "path", ["/rdf-graph-store/people/1", "/rdf-graph-store/caf%C3%A9", "/secure/rdf-graph-store/x"]
 )
-def test_a_graph_can_be_named_by_its_own_url(broker, sparql, put, path):
-    """Direct identification (4.1): the request's URL is the graph's IRI."""
+def test_request_url_names_a_graph_directly(broker, sparql, put, path):
+    """Graph Store Protocol, 4.1."""
     assert put("<> <p> 1 .", path).status_code == 201
-    assert texts(sparql, f"{broker.http}{path}") == ["1"]
+    assert get_objects(sparql, f"{broker.http}{path}") == ["1"]
     assert sparql.ask(f"ASK {{ GRAPH ?g {{ <{broker.http}{path}> ?p ?o }} }}")
     assert sparql.http.get(path).status_code == 200
     assert sparql.http.get(STORE, params={"graph": f"{broker.http}{path}"}).status_code == 200
@@ -118,20 +111,18 @@ def test_a_graph_can_be_named_by_its_own_url(broker, sparql, put, path):
         "mailto:a@b",
     ],
 )
-def test_an_absolute_graph_iri_is_taken_as_it_is(sparql, put, iri):
-    """IRIs are compared letter by letter; SPARQL must find the graph under the same one."""
+def test_absolute_graph_iri_is_not_normalized(sparql, put, iri):
+    """IRIs are compared character by character, and SPARQL must find the graph under the same IRI."""
     assert put("<s> <p> 1 .", graph=iri).status_code == 201
     assert sparql.rows("SELECT ?g { GRAPH ?g {} }") == [{"g": iri}]
 
 
-def test_a_relative_graph_iri_is_resolved_against_the_store(broker, sparql, put):
-    """4.2: the base is the request's URL."""
+def test_relative_graph_iri_is_resolved_against_the_request_url(broker, sparql, put):
     assert put("<s> <p> 1 .", graph="people/1").status_code == 201
-    assert texts(sparql, f"{broker.http}/people/1") == ["1"]
+    assert get_objects(sparql, f"{broker.http}/people/1") == ["1"]
 
 
-def test_a_post_to_the_store_makes_a_graph_and_tells_where(sparql):
-    """5.5: 201 with Location, which can be read, and is the base of the document."""
+def test_post_to_the_store_creates_a_graph_and_returns_its_location(sparql):
     first = sparql.http.post(STORE, content="<> <p> 1 .", headers=TURTLE)
     second = sparql.http.post(f"{STORE}/", content="<> <p> 2 .", headers=TURTLE)
     where = first.headers["location"]
@@ -142,8 +133,7 @@ def test_a_post_to_the_store_makes_a_graph_and_tells_where(sparql):
     assert sparql.ask(f"ASK {{ GRAPH <{where}> {{ <{where}> ?p 1 }} }}")
 
 
-def test_a_multipart_form_holds_several_documents(sparql):
-    """5.5: each in its own format; blank nodes of the same label stay apart."""
+def test_multipart_form_loads_several_documents_with_separate_blank_nodes(sparql):
     parts = [
         ("a", ("a.ttl", "_:x <http://ex/p> 'é', _:x .", "text/turtle")),
         ("b", ("b.nt", '_:x <http://ex/p> "b" .\n', "application/n-triples")),
@@ -154,7 +144,7 @@ def test_a_multipart_form_holds_several_documents(sparql):
     assert sparql.rows(
         "SELECT (COUNT(*) AS ?n) (COUNT(DISTINCT ?s) AS ?m) { GRAPH <http://ex/g> { ?s ?p ?o } }"
     ) == [{"n": "3", "m": "2"}]
-    assert "é" in texts(sparql, "http://ex/g")
+    assert "é" in get_objects(sparql, "http://ex/g")
 
 
 @pytest.mark.parametrize(
@@ -173,8 +163,7 @@ def test_a_multipart_form_holds_several_documents(sparql):
         ),
     ],
 )
-def test_each_format_of_rdf_is_read(sparql, media_type, text):
-    """The seven that are written."""
+def test_every_rdf_format_can_be_uploaded(sparql, media_type, text):
     response = sparql.http.put(STORE, params=G, content=text.encode(), headers={"Content-Type": media_type})
 
     assert response.status_code == 201, response.text
@@ -184,7 +173,7 @@ def test_each_format_of_rdf_is_read(sparql, media_type, text):
 
 
 @pytest.mark.parametrize(
-    ("media_type", "text", "place"),
+    ("media_type", "text", "expected_text"),
     [
         ("text/turtle", "<http://ex/s> <http://ex/p> 1 .\n<http://ex/s> 'no' 1 .", "line 2"),
         ("application/n-triples", "<http://ex/s> <http://ex/p> <http://ex/o> .\nnonsense\n", "line 2"),
@@ -197,11 +186,12 @@ def test_each_format_of_rdf_is_read(sparql, media_type, text):
         ),
     ],
 )
-def test_a_bad_document_is_refused_with_its_place(sparql, put, media_type, text, place):
-    """400, and the graph is as it was: nothing of a half-read document stays."""
+def test_invalid_document_is_rejected_with_its_location_and_changes_nothing(
+    sparql, put, media_type, text, expected_text
+):
     put("<s> <p> 'before' .", graph="http://ex/g")
     response = sparql.http.put(STORE, params=G, content=text, headers={"Content-Type": media_type})
 
     assert response.status_code == 400
-    assert place in response.json()["error_description"]
-    assert texts(sparql, "http://ex/g") == ["before"]
+    assert expected_text in response.json()["error_description"]
+    assert get_objects(sparql, "http://ex/g") == ["before"]

@@ -17,11 +17,11 @@ from triplewire.broker.model import Update
 from triplewire.gates.sparql.idempotency import fingerprint_update, forwarding_headers
 
 
-def insert(name):
+def build_insert(name):
     return f"INSERT DATA {{ [] <urn:{name}> 1 }}"
 
 
-def count(broker, name):
+def count_inserted(broker, name):
     return len(rows(broker, f"SELECT ?s {{ ?s <urn:{name}> 1 }}"))
 
 
@@ -34,49 +34,49 @@ def test_repeated_requests_are_replayed(broker):
 )
 def test_any_key_works_with_or_without_quotes(broker, key):
     name = uuid4()
-    first, second = post(broker, key, insert(name)), post(broker, f'"{key}"', insert(name))
+    first, second = post(broker, key, build_insert(name)), post(broker, f'"{key}"', build_insert(name))
     assert (first.status_code, second.status_code) == (200, 200)
     assert ("replayed" in first.json(), second.json()["replayed"]) == (False, True)
-    assert count(broker, name) == 1
+    assert count_inserted(broker, name) == 1
 
 
 @pytest.mark.parametrize("key", [b"", b'""', b"k" * 256, "ä".encode()])
 def test_malformed_key_is_refused(broker, key):
-    assert post(broker, key, insert("malformed")).status_code == 400
-    assert count(broker, "malformed") == 0
+    assert post(broker, key, build_insert("malformed")).status_code == 400
+    assert count_inserted(broker, "malformed") == 0
 
 
 @pytest.mark.parametrize("key", ["reused", "reused:1"])
 def test_key_of_another_request_is_refused(broker, key):
-    assert post(broker, key, insert("first")).status_code == 200
+    assert post(broker, key, build_insert("first")).status_code == 200
     for other in (
-        [insert("second")],
+        [build_insert("second")],
         ["garbage"],
-        [insert("first"), "/update?using-graph-uri=urn:g"],
+        [build_insert("first"), "/update?using-graph-uri=urn:g"],
         ["[] <urn:second> 1 .", "/rdf-graph-store?default", "text/turtle"],
     ):
         response = post(broker, key, *other)
         assert (response.status_code, response.json()["error"]) == (422, "idempotency_key_reused")
-    assert count(broker, "second") == 0
+    assert count_inserted(broker, "second") == 0
 
 
 def test_numbered_keys_count_up(broker):
     """An earlier request is replayed, and a new request with a lower number is refused."""
     keys = ["order:1000", "order:1002", "order:1000", "order:1001"]
-    responses = [post(broker, key, insert("order")) for key in keys]
+    responses = [post(broker, key, build_insert("order")) for key in keys]
     assert [response.status_code for response in responses] == [200, 200, 200, 409]
     assert [REPLAYED in response.headers for response in responses] == [False, False, True, False]
-    assert count(broker, "order") == 2
+    assert count_inserted(broker, "order") == 2
 
 
 def test_failed_request_does_not_use_up_its_key(broker):
     assert post(broker, "failed", "garbage").status_code == 400
-    assert REPLAYED not in post(broker, "failed", insert("failed")).headers
-    assert count(broker, "failed") == 1
+    assert REPLAYED not in post(broker, "failed", build_insert("failed")).headers
+    assert count_inserted(broker, "failed") == 1
 
 
 def test_form_repeats_a_direct_post(broker):
-    text = insert("form") + " " * 300_000
+    text = build_insert("form") + " " * 300_000
     post(broker, "form", text)
     again = httpx.post(
         f"{broker.http}/sparql", data={"update": text}, headers={"Idempotency-Key": "form"}, timeout=30
@@ -86,10 +86,10 @@ def test_form_repeats_a_direct_post(broker):
 
 def test_concurrent_retries_are_applied_once(broker):
     with ThreadPoolExecutor(8) as pool:
-        responses = list(pool.map(lambda _: post(broker, "concurrent", insert("concurrent")), range(8)))
+        responses = list(pool.map(lambda _: post(broker, "concurrent", build_insert("concurrent")), range(8)))
     assert {response.status_code for response in responses} == {200}
     assert sum(REPLAYED in response.headers for response in responses) == 7
-    assert count(broker, "concurrent") == 1
+    assert count_inserted(broker, "concurrent") == 1
 
 
 def test_graph_store_put_and_delete_are_replayed(broker):
@@ -112,7 +112,7 @@ def test_multipart_retry_may_have_another_boundary(broker):
         assert (
             httpx.post(url, files=files, headers={"Idempotency-Key": "parts"}, timeout=30).status_code == 204
         )
-    assert count(broker, "parts") == 1
+    assert count_inserted(broker, "parts") == 1
 
 
 @pytest.mark.slow
@@ -139,7 +139,7 @@ def test_each_client_has_its_own_keys(tmp_path):
         tokens = {client: secured.headers(client) for client in ("all", "some", "admin")}
 
         def send(client, name, headers):
-            response = secured.update(insert(name), tokens[client] | headers)
+            response = secured.update(build_insert(name), tokens[client] | headers)
             return response.status_code, REPLAYED in response.headers
 
         for key in ("shared", "shared:5"):
@@ -150,12 +150,12 @@ def test_each_client_has_its_own_keys(tmp_path):
         assert send("all", "a", {"Idempotency-Key": "shared:9"}) == (200, False)
         assert send("some", "a", {"Idempotency-Key": "shared:6"}) == (200, False)
 
-        # A forwarding broker is an administrator, and keeps the keys of its clients apart
+        # A forwarding broker is an administrator, and the keys of its clients stay separate.
         for sender in ("", "ann", "bob b:1"):
             forwarded = forwarding_headers(Update("", key="k", sender=sender, fingerprint="0" * 32))
             assert [send("admin", "c", forwarded) for _ in range(2)] == [(200, False), (200, True)]
             assert send("some", "c", forwarded) == (403, False)
         forwarded = forwarding_headers(
-            Update("", key="shared", sender="all", fingerprint=fingerprint_update(Update(insert("a"))))
+            Update("", key="shared", sender="all", fingerprint=fingerprint_update(Update(build_insert("a"))))
         )
         assert send("admin", "a", forwarded) == (200, True)

@@ -1,4 +1,4 @@
-"""Large answers go out as they come: in bounded memory, compressed on the way, and only while somebody reads."""
+"""Large results are streamed in bounded memory, and only as long as the client reads them."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ MANY = (
 )
 REQUEST = f"GET /query?query={quote(MANY)} HTTP/1.1\r\nHost: x\r\n"
 # 30 million rows: no test waits long enough for the end of this result.
-ENDLESS = MANY.removesuffix("}") + f"VALUES ?g {{ {DIGITS} }} VALUES ?h {{ {DIGITS} }} }}"
-ENDLESS_REQUEST = f"GET /query?query={quote(ENDLESS)} HTTP/1.1\r\nHost: x\r\n"
+ENDLESS_QUERY = MANY.removesuffix("}") + f"VALUES ?g {{ {DIGITS} }} VALUES ?h {{ {DIGITS} }} }}"
+ENDLESS_REQUEST = f"GET /query?query={quote(ENDLESS_QUERY)} HTTP/1.1\r\nHost: x\r\n"
 MEGABYTE = 1024 * 1024
 
 
@@ -34,16 +34,16 @@ def broker(broker_with):
 
 
 @pytest.fixture(scope="module")
-def hasty(broker_with):
+def short_timeout_client(broker_with):
     """A client of a broker that gives a query half a second."""
     with Sparql(broker_with("limits.query_s=0.5", "scheduler.readers=1").http) as client:
         yield client
 
 
-def test_a_slow_reader_does_not_fill_the_memory(broker, sparql):
-    """300,000 rows are about 70 MB; of them the broker holds some chunks."""
+def test_slow_client_does_not_fill_the_brokers_memory(broker, sparql):
+    """The 300,000 rows take about 70 MB."""
     process = psutil.Process(broker.process.pid)
-    sparql.health()  # the first answer loads FastAPI
+    sparql.health()  # the first request to /health loads FastAPI
     before = process.memory_info().rss
     with Raw(broker.http) as raw:
         raw.send(REQUEST, "Connection: close\r\n\r\n")
@@ -61,8 +61,7 @@ def test_a_slow_reader_does_not_fill_the_memory(broker, sparql):
     assert grown < 16 * MEGABYTE
 
 
-def test_a_large_answer_is_whole(sparql):
-    """In chunks, each row once."""
+def test_large_results_are_chunked_and_complete(sparql):
     with sparql.http.stream(
         "POST", "/query", data={"query": MANY}, headers={"Accept": "text/csv"}
     ) as response:
@@ -74,8 +73,7 @@ def test_a_large_answer_is_whole(sparql):
     assert len(set(lines)) == ROWS + 1
 
 
-def test_a_large_answer_is_compressed_on_the_way(sparql):
-    """Gzip begins with the first chunk and ends with the last."""
+def test_large_results_are_compressed_while_streaming(sparql):
     headers = {"Accept": "text/csv", "Accept-Encoding": "gzip"}
     with sparql.http.stream("POST", "/query", data={"query": MANY}, headers=headers) as response:
         raw = b"".join(response.iter_raw())
@@ -87,8 +85,7 @@ def test_a_large_answer_is_compressed_on_the_way(sparql):
     assert len(raw) < len(unzipped) / 5
 
 
-def test_large_graphs_go_out_as_they_come_too(sparql):
-    """CONSTRUCT has no end to wait for."""
+def test_large_construct_results_are_streamed(sparql):
     number = "BIND(?a*10000 + ?b*1000 + ?c*100 + ?d*10 + ?e + ?f*100000 AS ?n) }"
     query = (
         MANY.replace("SELECT *", "CONSTRUCT { <http://ex/s> <http://ex/p> ?n }").removesuffix("}") + number
@@ -103,8 +100,7 @@ def test_large_graphs_go_out_as_they_come_too(sparql):
 
 
 @pytest.mark.parametrize("headers", ["", "Accept-Encoding: gzip\r\n", "Accept: text/csv\r\n"])
-def test_a_client_that_leaves_frees_the_reader_thread(broker, sparql, headers):
-    """The next client takes its place."""
+def test_client_that_disconnects_frees_its_reader(broker, sparql, headers):
     with Raw(broker.http) as raw:
         raw.send(ENDLESS_REQUEST, headers, "\r\n")
         assert raw.line() == b"HTTP/1.1 200 OK\r\n"
@@ -114,8 +110,7 @@ def test_a_client_that_leaves_frees_the_reader_thread(broker, sparql, headers):
     assert sparql.ask("ASK {}")
 
 
-def test_clients_that_do_not_read_do_not_keep_others_from_asking(broker, sparql):
-    """The threads are few; all but one of them wait here."""
+def test_clients_that_do_not_read_do_not_block_other_queries(broker, sparql):
     waiting = [Raw(broker.http) for _ in range(3)]
     for raw in waiting:
         raw.send(REQUEST, "\r\n")
@@ -129,8 +124,7 @@ def test_clients_that_do_not_read_do_not_keep_others_from_asking(broker, sparql)
     sparql.wait_for_health(reading=0)
 
 
-def test_a_head_has_no_body_to_wait_for(sparql):
-    """The connection goes on at once."""
+def test_head_request_does_not_wait_for_large_results(sparql):
     head = sparql.http.head("/query", params={"query": MANY})
 
     assert (head.status_code, head.content) == (200, b"")
@@ -138,8 +132,7 @@ def test_a_head_has_no_body_to_wait_for(sparql):
     sparql.wait_for_health(reading=0)
 
 
-def test_a_reader_that_takes_nothing_is_cut(broker_with):
-    """limits.send_s; what was sent does not look like a whole answer."""
+def test_client_that_never_reads_is_reset_after_the_send_timeout(broker_with):
     broker = broker_with("limits.query_s=600", "limits.send_s=0.5")
     with Raw(broker.http) as raw, Sparql(broker.http) as sparql:
         raw.send(REQUEST, "\r\n")
@@ -150,11 +143,11 @@ def test_a_reader_that_takes_nothing_is_cut(broker_with):
 
 
 @pytest.mark.parametrize("version", ["1.0", "1.1"])
-def test_an_answer_that_is_cut_does_not_look_whole(hasty, version):
-    """A reset: for HTTP/1.0 a plain end of the connection would be the end of the answer."""
+def test_aborted_results_end_with_a_connection_reset(short_timeout_client, version):
+    """An HTTP/1.0 client would take a normal close for the end of the results."""
 
-    def is_cut_after_the_head():
-        with Raw(str(hasty.http.base_url)) as raw:
+    def is_reset_after_headers():
+        with Raw(str(short_timeout_client.http.base_url)) as raw:
             raw.send(ENDLESS_REQUEST.replace("1.1", version), "\r\n")
             if b" 504 " in raw.line():  # the limit was reached before the first row
                 return False
@@ -162,28 +155,26 @@ def test_an_answer_that_is_cut_does_not_look_whole(hasty, version):
                 raw.rest()
             return True
 
-    until(is_cut_after_the_head)
+    until(is_reset_after_headers)
 
 
-def test_an_answer_that_takes_too_long_is_cut(hasty):
-    """limits.query_s; chunks without an end are an error to every client."""
+def test_streamed_results_are_aborted_at_the_query_time_limit(short_timeout_client):
 
-    def is_cut_after_the_head():
-        with hasty.http.stream("POST", "/query", data={"query": ENDLESS}) as response:
+    def is_aborted_after_headers():
+        with short_timeout_client.http.stream("POST", "/query", data={"query": ENDLESS_QUERY}) as response:
             if response.status_code == 504:  # the limit was reached before the first row
                 return False
             with pytest.raises((httpx.RemoteProtocolError, httpx.ReadError)):
                 response.read()
             return response.status_code == 200
 
-    until(is_cut_after_the_head)
-    hasty.wait_for_health(reading=0)
+    until(is_aborted_after_headers)
+    short_timeout_client.wait_for_health(reading=0)
 
 
-def test_a_query_that_ran_too_long_is_told_so(hasty):
-    """504 with the setting's name, where nothing has been sent yet."""
+def test_query_that_times_out_before_its_first_row_gets_504(short_timeout_client):
     counted = MANY.replace("SELECT *", "SELECT (COUNT(*) AS ?n)").removesuffix("}")
-    response = hasty.query(f"{counted} VALUES ?g {{ {DIGITS} }} VALUES ?h {{ 0 1 }} }}")
+    response = short_timeout_client.query(f"{counted} VALUES ?g {{ {DIGITS} }} VALUES ?h {{ 0 1 }} }}")
 
     assert response.status_code == 504
     assert "limits.query_s" in response.json()["error_description"]

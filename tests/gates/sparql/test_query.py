@@ -8,13 +8,13 @@ from support.running import RunningBroker
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 FORM, QUERY = "application/x-www-form-urlencoded", "application/sparql-query"
-WHERE_FROM = "SELECT ?o FROM <http://ex/a> WHERE { ?s ?p ?o }"
-NAMED = "SELECT ?g FROM NAMED <http://ex/a> WHERE { GRAPH ?g { ?s ?p ?o } }"
+FROM_QUERY = "SELECT ?o FROM <http://ex/a> WHERE { ?s ?p ?o }"
+FROM_NAMED_QUERY = "SELECT ?g FROM NAMED <http://ex/a> WHERE { GRAPH ?g { ?s ?p ?o } }"
 
 
 @pytest.fixture(scope="module", autouse=True)
 def dataset(sparql):
-    """One triple in the default graph and in each of two named graphs."""
+    """Insert one triple into the default graph and into each of two named graphs."""
     sparql.update("""INSERT DATA {
       <http://ex/s> <http://ex/p> "default" .
       GRAPH <http://ex/a> { <http://ex/s> <http://ex/p> "a" }
@@ -22,8 +22,8 @@ def dataset(sparql):
     }""")
 
 
-def ways(path):
-    """The three ways to send a query, each a function of client, query and dataset parameters."""
+def build_senders(path):
+    """Return a function of client, query and dataset parameters for each of the three ways to send a query."""
     return {
         "get": lambda client, text, graphs: client.get(path, params={"query": text, **graphs}),
         "form": lambda client, text, graphs: client.post(path, data={"query": text, **graphs}),
@@ -33,66 +33,61 @@ def ways(path):
     }
 
 
-EVERY_WAY = pytest.mark.parametrize(
+EVERY_PATH_AND_ENCODING = pytest.mark.parametrize(
     "ask",
     [
         pytest.param(way, id=f"{path}-{name}")
         for path in ("/query", "/sparql", "/secure/query")
-        for name, way in ways(path).items()
+        for name, way in build_senders(path).items()
     ],
 )
 
 
-def objects(response):
-    """The one-column answer of a SELECT."""
+def get_values(response):
+    """Return the sorted values in the results of a SELECT with one column."""
     assert response.status_code == 200, response.text
     return sorted(term["value"] for row in response.json()["results"]["bindings"] for term in row.values())
 
 
-@EVERY_WAY
-def test_a_query_is_answered_however_it_is_sent(sparql, ask):
-    """GET, form POST and direct POST; all give results in JSON where nothing else is asked for."""
+@EVERY_PATH_AND_ENCODING
+def test_get_form_and_direct_post_return_json_results(sparql, ask):
     response = ask(sparql.http, 'SELECT ?o WHERE { ?s ?p ?o FILTER(?o != "+&=%ÄΩ") }', {})
 
-    assert objects(response) == ["default"]
+    assert get_values(response) == ["default"]
     assert response.headers["content-type"] == "application/sparql-results+json"
     assert response.json()["head"] == {"vars": ["o"]}
 
 
-@EVERY_WAY
-@pytest.mark.parametrize("text", ["SELECT ?o WHERE { ?s ?p ?o }", WHERE_FROM])
-def test_default_graph_uri_is_the_default_graph_whatever_from_says(sparql, ask, text):
-    """Several are merged (2.1.4)."""
-    assert objects(ask(sparql.http, text, {"default-graph-uri": "http://ex/b"})) == ["b"]
-    assert objects(ask(sparql.http, text, {"default-graph-uri": ["http://ex/a", "http://ex/b"]})) == [
+@EVERY_PATH_AND_ENCODING
+@pytest.mark.parametrize("text", ["SELECT ?o WHERE { ?s ?p ?o }", FROM_QUERY])
+def test_default_graph_uri_overrides_from(sparql, ask, text):
+    assert get_values(ask(sparql.http, text, {"default-graph-uri": "http://ex/b"})) == ["b"]
+    assert get_values(ask(sparql.http, text, {"default-graph-uri": ["http://ex/a", "http://ex/b"]})) == [
         "a",
         "b",
     ]
 
 
-@EVERY_WAY
-@pytest.mark.parametrize("text", ["SELECT ?g WHERE { GRAPH ?g { ?s ?p ?o } }", NAMED])
-def test_named_graph_uri_lists_the_named_graphs_whatever_from_named_says(sparql, ask, text):
-    """What is not listed is not in the dataset."""
-    assert objects(ask(sparql.http, text, {"named-graph-uri": "http://ex/b"})) == ["http://ex/b"]
-    assert objects(ask(sparql.http, text, {"default-graph-uri": "http://ex/b"})) == []
+@EVERY_PATH_AND_ENCODING
+@pytest.mark.parametrize("text", ["SELECT ?g WHERE { GRAPH ?g { ?s ?p ?o } }", FROM_NAMED_QUERY])
+def test_named_graph_uri_overrides_from_named(sparql, ask, text):
+    assert get_values(ask(sparql.http, text, {"named-graph-uri": "http://ex/b"})) == ["http://ex/b"]
+    assert get_values(ask(sparql.http, text, {"default-graph-uri": "http://ex/b"})) == []
 
 
-@EVERY_WAY
-def test_from_holds_where_the_request_names_no_dataset(sparql, ask):
-    """FROM alone leaves no named graphs."""
-    assert objects(ask(sparql.http, WHERE_FROM, {})) == ["a"]
-    assert objects(ask(sparql.http, "SELECT ?g FROM <http://ex/a> { GRAPH ?g { ?s ?p ?o } }", {})) == []
+@EVERY_PATH_AND_ENCODING
+def test_from_applies_if_the_request_names_no_dataset(sparql, ask):
+    assert get_values(ask(sparql.http, FROM_QUERY, {})) == ["a"]
+    assert get_values(ask(sparql.http, "SELECT ?g FROM <http://ex/a> { GRAPH ?g { ?s ?p ?o } }", {})) == []
 
 
-def test_a_text_that_looks_like_parameters_is_not_taken_apart(sparql):
-    """Percent-encoding is undone once, and only the form's own & and = count."""
+def test_form_value_is_percent_decoded_exactly_once(sparql):
     literal = "100%25 &query=x&update=y;+ü"
     response = sparql.http.post(
         "/sparql", data={"default-graph-uri": "http://ex/a", "query": f'SELECT ("{literal}" AS ?o) {{}}'}
     )
 
-    assert objects(response) == [literal]
+    assert get_values(response) == [literal]
 
 
 @pytest.mark.parametrize(
@@ -105,65 +100,60 @@ def test_a_text_that_looks_like_parameters_is_not_taken_apart(sparql):
     ],
 )
 @pytest.mark.parametrize("path", ["/query", "/sparql"])
-def test_parameters_and_case_of_the_media_type_do_not_matter(sparql, path, media_type):
-    """RFC 9110, 8.3.1."""
+def test_media_type_parameters_and_case_are_ignored(sparql, path, media_type):
     response = sparql.http.post(
         path, content="SELECT ('é' AS ?o) {}".encode(), headers={"Content-Type": media_type}
     )
 
-    assert objects(response) == ["é"]
+    assert get_values(response) == ["é"]
 
 
 @pytest.mark.parametrize("media_type", [f"{FORM}; charset=UTF-8", "Application/X-WWW-Form-URLencoded"])
 @pytest.mark.parametrize("path", ["/query", "/sparql"])
-def test_parameters_and_case_of_a_forms_media_type_do_not_matter(sparql, path, media_type):
-    """As browsers and Java send it."""
+def test_form_media_type_parameters_and_case_are_ignored(sparql, path, media_type):
     response = sparql.http.post(
         path, content=b"query=SELECT+('%C3%A9'+AS+%3Fo)+%7B%7D", headers={"Content-Type": media_type}
     )
 
-    assert objects(response) == ["é"]
+    assert get_values(response) == ["é"]
 
 
-def test_an_ask_is_answered_with_a_boolean(sparql):
-    """And has a head, which some clients look for."""
+def test_ask_returns_a_boolean_and_a_head(sparql):
+    """Some clients require the `head` member."""
     assert sparql.query("ASK { ?s ?p 'default' }").json() == {"head": {}, "boolean": True}
     assert sparql.query("ASK { ?s ?p 'other' }").json() == {"head": {}, "boolean": False}
 
 
-def test_the_columns_of_select_star_come_as_they_appear(sparql):
-    """Oxigraph has them in alphabetical order; SEPA's users, and the W3C tests, as in the text."""
+def test_select_star_orders_columns_by_first_appearance(sparql):
+    """Oxigraph sorts them, but SEPA's users and the W3C tests expect the order of the text."""
     assert sparql.query("SELECT * { ?z ?p ?a }").json()["head"]["vars"] == ["z", "p", "a"]
 
 
-def test_relative_iris_and_the_usual_prefixes_are_known(sparql):
-    """SEPA's clients write <hello> and xsd:string without a BASE or PREFIX."""
+def test_relative_iris_and_common_prefixes_need_no_declaration(sparql):
+    """SEPA's clients write <hello> and xsd:string without BASE or PREFIX."""
     assert sparql.rows("SELECT (<hello> AS ?x) (xsd:string AS ?y) {}") == [
         {"x": "http://localhost/hello", "y": f"{XSD}string"}
     ]
 
 
-def test_a_head_has_the_headers_of_a_get_and_no_body(sparql):
-    """The length of what would have come is told."""
-    asked = {"query": "SELECT ?o WHERE { ?s ?p ?o }"}
-    head, got = sparql.http.head("/query", params=asked), sparql.http.get("/query", params=asked)
+def test_head_has_the_headers_of_get_and_no_body(sparql):
+    params = {"query": "SELECT ?o WHERE { ?s ?p ?o }"}
+    head, get_response = sparql.http.head("/query", params=params), sparql.http.get("/query", params=params)
 
     assert head.status_code == 200
     assert head.content == b""
-    assert head.headers["content-length"] == str(len(got.content))
-    assert head.headers["content-type"] == got.headers["content-type"]
+    assert head.headers["content-length"] == str(len(get_response.content))
+    assert head.headers["content-type"] == get_response.headers["content-type"]
 
 
-def test_a_head_of_a_bad_query_has_its_status(sparql):
-    """The error's body is left out too."""
+def test_head_of_an_invalid_query_gets_400_without_a_body(sparql):
     response = sparql.http.head("/query", params={"query": "SELECT"})
 
     assert (response.status_code, response.content) == (400, b"")
 
 
 @pytest.mark.parametrize("method", ["PUT", "PATCH", "DELETE"])
-def test_other_methods_are_told_which_there_are(sparql, method):
-    """405 with Allow (RFC 9110, 15.5.6)."""
+def test_unsupported_method_gets_405_with_an_allow_header(sparql, method):
     response = sparql.http.request(method, "/query", params={"query": "ASK {}"})
 
     assert response.status_code == 405
@@ -171,8 +161,7 @@ def test_other_methods_are_told_which_there_are(sparql, method):
     assert response.json()["error"] == "method_not_allowed"
 
 
-def test_a_syntax_error_tells_line_column_and_what_stands_there(sparql):
-    """In SEPA's flat error object."""
+def test_syntax_error_reports_line_column_and_cause(sparql):
     response = sparql.query("SELECT ?x WHERE {\n  ?x nope:p ?z }")
 
     assert response.status_code == 400
@@ -183,8 +172,7 @@ def test_a_syntax_error_tells_line_column_and_what_stands_there(sparql):
     assert "nope: is not declared" in response.json()["error_description"]
 
 
-def test_a_body_that_no_query_can_have_is_not_read():
-    """Its length tells; updates may be longer."""
+def test_body_longer_than_any_allowed_query_gets_413_without_being_read():
     broker = RunningBroker.start("--set", "limits.query_chars=1000")
     try:
         for media in ("application/sparql-query", "application/x-www-form-urlencoded"):

@@ -6,13 +6,13 @@ import httpx
 import pytest
 
 UPDATE = "application/sparql-update"
-COPY = "INSERT { <http://ex/copied> <http://ex/p> ?o } WHERE { <http://ex/s> <http://ex/p> ?o }"
-COPIED = "SELECT ?o WHERE { <http://ex/copied> <http://ex/p> ?o }"
+COPY_UPDATE = "INSERT { <http://ex/copied> <http://ex/p> ?o } WHERE { <http://ex/s> <http://ex/p> ?o }"
+COPIED_QUERY = "SELECT ?o WHERE { <http://ex/copied> <http://ex/p> ?o }"
 
 
 @pytest.fixture(autouse=True)
 def dataset(sparql):
-    """One triple in the default graph and in each of two named graphs."""
+    """Reset the dataset to one triple in the default graph and in each of two named graphs."""
     sparql.update("""DROP ALL; INSERT DATA {
       <http://ex/s> <http://ex/p> "default" .
       GRAPH <http://ex/a> { <http://ex/s> <http://ex/p> "a" }
@@ -20,8 +20,8 @@ def dataset(sparql):
     }""")
 
 
-def ways(path):
-    """The two ways to send an update, each a function of client, update and dataset parameters."""
+def build_senders(path):
+    """Return a function of client, update and dataset parameters for each of the two ways to send an update."""
     return {
         "form": lambda client, text, graphs: client.post(path, data={"update": text, **graphs}),
         "direct": lambda client, text, graphs: client.post(
@@ -30,59 +30,59 @@ def ways(path):
     }
 
 
-EVERY_WAY = pytest.mark.parametrize(
+EVERY_PATH_AND_ENCODING = pytest.mark.parametrize(
     "send",
     [
         pytest.param(way, id=f"{path}-{name}")
         for path in ("/update", "/sparql", "/secure/update", "/secure/sparql")
-        for name, way in ways(path).items()
+        for name, way in build_senders(path).items()
     ],
 )
 
 
-def copied(sparql):
-    return sorted(row["o"] for row in sparql.rows(COPIED))
+def get_copied_values(sparql):
+    return sorted(row["o"] for row in sparql.rows(COPIED_QUERY))
 
 
-@EVERY_WAY
-def test_an_update_is_answered_with_200_and_json(sparql, send):
-    """Never 204: SEPA's Java client wants an entity, sepy wants 200; the members are those of SEPA's engine."""
+@EVERY_PATH_AND_ENCODING
+def test_update_gets_200_and_sepas_json_body(sparql, send):
+    """204 would not do: SEPA's Java client needs a body, and sepy needs status 200."""
     response = send(sparql.http, 'INSERT DATA { <http://ex/copied> <http://ex/p> "+&=%ÄΩ" }', {})
 
     assert response.status_code == 200
     assert response.headers["content-type"] == "application/json; charset=utf-8"
     assert response.json() == {"response": {"body": "Update done, 0 notifications", "isJson": False}}
-    assert copied(sparql) == ["+&=%ÄΩ"]
+    assert get_copied_values(sparql) == ["+&=%ÄΩ"]
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_file_with_a_byte_order_mark_is_posted_as_it_is(sparql, encoding):
-    """As Notepad and PowerShell save it."""
+def test_update_with_a_byte_order_mark_is_accepted(sparql, encoding):
+    """Notepad and PowerShell save files this way."""
     text = 'INSERT DATA { <http://ex/copied> <http://ex/p> "ÄΩ" }\r\n'
     response = sparql.http.post("/update", content=text.encode(encoding), headers={"Content-Type": UPDATE})
     assert response.status_code == 200, response.text
-    assert copied(sparql) == ["ÄΩ"]
+    assert get_copied_values(sparql) == ["ÄΩ"]
 
 
-@EVERY_WAY
-def test_using_graph_uri_is_the_dataset_of_where(sparql, send):
-    """Several are merged; without one the default graph is asked."""
-    assert send(sparql.http, COPY, {"using-graph-uri": ["http://ex/a", "http://ex/b"]}).status_code == 200
-    assert copied(sparql) == ["a", "b"]
-    assert send(sparql.http, COPY, {}).status_code == 200
-    assert copied(sparql) == ["a", "b", "default"]
+@EVERY_PATH_AND_ENCODING
+def test_using_graph_uri_sets_the_default_graph_of_where(sparql, send):
+    assert (
+        send(sparql.http, COPY_UPDATE, {"using-graph-uri": ["http://ex/a", "http://ex/b"]}).status_code == 200
+    )
+    assert get_copied_values(sparql) == ["a", "b"]
+    assert send(sparql.http, COPY_UPDATE, {}).status_code == 200
+    assert get_copied_values(sparql) == ["a", "b", "default"]
 
 
-@EVERY_WAY
-def test_using_named_graph_uri_lists_the_named_graphs_of_where(sparql, send):
-    """What is not listed is not seen."""
+@EVERY_PATH_AND_ENCODING
+def test_using_named_graph_uri_sets_the_named_graphs_of_where(sparql, send):
     text = "INSERT { <http://ex/copied> <http://ex/p> ?g } WHERE { GRAPH ?g { ?s ?p ?o } }"
 
     assert send(sparql.http, text, {"using-named-graph-uri": "http://ex/b"}).status_code == 200
-    assert copied(sparql) == ["http://ex/b"]
+    assert get_copied_values(sparql) == ["http://ex/b"]
 
 
-@EVERY_WAY
+@EVERY_PATH_AND_ENCODING
 @pytest.mark.parametrize(
     "text",
     [
@@ -92,8 +92,8 @@ def test_using_named_graph_uri_lists_the_named_graphs_of_where(sparql, send):
     ],
 )
 @pytest.mark.parametrize("parameter", ["using-graph-uri", "using-named-graph-uri"])
-def test_a_dataset_in_two_places_is_refused(sparql, send, text, parameter):
-    """2.2.3: the parameters and USING or WITH exclude each other; nothing is changed."""
+def test_dataset_parameters_together_with_using_or_with_are_rejected(sparql, send, text, parameter):
+    """SPARQL 1.1 Protocol, 2.2.3."""
     response = send(sparql.http, text, {parameter: "http://ex/b"})
 
     assert response.status_code == 400
@@ -101,9 +101,8 @@ def test_a_dataset_in_two_places_is_refused(sparql, send, text, parameter):
     assert sparql.rows("SELECT (COUNT(*) AS ?n) { GRAPH ?g { ?s ?p ?o } }") == [{"n": "2"}]
 
 
-@EVERY_WAY
-def test_delete_where_heeds_using_graph_uri(sparql, send):
-    """Its pattern is asked of the dataset, its template deletes from the default graph."""
+@EVERY_PATH_AND_ENCODING
+def test_delete_where_matches_in_using_graph_uri_and_deletes_from_the_default_graph(sparql, send):
     sparql.update('INSERT DATA { <http://ex/s> <http://ex/p> "a" }')
     response = send(sparql.http, "DELETE WHERE { ?s ?p ?o }", {"using-graph-uri": "http://ex/a"})
 
@@ -120,20 +119,19 @@ def test_delete_where_heeds_using_graph_uri(sparql, send):
     ],
 )
 @pytest.mark.parametrize("path", ["/update", "/sparql"])
-def test_parameters_and_case_of_the_media_type_do_not_matter(sparql, path, media_type):
-    """RFC 9110, 8.3.1."""
+def test_media_type_parameters_and_case_are_ignored(sparql, path, media_type):
     text = 'INSERT DATA { <http://ex/copied> <http://ex/p> "é" }'
     response = sparql.http.post(path, content=text.encode(), headers={"Content-Type": media_type})
 
     assert response.status_code == 200
-    assert copied(sparql) == ["é"]
+    assert get_copied_values(sparql) == ["é"]
 
 
 @pytest.mark.parametrize(
     "accept", ["application/json", "application/sparql-results+json", "text/html", "text/csv"]
 )
-def test_the_answer_is_json_whatever_is_accepted(sparql, accept):
-    """Clients send the Accept of their queries here too; there is nothing to choose from."""
+def test_update_response_is_json_for_any_accept_header(sparql, accept):
+    """Clients send the Accept header of their queries with updates too."""
     response = sparql.http.post(
         "/update", content="INSERT DATA {}", headers={"Content-Type": UPDATE, "Accept": accept}
     )
@@ -143,8 +141,7 @@ def test_the_answer_is_json_whatever_is_accepted(sparql, accept):
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "PUT", "DELETE"])
-def test_an_update_is_posted(sparql, method):
-    """405 with Allow; nothing is changed."""
+def test_method_other_than_post_gets_405_and_changes_nothing(sparql, method):
     response = sparql.http.request(method, "/update", params={"update": "DROP ALL"})
 
     assert response.status_code == 405
@@ -152,14 +149,12 @@ def test_an_update_is_posted(sparql, method):
     assert sparql.ask("ASK { ?s ?p ?o }")
 
 
-def test_an_empty_update_is_an_update_without_operations(sparql):
-    """As the grammar has it."""
+def test_update_without_operations_succeeds(sparql):
     assert sparql.try_update("").status_code == 200
     assert sparql.try_update("PREFIX ex: <http://ex/>").status_code == 200
 
 
 def test_relative_iris_resolve_as_in_queries(sparql):
-    """SEPA's clients write <hello> and mean the same on both paths."""
     sparql.update("INSERT DATA { <hello> <from> 'js' }")
 
     assert sparql.ask("ASK { <hello> <from> 'js' }")
@@ -167,27 +162,27 @@ def test_relative_iris_resolve_as_in_queries(sparql):
 
 
 @pytest.mark.parametrize(
-    "asked",
+    "request_options",
     [{"params": {"quads": "true"}}, {"headers": {"Prefer": "return=representation"}}],
     ids=["url", "header"],
 )
-def test_the_answer_carries_the_quads_when_asked(broker, asked):
-    """Exactly what was added and removed, in the shape of SEPA's engine; what was so already is not there."""
+def test_response_lists_the_changed_quads_on_request(broker, request_options):
     url = f"{broker.http}/update"
     httpx.post(url, data={"update": "DROP ALL ; INSERT DATA { <urn:a> <urn:p> 1 }"}, timeout=30)
     text = "DELETE DATA { <urn:a> <urn:p> 1, 5 } ; INSERT DATA { GRAPH <urn:g> { <urn:a> <urn:p> 2 } }"
-    headers = {"Content-Type": "application/sparql-update", **asked.get("headers", {})}
-    found = httpx.post(url, content=text, params=asked.get("params"), headers=headers, timeout=30).json()
-    (added,), (removed,) = found["quads"]["added"], found["quads"]["removed"]
+    headers = {"Content-Type": "application/sparql-update", **request_options.get("headers", {})}
+    result = httpx.post(
+        url, content=text, params=request_options.get("params"), headers=headers, timeout=30
+    ).json()
+    (added,), (removed,) = result["quads"]["added"], result["quads"]["removed"]
     assert added["graph"] == {"type": "uri", "value": "urn:g"}
     assert added["object"]["value"] == "2"
     assert removed["graph"] == {"type": "uri", "value": "urn:x-arq:DefaultGraphNode"}
     assert removed["subject"] == {"type": "uri", "value": "urn:a"}
-    assert found["response"]["isJson"] is False
+    assert result["response"]["isJson"] is False
 
 
-def test_the_answer_carries_their_numbers_alone(broker):
-    """For those who ask whether anything has changed, and not what."""
+def test_quads_count_returns_only_the_numbers_of_changed_quads(broker):
     update = "DELETE { ?s ?p ?o } INSERT { <http://ex/n> <http://ex/p> 1 , 2 } WHERE { ?s ?p ?o }"
     params = {"quads": "count"}
     counts = [
@@ -199,16 +194,15 @@ def test_the_answer_carries_their_numbers_alone(broker):
     assert counts == [{"added": 2, "removed": 1}, {"added": 0, "removed": 0}]
 
 
-def test_the_answer_has_no_quads_unasked(broker):
-    """A load of a million triples is not sent back."""
-    found = httpx.post(
+def test_response_has_no_quads_by_default(broker):
+    result = httpx.post(
         f"{broker.http}/update", data={"update": "INSERT DATA { <urn:a> <urn:p> 3 }"}, timeout=30
     ).json()
-    assert "quads" not in found
+    assert "quads" not in result
 
 
-def test_several_rows_of_forced_bindings(sparql):
-    """As SEPA's Java client writes them: VALUES before the last brace, with UNDEF for what a row does not have."""
+def test_values_block_of_forced_bindings_with_undef_is_applied(sparql):
+    """SEPA's Java client puts VALUES before the last brace, with UNDEF for missing values."""
     sparql.update(
         "INSERT { ?s <http://ex/is> ?o } WHERE { ?any <http://ex/p> 'default'  "
         "VALUES (?s ?o) {(<http://ex/s> 'one') (<http://ex/t> 'two') (<http://ex/u> UNDEF)}}"

@@ -1,4 +1,4 @@
-"""The Graph Store Protocol's URL without a graph: the whole dataset, as Jena's clients ask for it."""
+"""The Graph Store Protocol without a graph, which reads and writes the whole dataset, as in Apache Jena."""
 
 from __future__ import annotations
 
@@ -17,33 +17,31 @@ PREFIX : <http://ex/>
 
 
 @pytest.fixture(autouse=True)
-def empty(sparql):
-    """Nothing is there."""
+def empty_dataset(sparql):
+    """Empty the dataset."""
     sparql.update("DROP ALL")
 
 
-def lines(text, format_=RdfFormat.N_QUADS):
-    """The quads, whatever their blank nodes are called."""
+def canonicalize_quads(text, format_=RdfFormat.N_QUADS):
+    """Return the sorted quads of a document, with canonical labels for blank nodes."""
     dataset = pyoxigraph.Dataset(pyoxigraph.parse(text, format=format_))
     dataset.canonicalize(pyoxigraph.CanonicalizationAlgorithm.UNSTABLE)
     return sorted(map(str, dataset))
 
 
-def test_what_was_loaded_comes_back(sparql):
-    """Each term as it is, each quad in its graph, blank nodes that are in two graphs, too."""
+def test_dataset_round_trips_with_all_terms_graphs_and_shared_blank_nodes(sparql):
     assert sparql.http.put(STORE, content=DATA.encode(), headers=TRIG).status_code == 204
-    found = sparql.http.get(STORE)
-    assert found.headers["content-type"] == "application/n-quads; charset=utf-8"
+    result = sparql.http.get(STORE)
+    assert result.headers["content-type"] == "application/n-quads; charset=utf-8"
     store = pyoxigraph.Store()
     store.load(DATA.encode(), format=RdfFormat.TRIG)
-    expected = lines(store.dump(format=RdfFormat.N_QUADS))
-    assert lines(found.text) == expected
+    expected = canonicalize_quads(store.dump(format=RdfFormat.N_QUADS))
+    assert canonicalize_quads(result.text) == expected
     trig = sparql.http.get(STORE, headers={"Accept": "application/trig, */*;q=0.1"})
-    assert lines(trig.text, RdfFormat.TRIG) == expected
+    assert canonicalize_quads(trig.text, RdfFormat.TRIG) == expected
 
 
-def test_a_put_replaces_all_and_a_post_adds(sparql):
-    """In one step: an error leaves all as it was."""
+def test_put_replaces_and_post_extends_the_dataset_atomically(sparql):
     sparql.update("INSERT DATA { <urn:old> <urn:p> 1 GRAPH <urn:g> { <urn:old> <urn:p> 1 } }")
     more = "<urn:new> <urn:p> <urn:o> <urn:h> .\n"
     assert sparql.http.post(STORE, content=more, headers=QUADS).status_code == 204
@@ -55,15 +53,14 @@ def test_a_put_replaces_all_and_a_post_adds(sparql):
     assert sparql.rows("SELECT ?g { GRAPH ?g {} }") == [{"g": "urn:h"}]
 
 
-def test_a_large_dataset_comes_as_it_is_read(sparql):
-    """In pieces that end anywhere in a row."""
+def test_large_dataset_is_streamed_without_breaking_rows(sparql):
     numbers = "".join(f'<urn:s{n}> <urn:p> "{n} {"é" * (n % 7)}" <urn:g{n % 3}> .\n' for n in range(30_000))
     assert sparql.http.post(STORE, content=numbers.encode(), headers=QUADS).status_code == 204
     assert sorted(sparql.http.get(STORE).text.splitlines()) == sorted(numbers.splitlines())
 
 
 @pytest.mark.parametrize(
-    ("asked", "status", "words"),
+    ("request_parts", "status", "expected_text"),
     [
         (("PUT", {"Content-Type": "text/turtle"}, ""), 400, "TriG or N-Quads"),
         (("DELETE", {}, None), 400, "which graph?"),
@@ -71,9 +68,8 @@ def test_a_large_dataset_comes_as_it_is_read(sparql):
         (("POST", TRIG, "_:g { <urn:a> <urn:b> 1 }"), 400, "named by a blank node"),
     ],
 )
-def test_what_is_refused(sparql, asked, status, words):
-    """A document of one graph never replaces all of them."""
-    method, headers, content = asked
-    answer = sparql.http.request(method, STORE, headers=headers, content=content)
-    assert answer.status_code == status
-    assert words in answer.json()["error_description"]
+def test_invalid_whole_dataset_request_is_rejected(sparql, request_parts, status, expected_text):
+    method, headers, content = request_parts
+    response = sparql.http.request(method, STORE, headers=headers, content=content)
+    assert response.status_code == status
+    assert expected_text in response.json()["error_description"]

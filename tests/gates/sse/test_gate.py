@@ -20,21 +20,20 @@ FORM, QUERY = "application/x-www-form-urlencoded", "application/sparql-query"
 
 @pytest.fixture(scope="module")
 def client(broker_with):
-    """A client of a broker that sends a comment each 0.2 s, and whose answers may have three rows."""
+    """A client of a broker that sends a heartbeat every 0.2 s and limits results to three rows."""
     settings = "http.event_ping_s=0.2", "limits.answer_rows=3", "limits.resume_s=0.1"
     with Sparql(broker_with(*settings).http) as sparql:
         yield sparql
 
 
 @pytest.fixture(autouse=True)
-def empty(client):
-    """Nothing is there, and nobody."""
+def empty_dataset(client):
+    """Empty the dataset, and wait until all earlier subscribers are gone."""
     client.update("DROP ALL")
     client.wait_for_health(subscriptions=0, away=0, sockets=0)
 
 
-def test_the_first_event_holds_the_first_results(client):
-    """The notification as WebSocket clients get it, at once, under an id of spuid and sequence."""
+def test_first_event_contains_the_initial_results(client):
     client.update("INSERT DATA { <a> <p> 'é' }")
     with EventStream(client.http, ALL, params={"alias": "mine"}) as stream:
         event = stream.next_event()
@@ -51,8 +50,7 @@ def test_the_first_event_holds_the_first_results(client):
     assert event.notification["removedResults"] == {"head": {"vars": ["s", "o"]}, "results": {"bindings": []}}
 
 
-def test_later_events_hold_the_changes(client):
-    """One for each update, in order; together they are the answer."""
+def test_each_update_produces_one_event_in_order(client):
     with EventStream(client.http, ALL) as stream:
         first = stream.next_event()
         for number in range(5):
@@ -64,8 +62,7 @@ def test_later_events_hold_the_changes(client):
     assert fold([event.notification for event in events]) == bag(client.query(ALL).json())
 
 
-def test_a_text_with_line_breaks_stays_one_event(client):
-    """They are escaped in JSON."""
+def test_literal_with_line_breaks_stays_in_one_event(client):
     client.update(r"INSERT DATA { <a> <p> 'one\ntwo\r\n\r\ndata: three\u2028' }")
     with EventStream(client.http, ALL) as stream:
         event = stream.next_event()
@@ -81,8 +78,7 @@ def test_a_text_with_line_breaks_stays_one_event(client):
     ],
     ids=["form", "direct"],
 )
-def test_a_long_query_can_be_posted(client, request_):
-    """By form and directly, with its dataset."""
+def test_query_and_dataset_can_be_posted(client, request_):
     client.update("INSERT DATA { <a> <p> 'default' GRAPH <http://ex/g> { <a> <p> 'g' } }")
     with EventStream(client.http, ALL, "POST", **request_) as stream:
         event = stream.next_event()
@@ -90,8 +86,7 @@ def test_a_long_query_can_be_posted(client, request_):
     assert values(event.notification["addedResults"]) == [{"s": "http://localhost/a", "o": "g"}]
 
 
-def test_the_dataset_can_be_named_in_the_url(client):
-    """What happens elsewhere is not heard."""
+def test_dataset_can_be_given_in_the_url(client):
     graphs = {"default-graph-uri": "http://ex/g", "named-graph-uri": "http://ex/h"}
     with EventStream(client.http, ALL, params=graphs) as stream:
         stream.next_event()
@@ -101,8 +96,7 @@ def test_the_dataset_can_be_named_in_the_url(client):
         assert values(stream.next_event().notification["addedResults"])[0]["o"] == "g"
 
 
-def test_comments_keep_a_silent_stream_open(client):
-    """Each http.event_ping_s one; a proxy would close what says nothing."""
+def test_idle_stream_receives_heartbeat_comments(client):
     with EventStream(client.http, ALL) as stream:
         stream.next_event()
         comments = [stream.next().comment for _ in range(2)]
@@ -110,8 +104,7 @@ def test_comments_keep_a_silent_stream_open(client):
     assert comments == ["still here"] * 2
 
 
-def test_a_client_that_leaves_ends_its_subscription(client):
-    """Other clients still get notifications."""
+def test_disconnect_ends_only_that_clients_subscription(client):
     with EventStream(client.http, ALL) as staying:
         leaving = [EventStream(client.http, ALL) for _ in range(3)]
         client.wait_for_health(subscriptions=4)
@@ -126,7 +119,7 @@ def test_a_client_that_leaves_ends_its_subscription(client):
 
 
 @pytest.mark.parametrize(
-    ("method", "request_", "status", "says"),
+    ("method", "request_", "status", "expected_text"),
     [
         ("GET", {"params": {"query": "SELECT"}}, 400, "Parsing failed"),
         ("GET", {"params": {"query": "DROP ALL"}}, 400, "this is an update"),
@@ -141,25 +134,25 @@ def test_a_client_that_leaves_ends_its_subscription(client):
             415,
             "application/sparql-query",
         ),
-        ("PUT", {"params": {"query": ALL}}, 405, "not a way to subscribe"),
+        ("PUT", {"params": {"query": ALL}}, 405, "PUT is not allowed"),
         ("HEAD", {"params": {"query": ALL}}, 405, None),
     ],
 )
-def test_what_is_wrong_at_the_start_is_an_error_of_http(client, method, request_, status, says):
-    """So that a browser's EventSource does not ask for ever."""
+def test_invalid_subscribe_request_gets_an_http_error(client, method, request_, status, expected_text):
+    """After an error event, a browser's EventSource would reconnect forever."""
     request_ = request_ | {"headers": EVENTS | request_.get("headers", {})}
     response = client.http.request(method, "/subscribe", **request_)
 
     assert response.status_code == status
-    if says is not None:
-        assert says in response.json()["error_description"]
+    if expected_text is not None:
+        assert expected_text in response.json()["error_description"]
         assert response.json()["status_code"] == status
     client.wait_for_health(subscriptions=0, sockets=0)
 
 
 @pytest.mark.parametrize("accept", [None, "*/*", "application/json", "text/html,*/*;q=0.8"])
-def test_without_its_media_type_there_is_no_stream(client, accept):
-    """406 with a sentence: a client that does not know of streams would wait for the end of one."""
+def test_request_that_does_not_accept_event_stream_gets_406(client, accept):
+    """A client that does not expect a stream would wait forever for its end."""
     request = client.http.build_request("GET", "/subscribe", params={"query": ALL})
     del request.headers["accept"]
     if accept is not None:
@@ -170,8 +163,7 @@ def test_without_its_media_type_there_is_no_stream(client, accept):
     assert "Accept: text/event-stream" in response.json()["error_description"]
 
 
-def test_a_subscription_that_fails_later_ends_its_stream(client):
-    """An event of type error, and the end: nothing more would come."""
+def test_failed_subscription_ends_the_stream_with_an_error_event(client):
     with EventStream(client.http, ALL) as stream:
         stream.next_event()
         client.update("INSERT DATA { <a> <p> 1, 2, 3, 4 }")
@@ -182,8 +174,7 @@ def test_a_subscription_that_fails_later_ends_its_stream(client):
     client.wait_for_health(subscriptions=0, sockets=0)
 
 
-def test_a_client_that_gives_up_ends_its_subscription(client):
-    """A time-out of its own is as good as a goodbye."""
+def test_client_read_timeout_ends_its_subscription(client):
     with pytest.raises(httpx.ReadTimeout):
         client.http.get(
             "/subscribe", params={"query": ALL}, headers=EVENTS, timeout=httpx.Timeout(30, read=0.05)
@@ -192,8 +183,7 @@ def test_a_client_that_gives_up_ends_its_subscription(client):
     client.wait_for_health(subscriptions=0, sockets=0)
 
 
-def test_many_streams_hear_the_same_update(client):
-    """Fifty of them, one evaluation."""
+def test_fifty_streams_share_one_evaluation_and_all_get_the_update(client):
     streams = [EventStream(client.http, ALL) for _ in range(50)]
     for stream in streams:
         stream.next_event()
@@ -205,8 +195,7 @@ def test_many_streams_hear_the_same_update(client):
         stream.close()
 
 
-def test_a_stream_over_http_1_0_has_no_chunks(client):
-    """Its end is that of the connection."""
+def test_stream_over_http_1_0_is_not_chunked(client):
     with Raw(str(client.http.base_url)) as raw:
         raw.send(f"GET /subscribe?query={quote(ALL)} HTTP/1.0\r\nAccept: text/event-stream\r\n\r\n")
         head = list(iter(raw.line, b"\r\n"))
@@ -216,8 +205,7 @@ def test_a_stream_over_http_1_0_has_no_chunks(client):
         assert raw.line().startswith(b'data: {"notification":')
 
 
-def test_the_end_of_the_broker_is_the_end_of_the_stream(fresh_broker):
-    """The last chunk is sent: to the client it is an end and not an error."""
+def test_shutdown_ends_the_stream_cleanly(fresh_broker):
     with Sparql(fresh_broker.http) as sparql, EventStream(sparql.http, ALL) as stream:
         stream.next_event()
         stopping = threading.Thread(target=fresh_broker.process.terminate)
@@ -230,46 +218,43 @@ def test_the_end_of_the_broker_is_the_end_of_the_stream(fresh_broker):
     fresh_broker.stop()
 
 
-# --- coming back ----------------------------------------------------------------------------------------------------
+# Resuming
 
 
 @pytest.mark.parametrize("how", ["header", "parameter"])
-def test_a_stream_that_comes_back_is_told_what_it_missed(sparql, how):
-    """As EventSource does it, by the id of the last event; one event, and the next has the next number."""
+def test_last_event_id_resumes_with_the_missed_changes_in_one_event(sparql, how):
     sparql.update("DROP ALL")
     with EventStream(sparql.http, ALL) as stream:
         last = stream.next_event()
         sparql.update("INSERT DATA { <a> <p> 1 }")
-        stream.next_event()  # came, but let it be lost on the way
+        stream.next_event()  # pretend that this event was lost
     sparql.wait_for_health(subscriptions=0, sockets=0)
     sparql.update("DELETE DATA { <a> <p> 1 }; INSERT DATA { <a> <p> 2, 3 }")
     sparql.update("DELETE DATA { <a> <p> 3 }")
 
-    back = (
+    resume_options = (
         {"headers": {"Last-Event-ID": last.id}} if how == "header" else {"params": {"last-event-id": last.id}}
     )
-    with EventStream(sparql.http, ALL, **back) as stream:
+    with EventStream(sparql.http, ALL, **resume_options) as stream:
         missed = stream.next_event()
         sparql.update("INSERT DATA { <b> <p> 4 }")
-        more = stream.next_event()
+        next_event = stream.next_event()
     spuid = last.notification["spuid"]
-    assert (missed.id, more.id) == (f"{spuid}#1", f"{spuid}#2")
+    assert (missed.id, next_event.id) == (f"{spuid}#1", f"{spuid}#2")
     assert values(missed.notification["addedResults"]) == [{"s": "http://localhost/a", "o": "2"}]
     assert values(missed.notification["removedResults"]) == []
-    assert values(more.notification["addedResults"]) == [{"s": "http://localhost/b", "o": "4"}]
+    assert values(next_event.notification["addedResults"]) == [{"s": "http://localhost/b", "o": "4"}]
 
 
 @pytest.mark.parametrize(
     "last", ["", "nonsense", "sepa://subscription/1#0", "#", "#1", "x#-1", "x#" + "9" * 30, "x#\u0663"]
 )
-def test_an_id_that_is_not_known_begins_anew(sparql, last):
-    """First results under another spuid."""
+def test_unknown_last_event_id_starts_a_new_subscription(sparql, last):
     with EventStream(sparql.http, ALL, params={"last-event-id": last}) as stream:
         assert stream.next_event().notification["sequence"] == 0
 
 
-def test_a_stream_that_comes_back_for_another_query_begins_anew(sparql):
-    """And the old subscription is no more."""
+def test_resume_with_another_query_starts_a_new_subscription(sparql):
     with EventStream(sparql.http, ALL) as stream:
         last = stream.next_event()
     sparql.wait_for_health(subscriptions=0)
@@ -281,8 +266,7 @@ def test_a_stream_that_comes_back_for_another_query_begins_anew(sparql):
         assert sparql.health()["away"] == before - 1
 
 
-def test_a_stream_that_does_not_come_back_in_time_begins_anew(client):
-    """After limits.resume_s nothing of it is left."""
+def test_resume_after_the_timeout_starts_a_new_subscription(client):
     with EventStream(client.http, ALL) as stream:
         last = stream.next_event()
     client.wait_for_health(subscriptions=0, away=0, units=0)
@@ -290,8 +274,7 @@ def test_a_stream_that_does_not_come_back_in_time_begins_anew(client):
         assert stream.next_event().notification["sequence"] == 0
 
 
-def test_a_stream_can_be_taken_over_before_its_end_is_noticed(sparql):
-    """The old connection is cut."""
+def test_resume_takes_over_from_a_stream_that_still_looks_open(sparql):
     with EventStream(sparql.http, ALL) as old:
         last = old.next_event()
         with EventStream(sparql.http, ALL, headers={"Last-Event-ID": last.id}) as new:

@@ -1,4 +1,4 @@
-"""One subscription in an outbox."""
+"""The delivery state of one subscription in a send queue."""
 
 from __future__ import annotations
 
@@ -8,13 +8,11 @@ from support.lines import delta, told
 from triplewire.gates.subscribers.buffer import ROW_BYTES, Line, Pending, rows_of
 
 
-def test_rows_are_counted_once_each():
-    """However often a row came: that is what it takes in memory."""
+def test_duplicate_rows_are_counted_once():
     assert rows_of(delta([1, 1, 2], [3])) == 3
 
 
-def test_one_change_stays_the_same_object():
-    """So that what it was encoded to is still shared; more of them are a new one."""
+def test_single_pending_delta_stays_shared_and_is_not_modified_by_coalescing():
     first = delta([1])
     pending = Pending(told(1, first))
     assert pending.delta() is first
@@ -28,42 +26,38 @@ def test_one_change_stays_the_same_object():
     assert pending.size == ROW_BYTES
 
 
-def test_numbers_rise_by_one():
-    """Whatever the core's are; one that is right already is not made again."""
-    line = Line(told(5), resumable=True)
+def test_sequence_numbers_on_the_wire_rise_by_one():
+    state = Line(told(5), resumable=True)
     first = told(5)
-    assert line.numbered(first) is first
-    assert [line.numbered(told(number)).sequence for number in (9, 12)] == [6, 7]
+    assert state.numbered(first) is first
+    assert [state.numbered(told(number)).sequence for number in (9, 12)] == [6, 7]
 
 
 @pytest.mark.parametrize(("sequence", "change"), [(4, delta([5, 6, 7])), (5, delta([6, 7])), (6, delta([7]))])
-def test_what_came_after_a_number(sequence, change):
-    """The log, up to the last that left, and what was missed since."""
-    line = Line(told(3), resumable=True)
+def test_replay_combines_sent_and_missed_changes_after_a_sequence_number(sequence, change):
+    state = Line(told(3), resumable=True)
     for number in (3, 4, 5, 6):
-        line.numbered(told(number))
+        state.numbered(told(number))
         if number > 4:
-            line.log.append(delta([number]))
-    assert line.miss(delta([7, 8])) == 2
-    assert line.miss(delta([], [8])) == -1
+            state.log.append(delta([number]))
+    assert state.miss(delta([7, 8])) == 2
+    assert state.miss(delta([], [8])) == -1
 
-    assert [number for number in range(10) if line.reaches(number)] == [4, 5, 6]
-    assert line.after(sequence) == change
-
-
-def test_what_was_to_leave_before_the_first_gives_the_number():
-    """And is an answer, where it is the first results."""
-    line = Line(told(3), resumable=False)
-    line.precede(told(1))
-    line.precede(told(2))
-    assert (line.sequence, line.begun) == (0, True)
-    line.precede(told(0))
-
-    assert (line.sequence, line.begun) == (-1, False)
+    assert [number for number in range(10) if state.reaches(number)] == [4, 5, 6]
+    assert state.after(sequence) == change
 
 
-def test_a_sealed_change_can_be_shared():
-    """Until more is added."""
+def test_earlier_unsent_notification_rewinds_the_sequence_number():
+    state = Line(told(3), resumable=False)
+    state.precede(told(1))
+    state.precede(told(2))
+    assert (state.sequence, state.begun) == (0, True)
+    state.precede(told(0))
+
+    assert (state.sequence, state.begun) == (-1, False)
+
+
+def test_sealed_delta_stays_the_same_object_until_more_is_added():
     pending = Pending(told(1))
     pending.add(delta([7]))
     sealed = pending.seal()

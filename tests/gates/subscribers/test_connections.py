@@ -1,4 +1,4 @@
-"""Who is connected: told over HTTP, for both kinds of connections, and ended there."""
+"""Listing and disconnecting subscribers through /connections."""
 
 from __future__ import annotations
 
@@ -11,14 +11,13 @@ from websockets.sync.client import connect
 SUBSCRIBE = '{"subscribe": {"sparql": "SELECT * { ?s <urn:connections> ?o }"}}'
 
 
-def told(broker):
-    """The connections, by kind."""
-    answer = httpx.get(f"{broker.http}/connections", timeout=30)
-    return {one["kind"]: one for one in answer.json()["connections"]}
+def list_connections(broker):
+    """Return the open connections by their kind."""
+    response = httpx.get(f"{broker.http}/connections", timeout=30)
+    return {connection["kind"]: connection for connection in response.json()["connections"]}
 
 
-def test_both_kinds_are_told_and_ended(fresh_broker):
-    """With their subscriptions; an end is told to a WebSocket by a code of its own, and it may come back."""
+def test_websocket_and_event_connections_are_listed_and_can_be_disconnected(fresh_broker):
     events = {"Accept": "text/event-stream"}
     query = {"query": "SELECT * { ?s <urn:connections> ?o }"}
     with (
@@ -31,17 +30,22 @@ def test_both_kinds_are_told_and_ended(fresh_broker):
         socket.recv()
         lines = stream.iter_lines()
         next(lines)
-        found = told(fresh_broker)
-        assert {kind: one["subscriptions"] for kind, one in found.items()} == {"websocket": 1, "events": 1}
-        assert {one["address"] for one in found.values()} == {"127.0.0.1"}
-        for one in found.values():
-            ended = httpx.delete(f"{fresh_broker.http}/connections/{one['id']}", timeout=30)
-            assert ended.status_code == 204
+        connections = list_connections(fresh_broker)
+        assert {kind: connection["subscriptions"] for kind, connection in connections.items()} == {
+            "websocket": 1,
+            "events": 1,
+        }
+        assert {connection["address"] for connection in connections.values()} == {"127.0.0.1"}
+        for connection in connections.values():
+            response = httpx.delete(f"{fresh_broker.http}/connections/{connection['id']}", timeout=30)
+            assert response.status_code == 204
         with pytest.raises(ConnectionClosedError) as closed:
             socket.recv(timeout=30)
         assert closed.value.rcvd.code == 4009
         with pytest.raises(httpx.TransportError):
             list(lines)
-    until(lambda: not told(fresh_broker))
-    gone = httpx.delete(f"{fresh_broker.http}/connections/{found['events']['id']}", timeout=30)
-    assert (gone.status_code, "no such connection" in gone.text) == (404, True)
+    until(lambda: not list_connections(fresh_broker))
+    second_response = httpx.delete(
+        f"{fresh_broker.http}/connections/{connections['events']['id']}", timeout=30
+    )
+    assert (second_response.status_code, "no such connection" in second_response.text) == (404, True)

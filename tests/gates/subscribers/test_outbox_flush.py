@@ -1,4 +1,4 @@
-"""An outbox that has nothing else to do sends when it is flushed, without its task."""
+"""Flushing an idle send queue writes its messages without waiting for its task."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.gates.subscribers.outbox import ROWS_ENCODED_HERE, Outbox, SlowSubscriber
 
 
-class Connection:
-    """`written` has the sequence numbers of each write."""
+class RecordingWriter:
+    """A writer with a running send queue. `written` lists the sequence numbers in each write."""
 
     def __init__(self):
         self.outbox = Outbox(LimitsConfig())
@@ -41,66 +41,65 @@ class Connection:
 
 
 @pytest.fixture
-async def one():
-    found = Connection()
+async def connection():
+    writer = RecordingWriter()
     await asyncio.sleep(0)
-    yield found
-    found.running.cancel()
+    yield writer
+    writer.running.cancel()
 
 
-async def test_the_first_of_a_turn_leaves_at_once_and_the_rest_together(one):
-    assert one.flushed(step(1), step(2), step(3)) == [[1]]
+async def test_first_flush_writes_immediately_and_later_messages_are_batched(connection):
+    assert connection.flushed(step(1), step(2), step(3)) == [[1]]
     await run_ready_tasks()
-    assert one.flushed(step(4)) == [[1], [2, 3], [4]]
-    assert await one.all_written() == [[1], [2, 3], [4]]
+    assert connection.flushed(step(4)) == [[1], [2, 3], [4]]
+    assert await connection.all_written() == [[1], [2, 3], [4]]
 
 
-async def test_nothing_is_added_to_a_full_buffer(one):
-    one.is_writable = False
-    assert one.flushed(step(1)) == []
-    assert await one.all_written() == [[1]]
+async def test_flush_does_not_write_to_a_full_buffer(connection):
+    connection.is_writable = False
+    assert connection.flushed(step(1)) == []
+    assert await connection.all_written() == [[1]]
 
 
-async def test_what_takes_long_to_encode_is_left_to_the_task(one):
-    """And is not overtaken, also while it is being encoded."""
-    assert one.flushed(notification(1, delta_of(20 * ROWS_ENCODED_HERE)), step(2)) == []
+async def test_flush_leaves_a_large_delta_to_the_task_and_does_not_overtake_it(connection):
+    assert connection.flushed(notification(1, delta_of(20 * ROWS_ENCODED_HERE)), step(2)) == []
     await asyncio.sleep(0)
-    assert one.flushed(step(3)) == []
-    assert [sequence for batch in await one.all_written() for sequence in batch] == [1, 2, 3]
+    assert connection.flushed(step(3)) == []
+    assert [sequence for batch in await connection.all_written() for sequence in batch] == [1, 2, 3]
 
 
-async def test_nothing_overtakes_what_is_being_sent():
-    one, gate = Connection(), asyncio.Event()
+async def test_flush_does_not_overtake_a_send_in_progress():
+    connection, gate = RecordingWriter(), asyncio.Event()
 
-    async def slowly(batch):
+    async def send_slowly(batch):
         await gate.wait()
-        one.write(batch)
+        connection.write(batch)
 
-    one.running.cancel()
-    one.running = asyncio.create_task(one.outbox.run(slowly, one))
-    one.outbox.put(step(1))
+    connection.running.cancel()
+    connection.running = asyncio.create_task(connection.outbox.run(send_slowly, connection))
+    connection.outbox.put(step(1))
     await run_ready_tasks()
-    assert one.flushed(step(2)) == []
+    assert connection.flushed(step(2)) == []
     gate.set()
-    assert await one.all_written() == [[1], [2]]
+    assert await connection.all_written() == [[1], [2]]
 
 
-async def test_a_token_that_has_run_out_is_noticed_first(one):
+async def test_flush_checks_token_expiry_before_writing(connection):
     noticed = []
 
     def expire():
-        noticed.append(list(one.written))
-        one.outbox.until = float("inf")
+        noticed.append(list(connection.written))
+        connection.outbox.until = float("inf")
 
-    one.outbox.until, one.outbox.expire = 0, expire
-    one.flushed(step(1))
+    connection.outbox.until, connection.outbox.expire = 0, expire
+    connection.flushed(step(1))
     assert noticed == [[]]
 
 
-async def test_a_write_that_fails_ends_the_connection(one):
-    """Its subscriber would else miss one change, and hear the next."""
-    one.write = lambda _: 1 / 0
+async def test_failed_flush_closes_the_connection(connection):
+    """Otherwise the subscriber would miss one change and receive the next."""
+    connection.write = lambda _: 1 / 0
     with pytest.raises(ZeroDivisionError):
-        one.flushed(step(1))
+        connection.flushed(step(1))
     with pytest.raises(SlowSubscriber):
-        await one.running
+        await connection.running

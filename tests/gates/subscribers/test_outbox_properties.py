@@ -1,4 +1,4 @@
-"""Any updates, slow readers and cuts: what a client has heard adds up to the answer, and its numbers rise by one."""
+"""For any updates, slow reads and disconnects, the notifications add up to the results and are numbered consecutively."""
 
 from __future__ import annotations
 

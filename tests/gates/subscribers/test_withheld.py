@@ -1,4 +1,4 @@
-"""Changes put together until they may be told."""
+"""The coalescing of withheld changes."""
 
 from __future__ import annotations
 
@@ -11,8 +11,7 @@ from triplewire.gates.subscribers.buffer import ROW_BYTES, Pending
 from triplewire.gates.subscribers.withholding import Withheld
 
 
-def test_changes_become_one():
-    """What came and went again takes no room."""
+def test_withheld_changes_are_coalesced_and_their_size_is_tracked():
     withheld = Withheld(None)
     assert withheld.take(told(1)) == 2 * ROW_BYTES
     assert withheld.take(Pending(told(2, delta([2], [1])))) == 0
@@ -21,16 +20,14 @@ def test_changes_become_one():
     assert [change.delta() for change in withheld.changes] == [delta()]
 
 
-def test_one_change_stays_the_same_object():
-    """Its encoded form is still shared with all others."""
+def test_single_withheld_delta_stays_shared():
     withheld, change = Withheld(None), delta([1])
     withheld.take(told(1, change))
 
     assert withheld.changes[0].delta() is change
 
 
-def test_changes_over_other_variables_stay_apart():
-    """In their order."""
+def test_withheld_changes_with_different_variables_stay_separate_and_in_order():
     withheld = Withheld(None)
     other = BindingsDelta(("y",), Counter([(None,)]), Counter())
     for sequence, change in enumerate((delta([1]), other, delta([2])), 1):

@@ -1,4 +1,4 @@
-"""The same for clients whose tokens run out: nothing leaves then, and later it still adds up."""
+"""For any sequence of token expiries, nothing withheld is sent, and the notifications still add up to the results."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from triplewire.gates.subscribers.withholding import WithholdingOutbox
 
 
 class WithholdingMachine(OutboxMachine):
-    """Any of the subscriptions can be withheld, several at once."""
+    """The send queue's state machine, extended so that any set of subscriptions can be withheld."""
 
     make = WithholdingOutbox
 
@@ -30,9 +30,9 @@ class WithholdingMachine(OutboxMachine):
         super().write(batch)
 
     def check(self, batch):
-        """What has been withheld is never handed to a connection."""
-        leaving = {message.spuid[0] for message, _ in batch if isinstance(message, Notification)}
-        assert not leaving & self.withheld
+        """Check that the batch contains no notification of a withheld subscription."""
+        sent_names = {message.spuid[0] for message, _ in batch if isinstance(message, Notification)}
+        assert not sent_names & self.withheld
 
     @precondition(lambda self: self.away is None)
     @rule(names=st.sets(names | plain, min_size=1))
@@ -51,7 +51,7 @@ class WithholdingMachine(OutboxMachine):
     @precondition(lambda self: self.away is None)
     @rule(name=names | plain)
     def starts_anew(self, name):
-        """By the token that lets it go on."""
+        """Subscribe again, with a new token that also releases the subscription."""
         self.withheld.discard(name)
         self.outbox.release([self.spuid(name)])
         super().starts_anew(name)

@@ -1,4 +1,4 @@
-"""Both ports speak the Secure Event Protocol: each test of it runs on each."""
+"""Fixtures that run each test of the Secure Event Protocol on both the WebSocket port and the HTTP port."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture(scope="module", params=["websocket-port", "http-port"])
 def url(request: pytest.FixtureRequest, broker: RunningBroker) -> str:
-    """Where to subscribe."""
+    """The subscribe URL of each port."""
     if request.param == "websocket-port":
         return broker.ws
     return f"{broker.http.replace('http', 'ws', 1)}/subscribe"

@@ -1,4 +1,4 @@
-"""Unsubscribes that nobody asked for."""
+"""Unsubscribe requests that the gate makes on its own initiative."""
 
 from __future__ import annotations
 
@@ -13,54 +13,53 @@ from triplewire.gates.websocket import session
 from triplewire.gates.websocket.session import Endings
 
 
-class Busy:
-    """A scheduler that answers by a list."""
+class ScriptedScheduler:
+    """A scheduler that raises the given errors in order, and then succeeds."""
 
-    def __init__(self, *answers):
-        self.answers = list(answers)
-        self.asked = []
+    def __init__(self, *errors):
+        self.errors = list(errors)
+        self.requests = []
 
     async def submit(self, request):
         await asyncio.sleep(0)
-        self.asked.append(request)
-        answer = self.answers.pop(0) if self.answers else None
-        if answer is not None:
-            raise answer
+        self.requests.append(request)
+        if self.errors:
+            raise self.errors.pop(0)
 
 
 @pytest.fixture(autouse=True)
-def at_once(monkeypatch):
-    monkeypatch.setattr(session, "_AGAIN_S", 0)
+def no_retry_delay(monkeypatch):
+    monkeypatch.setattr(session, "_UNSUBSCRIBE_RETRY_DELAY_S", 0)
 
 
-async def test_a_busy_core_is_asked_again():
-    """Until it has done it; what it does not know has ended already."""
-    core = Busy(TooManyRequests("full"), TooManyRequests("full"), UnknownSubscription("gone"))
-    ended = Endings(core)
-    ended.subscriber = 7
-    ended.add(["a", "b"])
-    ended.add(["c"])
+async def test_unsubscribe_is_retried_while_the_scheduler_is_overloaded():
+    scheduler = ScriptedScheduler(
+        TooManyRequests("full"), TooManyRequests("full"), UnknownSubscription("gone")
+    )
+    unsubscriber = Endings(scheduler)
+    unsubscriber.subscriber = 7
+    unsubscriber.add(["a", "b"])
+    unsubscriber.add(["c"])
     await run_ready_tasks()
-    ended.add(["d"])
+    unsubscriber.add(["d"])
     await run_ready_tasks()
 
-    assert core.asked == [Unsubscribe(spuid, 7) for spuid in "aaabcd"]
+    assert scheduler.requests == [Unsubscribe(spuid, 7) for spuid in "aaabcd"]
 
 
-async def test_the_end_of_the_connection_or_the_broker_is_the_end():
-    """All subscriptions go with it."""
-    core = Busy(ShuttingDown("bye"))
-    ended = Endings(core)
-    ended.add(["a", "b"])
+async def test_unsubscribing_stops_when_the_broker_or_the_connection_closes():
+    scheduler = ScriptedScheduler(ShuttingDown("bye"))
+    unsubscriber = Endings(scheduler)
+    unsubscriber.add(["a", "b"])
     await run_ready_tasks()
-    assert len(core.asked) == 1
+    assert len(scheduler.requests) == 1
 
-    core = Busy(*[TooManyRequests("full")] * 1000)
-    ended = Endings(core)
-    ended.add(["a"])
+    scheduler = ScriptedScheduler(*[TooManyRequests("full")] * 1000)
+    unsubscriber = Endings(scheduler)
+    unsubscriber.add(["a"])
     await run_ready_tasks()
-    ended.close()
+    unsubscriber.close()
     await run_ready_tasks()
-    asked = len(core.asked)
+    request_count = len(scheduler.requests)
     await run_ready_tasks()
-    assert len(core.asked) == asked
+    assert len(scheduler.requests) == request_count

@@ -1,4 +1,4 @@
-"""What time alone changes comes over real sockets, and once, also to a client that was away."""
+"""Notifications that result from the passing of time, over real sockets."""
 
 from __future__ import annotations
 
@@ -7,27 +7,30 @@ from support.subscriber import Subscriber, values
 DUE = "SELECT ?s { ?s <due> ?t FILTER(?t <= NOW()) }"
 
 
-def due_in(seconds, *names):
-    """An update that says when things are due."""
-    made = " ".join(f"<{name}> <due> ?t ." for name in names)
-    return f"INSERT {{ {made} }} WHERE {{ BIND(NOW() - '-PT{seconds}S'^^xsd:duration AS ?t) }}"
+def build_due_update(seconds, *names):
+    """Return an update that makes the named resources due in `seconds`."""
+    triples = " ".join(f"<{name}> <due> ?t ." for name in names)
+    return f"INSERT {{ {triples} }} WHERE {{ BIND(NOW() - '-PT{seconds}S'^^xsd:duration AS ?t) }}"
 
 
 def names(results):
     return sorted(row["s"].rpartition("/")[2] for row in values(results))
 
 
-def test_it_is_told_at_the_moment_and_once(subscriber, sparql, url):
-    """One subscriber is there, the other loses its connection before and returns after it."""
+def test_due_rows_are_notified_once_to_connected_and_resumed_subscribers(subscriber, sparql, url):
     lost = Subscriber(url)
     spuid = lost.subscribe(DUE, resume={})["spuid"]
     subscriber.subscribe(DUE)
-    sparql.update(due_in(0.3, "a", "b"))
+    sparql.update(build_due_update(0.3, "a", "b"))
     lost.socket.socket.close()
     lost.close()
     assert names(subscriber.notification()["addedResults"]) == ["a", "b"]
     assert len(sparql.rows(DUE)) == 2, "the notification came before the rows were due"
-    with Subscriber(url) as back:
-        heard = back.subscribe(DUE, resume={"spuid": spuid, "sequence": 0})
-        assert (heard["spuid"], heard["sequence"], names(heard["addedResults"])) == (spuid, 1, ["a", "b"])
-        assert not [*back.all_so_far(), *subscriber.all_so_far()]
+    with Subscriber(url) as resumed:
+        received = resumed.subscribe(DUE, resume={"spuid": spuid, "sequence": 0})
+        assert (received["spuid"], received["sequence"], names(received["addedResults"])) == (
+            spuid,
+            1,
+            ["a", "b"],
+        )
+        assert not [*resumed.all_so_far(), *subscriber.all_so_far()]

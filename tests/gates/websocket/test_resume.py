@@ -1,4 +1,4 @@
-"""Connections that are lost, and clients that come back to their subscriptions, over real sockets."""
+"""Resuming subscriptions after a lost connection, over real sockets."""
 
 from __future__ import annotations
 
@@ -17,145 +17,134 @@ def broker(broker_with):
 
 
 @pytest.fixture(scope="module")
-def hasty(broker_with):
-    """A broker that waits for no client longer than half a second."""
+def short_resume_broker(broker_with):
+    """A broker that keeps the subscriptions of a lost connection for half a second."""
     return broker_with("limits.resume_s=0.5")
 
 
-def cut(client):
-    """No goodbye, as where a cable is pulled and the system notices."""
+def drop_connection(client):
+    """Close the TCP connection without a closing handshake."""
     client.socket.socket.close()
     client.close()
 
 
-def objects(results):
+def get_objects(results):
     return sorted(row["o"] for row in values(results))
 
 
-def test_a_client_that_comes_back_is_told_what_it_missed(subscriber, sparql, url):
-    """One notification: its spuid, the next number, the alias of now, all changes as one."""
+def test_resumed_subscription_gets_all_missed_changes_in_one_notification(subscriber, sparql, url):
     lost = Subscriber(url)
     spuid = lost.subscribe(ALL, alias="then", resume={})["spuid"]
     sparql.update("INSERT DATA { <a> <p> 1 }")
     lost.notification()
-    cut(lost)
+    drop_connection(lost)
     sparql.wait_for_health(sockets=1, subscriptions=0, away=1)
     sparql.update("INSERT DATA { <a> <p> 2, 3 }")
     sparql.update("DELETE DATA { <a> <p> 1, 3 }")
 
-    heard = subscriber.subscribe(ALL, alias="now", resume={"spuid": spuid, "sequence": 1})
-    assert (heard["spuid"], heard["alias"], heard["sequence"]) == (spuid, "now", 2)
-    assert (objects(heard["addedResults"]), objects(heard["removedResults"])) == (["2"], ["1"])
+    received = subscriber.subscribe(ALL, alias="now", resume={"spuid": spuid, "sequence": 1})
+    assert (received["spuid"], received["alias"], received["sequence"]) == (spuid, "now", 2)
+    assert (get_objects(received["addedResults"]), get_objects(received["removedResults"])) == (["2"], ["1"])
     sparql.update("INSERT DATA { <a> <p> 4 }")
-    heard = subscriber.notification()
-    assert (heard["spuid"], heard["alias"], heard["sequence"]) == (spuid, "now", 3)
+    received = subscriber.notification()
+    assert (received["spuid"], received["alias"], received["sequence"]) == (spuid, "now", 3)
     assert sparql.health()["away"] == 0
 
 
-def test_what_was_lost_on_the_way_is_told_again(subscriber, sparql, url):
-    """The client says what it saw last, whatever was sent."""
+def test_resume_replays_notifications_that_were_sent_but_not_received(subscriber, sparql, url):
     lost = Subscriber(url)
     spuid = lost.subscribe(ALL, resume={})["spuid"]
     for number in range(5):
         sparql.update(f"INSERT DATA {{ <a> <p> {number} }}")
     lost.all_so_far()
-    cut(lost)
+    drop_connection(lost)
 
-    heard = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 2})
-    assert heard["sequence"] == 3
-    assert objects(heard["addedResults"]) == ["2", "3", "4"]
+    received = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 2})
+    assert received["sequence"] == 3
+    assert get_objects(received["addedResults"]) == ["2", "3", "4"]
 
 
-def test_a_client_that_missed_nothing_is_answered(subscriber, sparql, url):
-    """Both sides in full shape, and empty."""
+def test_resume_without_missed_changes_gets_an_empty_notification(subscriber, sparql, url):
     lost = Subscriber(url)
     spuid = lost.subscribe(ALL, resume={})["spuid"]
-    cut(lost)
-    heard = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})
+    drop_connection(lost)
+    received = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})
 
     empty = {"head": {"vars": ["s", "o"]}, "results": {"bindings": []}}
-    assert heard == {"spuid": spuid, "sequence": 1, "addedResults": empty, "removedResults": empty}
+    assert received == {"spuid": spuid, "sequence": 1, "addedResults": empty, "removedResults": empty}
 
 
-def test_a_client_that_is_back_first_takes_over(subscriber, sparql, url):
-    """The broker has not noticed that the old connection is dead: it cuts it."""
+def test_resume_takes_over_from_a_connection_that_still_looks_open(subscriber, sparql, url):
     with Subscriber(url) as half_open:
         spuid = half_open.subscribe(ALL, resume={})["spuid"]
-        heard = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})
-        assert (heard["spuid"], heard["sequence"]) == (spuid, 1)
+        received = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})
+        assert (received["spuid"], received["sequence"]) == (spuid, 1)
         sparql.wait_for_health(sockets=1, subscriptions=1, away=0)
         sparql.update("INSERT DATA { <a> <p> 1 }")
         assert subscriber.notification()["sequence"] == 2
 
 
 @pytest.mark.parametrize("resume", [None, True])
-def test_a_client_of_sepa_is_gone_at_once(subscriber, sparql, url, resume):
-    """It never said that it can resume."""
+def test_lost_subscription_that_did_not_opt_in_ends_immediately(subscriber, sparql, url, resume):
     lost = Subscriber(url)
     spuid = lost.subscribe(ALL, resume=resume)["spuid"]
-    cut(lost)
+    drop_connection(lost)
     sparql.wait_for_health(sockets=1, subscriptions=0, away=0, units=0)
-    heard = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})
-    assert (heard["sequence"], heard["spuid"] == spuid) == (0, False)
+    received = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})
+    assert (received["sequence"], received["spuid"] == spuid) == (0, False)
 
 
-def test_a_goodbye_ends_subscriptions_at_once(subscriber, sparql, url):
-    """1000, normal closure."""
+def test_normal_closure_ends_resumable_subscriptions_immediately(subscriber, sparql, url):
     with Subscriber(url) as client:
         spuid = client.subscribe(ALL, resume={})["spuid"]
     sparql.wait_for_health(sockets=1, subscriptions=0, away=0, units=0)
     assert subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})["sequence"] == 0
 
 
-def test_another_query_begins_anew(subscriber, sparql, url):
-    """And the old subscription is no more."""
+def test_resume_with_another_query_starts_a_new_subscription(subscriber, sparql, url):
     lost = Subscriber(url)
     spuid = lost.subscribe(ALL, resume={})["spuid"]
-    cut(lost)
-    heard = subscriber.subscribe(OTHER, resume={"spuid": spuid, "sequence": 0})
-    assert (heard["sequence"], heard["spuid"] == spuid) == (0, False)
+    drop_connection(lost)
+    received = subscriber.subscribe(OTHER, resume={"spuid": spuid, "sequence": 0})
+    assert (received["sequence"], received["spuid"] == spuid) == (0, False)
     sparql.wait_for_health(subscriptions=1, away=0)
 
 
 @pytest.mark.parametrize("sequence", [-1, 1, 10**30])
-def test_a_number_that_was_never_sent_begins_anew(subscriber, sparql, url, sequence):
-    """Nothing is guessed."""
+def test_resume_from_an_unsent_sequence_number_starts_a_new_subscription(subscriber, sparql, url, sequence):
     lost = Subscriber(url)
     spuid = lost.subscribe(ALL, resume={})["spuid"]
-    cut(lost)
-    heard = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": sequence})
-    assert (heard["sequence"], heard["spuid"] == spuid) == (0, False)
+    drop_connection(lost)
+    received = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": sequence})
+    assert (received["sequence"], received["spuid"] == spuid) == (0, False)
     sparql.wait_for_health(subscriptions=1, away=0)
 
 
-def test_only_those_that_asked_for_it_are_kept(subscriber, sparql, url):
-    """On one connection, side by side."""
+def test_only_resumable_subscriptions_of_a_connection_are_retained(subscriber, sparql, url):
     lost = Subscriber(url)
     spuids = [lost.subscribe(ALL, **extra)["spuid"] for extra in ({"resume": {}}, {})]
-    cut(lost)
+    drop_connection(lost)
     sparql.wait_for_health(sockets=1, subscriptions=0, away=1)
-    heard = [subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0}) for spuid in spuids]
-    assert [one["sequence"] for one in heard] == [1, 0]
+    received = [subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0}) for spuid in spuids]
+    assert [notification["sequence"] for notification in received] == [1, 0]
 
 
-def test_who_does_not_come_back_in_time_begins_anew(hasty):
-    """limits.resume_s; then nothing of it is left."""
-    with Sparql(hasty.http) as sparql:
-        lost = Subscriber(hasty.ws)
+def test_resume_after_the_timeout_starts_a_new_subscription(short_resume_broker):
+    with Sparql(short_resume_broker.http) as sparql:
+        lost = Subscriber(short_resume_broker.ws)
         spuid = lost.subscribe(ALL, resume={})["spuid"]
-        cut(lost)
+        drop_connection(lost)
         sparql.wait_for_health(subscriptions=0, away=0, units=0)
         sparql.update("INSERT DATA { <a> <p> 1 }")
-        with Subscriber(hasty.ws) as client:
-            heard = client.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})
-            assert (heard["sequence"], objects(heard["addedResults"])) == (0, ["1"])
+        with Subscriber(short_resume_broker.ws) as client:
+            received = client.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})
+            assert (received["sequence"], get_objects(received["addedResults"])) == (0, ["1"])
 
 
-def test_a_broker_that_has_been_told_not_to_keeps_nothing(broker_with):
-    """limits.resume_s = 0: clients that can resume are served as all others."""
+def test_resume_s_of_zero_retains_no_subscriptions(broker_with):
     running = broker_with("limits.resume_s=0")
     with Sparql(running.http) as sparql:
         lost = Subscriber(running.ws)
         lost.subscribe(ALL, resume={})
-        cut(lost)
+        drop_connection(lost)
         sparql.wait_for_health(subscriptions=0, away=0, units=0)

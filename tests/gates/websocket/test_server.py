@@ -1,4 +1,4 @@
-"""Connections: pings, bounds, fragments, slow and silent peers, plain HTTP, and the broker's end."""
+"""WebSocket connections: pings, limits, fragments, slow and silent clients, plain HTTP requests, and shutdown."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SUBSCRIBE = json.dumps({"subscribe": {"sparql": ALL}})
 
 
 @pytest.fixture(scope="module")
-def bounded(broker_with):
+def low_limit_broker(broker_with):
     """A broker with small limits."""
     return broker_with(
         "limits.message_bytes=1000",
@@ -32,11 +32,15 @@ def bounded(broker_with):
 
 
 @pytest.fixture(params=["ws", "http"])
-def bounded_url(request, bounded):
-    """Either port of it, once the connections of earlier tests are gone."""
-    with Sparql(bounded.http) as sparql:
+def low_limit_url(request, low_limit_broker):
+    """The subscribe URL of each port of the low-limit broker, after the connections of earlier tests have closed."""
+    with Sparql(low_limit_broker.http) as sparql:
         sparql.wait_for_health(sockets=0, subscriptions=0)
-    return bounded.ws if request.param == "ws" else f"{bounded.http.replace('http', 'ws', 1)}/subscribe"
+    return (
+        low_limit_broker.ws
+        if request.param == "ws"
+        else f"{low_limit_broker.http.replace('http', 'ws', 1)}/subscribe"
+    )
 
 
 def test_ping_message_is_answered(subscriber):
@@ -46,8 +50,8 @@ def test_ping_message_is_answered(subscriber):
     assert subscriber.subscribe(ALL)["sequence"] == 0
 
 
-def handshake(url: str) -> Raw:
-    """A WebSocket connection of which the test itself is the client: it answers no ping."""
+def open_raw_websocket(url: str) -> Raw:
+    """Open a WebSocket connection on a raw socket, which does not answer pings."""
     raw = Raw(url.replace("ws", "http", 1))
     key = base64.b64encode(bytes(16)).decode()
     raw.send("GET /subscribe HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n")
@@ -58,20 +62,19 @@ def handshake(url: str) -> Raw:
     return raw
 
 
-def frame(text: str, *, opcode: int = 1, fin: bool = True) -> bytes:
-    """A masked frame (the mask is zero)."""
+def build_frame(text: str, *, opcode: int = 1, fin: bool = True) -> bytes:
+    """Return a frame that is masked with zeros."""
     data = text.encode()
     length = bytes([0x80 | len(data)]) if len(data) < 126 else b"\xfe" + len(data).to_bytes(2, "big")
     return bytes([(0x80 if fin else 0) | opcode]) + length + b"\0\0\0\0" + data
 
 
-def test_a_client_that_answers_no_ping_is_dropped(broker_with):
-    """After websocket.ping_timeout_s, with its subscriptions."""
+def test_client_that_ignores_pings_is_disconnected(broker_with):
     running = broker_with(
         "websocket.ping_interval_s=0.2", "websocket.ping_timeout_s=0.2", "websocket.close_timeout_s=0.2"
     )
-    with handshake(running.ws) as silent, Sparql(running.http) as sparql:
-        silent.send(frame(SUBSCRIBE))
+    with open_raw_websocket(running.ws) as silent, Sparql(running.http) as sparql:
+        silent.send(build_frame(SUBSCRIBE))
         assert b"keepalive ping timeout" in silent.rest()
         sparql.wait_for_health(subscriptions=0, sockets=0)
 
@@ -84,39 +87,36 @@ def test_a_client_that_answers_pings_stays_connected(broker_with, caplog):
         assert client.subscribe(ALL)["sequence"] == 0
 
 
-def test_a_message_may_come_in_fragments(broker, sparql):
-    """RFC 6455, 5.4; also byte by byte, with a ping between."""
-    with handshake(broker.ws) as raw:
-        raw.send(frame(SUBSCRIBE[:10], fin=False), frame("beat", opcode=9))
-        for byte in frame(SUBSCRIBE[10:20], opcode=0, fin=False):
+def test_fragmented_message_is_reassembled(broker, sparql):
+    with open_raw_websocket(broker.ws) as raw:
+        raw.send(build_frame(SUBSCRIBE[:10], fin=False), build_frame("beat", opcode=9))
+        for byte in build_frame(SUBSCRIBE[10:20], opcode=0, fin=False):
             raw.send(bytes([byte]))
-        raw.send(frame(SUBSCRIBE[20:], opcode=0))
+        raw.send(build_frame(SUBSCRIBE[20:], opcode=0))
         sparql.wait_for_health(subscriptions=1)
     with Subscriber(broker.ws) as client:
         client.socket.send(iter(SUBSCRIBE))
         assert client.notification()["sequence"] == 0
 
 
-def say_too_much(client, parts):
-    """1001 characters whole, or some more in fragments."""
+def send_oversized_message(client, parts):
+    """Send a message over the size limit, whole or in fragments, and wait for the reaction."""
     client.socket.send("x" * 1001 if parts == 1 else iter(["x" * 200] * parts))
     client.hear()
 
 
 @pytest.mark.parametrize("parts", [1, 10])
-def test_a_message_over_the_limit_closes_with_1009(bounded_url, parts):
-    """limits.message_bytes, whole or in fragments; what is under it is read."""
-    with Subscriber(bounded_url) as client:
+def test_message_over_the_size_limit_closes_with_1009(low_limit_url, parts):
+    with Subscriber(low_limit_url) as client:
         assert (
             client.exchange({"subscribe": {"sparql": ALL, "x": "x" * 900}})["notification"]["sequence"] == 0
         )
         with pytest.raises(ConnectionClosed) as closed:
-            say_too_much(client, parts)
+            send_oversized_message(client, parts)
     assert closed.value.rcvd.code == 1009
 
 
-def test_a_message_that_is_not_utf_8_closes_with_1007(broker):
-    """RFC 6455, 8.1."""
+def test_invalid_utf_8_closes_with_1007(broker):
     with Subscriber(broker.ws) as client:
         client.socket.send(b"\xff\xfe", text=True)
         with pytest.raises(ConnectionClosed) as closed:
@@ -124,9 +124,9 @@ def test_a_message_that_is_not_utf_8_closes_with_1007(broker):
     assert closed.value.rcvd.code == 1007
 
 
-def test_one_subscription_too_many_is_told_so(bounded, bounded_url):
-    """On one socket and in all; an unsubscribe makes room. SEPA's status for it is 500 here."""
-    with Subscriber(bounded_url) as first, Subscriber(bounded_url) as second:
+def test_subscription_over_the_limit_is_rejected_until_another_ends(low_limit_broker, low_limit_url):
+    """SEPA reports this error with status 500."""
+    with Subscriber(low_limit_url) as first, Subscriber(low_limit_url) as second:
         spuid = first.subscribe(ALL)["spuid"]
         first.subscribe(ALL)
         refused = first.exchange({"subscribe": {"sparql": ALL, "alias": "third"}})
@@ -142,19 +142,18 @@ def test_one_subscription_too_many_is_told_so(bounded, bounded_url):
         assert "(limits.subscriptions)" in refused["error_description"]
         first.exchange({"unsubscribe": {"spuid": spuid}})
         second.subscribe(ALL)
-    with Sparql(bounded.http) as sparql:
+    with Sparql(low_limit_broker.http) as sparql:
         sparql.wait_for_health(subscriptions=0)
 
 
-def test_one_socket_too_many_is_told_so(bounded, bounded_url):
-    """1013, try again later; room again when one has left."""
-    clients = [Subscriber(bounded_url) for _ in range(4)]
-    with Subscriber(bounded_url) as fifth, pytest.raises(ConnectionClosed) as closed:
+def test_socket_over_the_limit_closes_with_1013_until_another_closes(low_limit_broker, low_limit_url):
+    clients = [Subscriber(low_limit_url) for _ in range(4)]
+    with Subscriber(low_limit_url) as fifth, pytest.raises(ConnectionClosed) as closed:
         fifth.hear()
     assert closed.value.rcvd.code == 1013
     assert "limits.sockets" in closed.value.rcvd.reason
     events = httpx.get(
-        f"{bounded.http}/subscribe",
+        f"{low_limit_broker.http}/subscribe",
         params={"query": ALL},
         headers={"Accept": "text/event-stream"},
         timeout=30,
@@ -163,35 +162,33 @@ def test_one_socket_too_many_is_told_so(bounded, bounded_url):
     assert "limits.sockets" in events.json()["error_description"]
 
     clients.pop().close()
-    with Sparql(bounded.http) as sparql:
+    with Sparql(low_limit_broker.http) as sparql:
         sparql.wait_for_health(sockets=3)
-    with Subscriber(bounded_url) as fifth:
+    with Subscriber(low_limit_url) as fifth:
         fifth.subscribe(ALL)
     for client in clients:
         client.close()
 
 
-def test_a_subscriber_that_does_not_read_is_cut_and_harms_nobody(bounded, bounded_url):
-    """Updates are not held up, and one that reads hears all of them."""
+def test_subscriber_that_does_not_read_is_closed_without_affecting_others(low_limit_broker, low_limit_url):
     text = "x" * 100_000
     with (
-        handshake(bounded_url) as stalled,
-        Subscriber(bounded_url) as reading,
-        Sparql(bounded.http) as sparql,
+        open_raw_websocket(low_limit_url) as stalled,
+        Subscriber(low_limit_url) as reading,
+        Sparql(low_limit_broker.http) as sparql,
     ):
         sparql.update("DROP ALL")
-        stalled.send(frame(SUBSCRIBE))
+        stalled.send(build_frame(SUBSCRIBE))
         reading.subscribe(ALL)
         sparql.wait_for_health(subscriptions=2)
         for number in range(100):
             sparql.update(f"DELETE WHERE {{ <s> <p> ?o }}; INSERT DATA {{ <s> <p> '{number}{text}' }}")
             assert reading.notification()["sequence"] == number + 1
         sparql.wait_for_health(subscriptions=1, sockets=1)
-    until(lambda: "is slow and is closed" in bounded.log)
+    until(lambda: "is slow and is closed" in low_limit_broker.log)
 
 
-def test_a_handshake_that_does_not_come_is_not_waited_for(broker_with):
-    """websocket.open_timeout_s."""
+def test_incomplete_handshake_is_disconnected_after_the_open_timeout(broker_with):
     url = broker_with("websocket.open_timeout_s=0.5").ws.replace("ws", "http", 1)
     with Raw(url) as silent, Raw(url) as slow:
         slow.send("GET /subscribe HT")
@@ -201,8 +198,7 @@ def test_a_handshake_that_does_not_come_is_not_waited_for(broker_with):
 @pytest.mark.parametrize(
     ("method", "body"), [("GET", None), ("POST", "ASK {}"), ("POST", "x" * 100_000), ("OPTIONS", None)]
 )
-def test_plain_http_on_the_websocket_port_gets_a_sentence(broker, method, body):
-    """426: a producer that was given the wrong port is told which is right."""
+def test_plain_http_on_the_websocket_port_gets_426_with_an_explanation(broker, method, body):
     url = broker.ws.replace("ws", "http", 1)
     response = httpx.request(
         method, url, content=body, headers={"Content-Type": "application/sparql-query"}, timeout=30
@@ -214,8 +210,7 @@ def test_plain_http_on_the_websocket_port_gets_a_sentence(broker, method, body):
     assert "SPARQL over HTTP" in response.text
 
 
-def test_plain_http_at_the_subscribe_path_is_told_of_both_ways(sparql):
-    """On the HTTP port, where no event stream is accepted."""
+def test_plain_http_at_the_subscribe_path_gets_406_that_mentions_websocket(sparql):
     response = sparql.http.get("/subscribe", params={"query": ALL})
 
     assert response.status_code == 406
@@ -223,8 +218,7 @@ def test_plain_http_at_the_subscribe_path_is_told_of_both_ways(sparql):
 
 
 @pytest.mark.parametrize("key", ["", "not base64"])
-def test_a_broken_handshake_is_refused(broker, key):
-    """With a sentence, on both ports."""
+def test_invalid_handshake_gets_400_on_both_ports(broker, key):
     headers = f"Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}\r\n"
     for url in (broker.ws.replace("ws", "http", 1), broker.http):
         with Raw(url) as raw:
@@ -234,8 +228,7 @@ def test_a_broken_handshake_is_refused(broker, key):
         assert b"Sec-WebSocket-Key" in body
 
 
-def test_the_broker_says_goodbye_at_its_end(fresh_broker):
-    """1001 on both ports, an ended event stream, status 0, and nothing of it in the log."""
+def test_shutdown_closes_connections_with_1001_and_logs_no_error(fresh_broker):
     urls = [fresh_broker.ws, f"{fresh_broker.http.replace('http', 'ws', 1)}/subscribe"]
     clients = [Subscriber(url) for url in urls]
     for client in clients:

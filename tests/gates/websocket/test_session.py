@@ -1,4 +1,4 @@
-"""The SPARQL 1.1 Secure Event Protocol: the shapes of its messages, as unmodified clients of SEPA need them."""
+"""The messages of the SPARQL 1.1 Secure Event Protocol, in the form that unmodified SEPA clients require."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ ALL = "SELECT ?s ?o WHERE { ?s <p> ?o }"
 SPUID = re.compile(r"sepa://subscription/[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
-def shape(*rows):
-    """Results over ?s and ?o, in full."""
+def build_results(*rows):
+    """Return the JSON results for rows of ?s and ?o."""
     return {
         "head": {"vars": ["s", "o"]},
         "results": {
@@ -24,32 +24,30 @@ def shape(*rows):
     }
 
 
-def test_the_answer_to_a_subscribe_is_the_first_notification(subscriber, sparql):
-    """Sequence 0, spuid, alias, and both sides in full shape: dashboards read removedResults.head.vars of it."""
+def test_subscribe_is_answered_by_a_notification_with_sequence_zero(subscriber, sparql):
+    """Dashboards read removedResults.head.vars, so both sides must be complete."""
     sparql.update("INSERT DATA { <a> <p> 'x' }")
-    heard = subscriber.exchange({"subscribe": {"sparql": ALL, "alias": "mine"}})
+    received = subscriber.exchange({"subscribe": {"sparql": ALL, "alias": "mine"}})
 
-    assert set(heard) == {"notification"}
-    spuid = heard["notification"].pop("spuid")
+    assert set(received) == {"notification"}
+    spuid = received["notification"].pop("spuid")
     assert SPUID.fullmatch(spuid)
-    assert heard["notification"] == {
+    assert received["notification"] == {
         "alias": "mine",
         "sequence": 0,
-        "addedResults": shape(("a", "x")),
-        "removedResults": shape(),
+        "addedResults": build_results(("a", "x")),
+        "removedResults": build_results(),
     }
 
 
-def test_an_empty_answer_has_its_variables_too(subscriber):
-    """And no alias where none was given."""
+def test_empty_initial_results_list_their_variables_and_omit_the_alias(subscriber):
     notification = subscriber.subscribe(ALL)
 
     assert set(notification) == {"spuid", "sequence", "addedResults", "removedResults"}
-    assert notification["addedResults"] == notification["removedResults"] == shape()
+    assert notification["addedResults"] == notification["removedResults"] == build_results()
 
 
-def test_a_notification_has_both_sides_in_full(subscriber, sparql):
-    """The same spuid, the next sequence."""
+def test_notification_has_complete_added_and_removed_results(subscriber, sparql):
     spuid = subscriber.subscribe(ALL, alias="mine")["spuid"]
     sparql.update("INSERT DATA { <a> <p> 'x' }")
     sparql.update("DELETE DATA { <a> <p> 'x' }; INSERT DATA { <b> <p> 'y' }")
@@ -57,66 +55,73 @@ def test_a_notification_has_both_sides_in_full(subscriber, sparql):
     first, second = subscriber.notification(), subscriber.notification()
     assert (first["spuid"], second["spuid"]) == (spuid, spuid)
     assert (first["sequence"], second["sequence"]) == (1, 2)
-    assert (first["addedResults"], first["removedResults"]) == (shape(("a", "x")), shape())
-    assert (second["addedResults"], second["removedResults"]) == (shape(("b", "y")), shape(("a", "x")))
-
-
-def test_a_socket_holds_several_subscriptions(subscriber, sparql):
-    """sepa-js pools by URL; each has its spuid, alias and sequence."""
-    one = subscriber.subscribe(ALL, alias="one")
-    two = subscriber.subscribe("SELECT ?o { <b> <p> ?o }", alias="two")
-    three = subscriber.subscribe(ALL, alias="three")
-    assert len({one["spuid"], two["spuid"], three["spuid"]}) == 3
-
-    sparql.update("INSERT DATA { <a> <p> 'x' }")
-    sparql.update("INSERT DATA { <b> <p> 'y' }")
-    heard = [message["notification"] for message in subscriber.all_so_far()]
-    told = sorted((message["spuid"], message["sequence"]) for message in heard)
-    assert told == sorted(
-        [(one["spuid"], 1), (one["spuid"], 2), (two["spuid"], 1), (three["spuid"], 1), (three["spuid"], 2)]
+    assert (first["addedResults"], first["removedResults"]) == (build_results(("a", "x")), build_results())
+    assert (second["addedResults"], second["removedResults"]) == (
+        build_results(("b", "y")),
+        build_results(("a", "x")),
     )
 
 
-def test_an_unsubscribe_ends_one_subscription_and_keeps_the_socket(subscriber, sparql):
-    """{"unsubscribed":{"spuid":..}} and nothing more of that one."""
-    one, two = subscriber.subscribe(ALL), subscriber.subscribe(ALL)
+def test_one_socket_holds_several_independent_subscriptions(subscriber, sparql):
+    """sepa-js uses one connection for each URL."""
+    first = subscriber.subscribe(ALL, alias="one")
+    second = subscriber.subscribe("SELECT ?o { <b> <p> ?o }", alias="two")
+    third = subscriber.subscribe(ALL, alias="three")
+    assert len({first["spuid"], second["spuid"], third["spuid"]}) == 3
 
-    assert subscriber.exchange({"unsubscribe": {"spuid": one["spuid"]}}) == {
-        "unsubscribed": {"spuid": one["spuid"]}
+    sparql.update("INSERT DATA { <a> <p> 'x' }")
+    sparql.update("INSERT DATA { <b> <p> 'y' }")
+    received = [message["notification"] for message in subscriber.all_so_far()]
+    sequences = sorted((message["spuid"], message["sequence"]) for message in received)
+    assert sequences == sorted(
+        [
+            (first["spuid"], 1),
+            (first["spuid"], 2),
+            (second["spuid"], 1),
+            (third["spuid"], 1),
+            (third["spuid"], 2),
+        ]
+    )
+
+
+def test_unsubscribe_ends_one_subscription_and_keeps_the_socket(subscriber, sparql):
+    first, second = subscriber.subscribe(ALL), subscriber.subscribe(ALL)
+
+    assert subscriber.exchange({"unsubscribe": {"spuid": first["spuid"]}}) == {
+        "unsubscribed": {"spuid": first["spuid"]}
     }
     sparql.update("INSERT DATA { <a> <p> 'x' }")
-    [heard] = subscriber.all_so_far()
-    assert heard["notification"]["spuid"] == two["spuid"]
+    [received] = subscriber.all_so_far()
+    assert received["notification"]["spuid"] == second["spuid"]
     assert sparql.health()["subscriptions"] == 1
     assert subscriber.subscribe(ALL)["sequence"] == 0
 
 
-def test_an_unsubscribed_spuid_is_unknown_afterwards(subscriber):
-    """sid_not_found with status 500, as SEPA's engine: its Java client retries 404."""
+def test_second_unsubscribe_gets_sid_not_found_with_status_500(subscriber):
+    """This matches SEPA's engine, whose Java client would retry a 404."""
     spuid = subscriber.subscribe(ALL)["spuid"]
     subscriber.exchange({"unsubscribe": {"spuid": spuid}})
-    heard = subscriber.exchange({"unsubscribe": {"spuid": spuid, "alias": "again"}})
+    received = subscriber.exchange({"unsubscribe": {"spuid": spuid, "alias": "again"}})
 
-    assert heard["error"] == "sid_not_found"
-    assert heard["status_code"] == 500
-    assert heard["alias"] == "again"
-    assert spuid in heard["error_description"]
+    assert received["error"] == "sid_not_found"
+    assert received["status_code"] == 500
+    assert received["alias"] == "again"
+    assert spuid in received["error_description"]
 
 
-def test_only_the_owner_may_unsubscribe(subscriber, sparql, url):
-    """To know a spuid is not to own it; to the stranger it is not there."""
+def test_only_the_owning_connection_may_unsubscribe(subscriber, sparql, url):
     spuid = subscriber.subscribe(ALL)["spuid"]
-    with Subscriber(url) as stranger:
-        assert stranger.exchange({"unsubscribe": {"spuid": spuid}})["error"] == "sid_not_found"
-        stranger.subscribe("ASK { <a> <p> ?o }")
-        assert stranger.exchange({"unsubscribe": {"spuid": spuid}})["error"] == "sid_not_found"
+    with Subscriber(url) as other_client:
+        assert other_client.exchange({"unsubscribe": {"spuid": spuid}})["error"] == "sid_not_found"
+        other_client.subscribe("ASK { <a> <p> ?o }")
+        assert other_client.exchange({"unsubscribe": {"spuid": spuid}})["error"] == "sid_not_found"
 
     sparql.update("INSERT DATA { <a> <p> 'x' }")
     assert subscriber.notification()["sequence"] == 1
 
 
 @pytest.mark.parametrize(
-    ("message", "error", "status", "says"),
+    ("message", "error", "status", "expected_text"),
     [
         ({"subscribe": {"sparql": "SELECT"}}, "parsing failed", 400, "Parsing failed: line 1"),
         ({"subscribe": {}}, "Exception", 400, "sparql member not found"),
@@ -132,15 +137,17 @@ def test_only_the_owner_may_unsubscribe(subscriber, sparql, url):
         ({"unsubscribe": {}}, "Exception", 400, "spuid member not found"),
     ],
 )
-def test_an_error_has_three_members_and_the_alias(subscriber, message, error, status, says):
-    """sepa-js knows by the alias alone which of its requests has failed, and waits for ever without."""
+def test_error_message_has_code_status_description_and_alias(
+    subscriber, message, error, status, expected_text
+):
+    """sepa-js matches an error to its request by the alias, and otherwise waits forever."""
     [(_, body)] = message.items()
     body["alias"] = "my alias"
-    heard = subscriber.exchange(message)
+    received = subscriber.exchange(message)
 
-    assert set(heard) == {"error", "status_code", "error_description", "alias"}
-    assert (heard["error"], heard["status_code"], heard["alias"]) == (error, status, "my alias")
-    assert says in heard["error_description"]
+    assert set(received) == {"error", "status_code", "error_description", "alias"}
+    assert (received["error"], received["status_code"], received["alias"]) == (error, status, "my alias")
+    assert expected_text in received["error_description"]
     assert subscriber.subscribe(ALL)["sequence"] == 0
 
 
@@ -148,8 +155,7 @@ def test_an_error_has_three_members_and_the_alias(subscriber, message, error, st
     "message",
     [{"neither": 1, "alias": "top"}, {"subscribe": 7, "alias": "top"}, {"unsubscribe": None, "alias": "top"}],
 )
-def test_an_alias_beside_the_request_is_echoed_too(subscriber, message):
-    """Where the request itself can't be read."""
+def test_top_level_alias_is_echoed_if_the_request_is_unreadable(subscriber, message):
     assert subscriber.exchange(message)["alias"] == "top"
 
 
@@ -163,23 +169,22 @@ def test_an_alias_beside_the_request_is_echoed_too(subscriber, message):
         {"authorization": "Bearer abc"},
     ],
 )
-def test_what_real_clients_send_besides_is_not_minded(subscriber, members):
-    """sepy, sepa-js and the Java API, in this order and as observed."""
-    heard = subscriber.exchange(
+def test_extra_fields_of_real_clients_are_ignored(subscriber, members):
+    """These fields were observed from sepy, sepa-js and the Java API."""
+    received = subscriber.exchange(
         {"subscribe": {"sparql": ALL} | members, "authorization": "raw", "headers": {}, "foreign": [1]}
     )
 
-    assert heard["notification"]["sequence"] == 0
-    assert "alias" not in heard["notification"]
+    assert received["notification"]["sequence"] == 0
+    assert "alias" not in received["notification"]
 
 
-def test_text_of_every_script_comes_through(subscriber, sparql):
-    """In the alias and in the answer, as UTF-8."""
+def test_unicode_in_alias_and_results_is_preserved(subscriber, sparql):
     text = 'გამარჯობა, \u0000\u001f\u2028"\\ 😀'
-    spoken = subscriber.subscribe(ALL, alias=text)
+    initial = subscriber.subscribe(ALL, alias=text)
     sparql.update("INSERT DATA { <a> <p> 'გამარჯობა \\u0001\\t😀' }")
 
-    assert spoken["alias"] == text
+    assert initial["alias"] == text
     assert values(subscriber.notification()["addedResults"])[0]["o"] == "გამარჯობა \u0001\t😀"
 
 
@@ -194,36 +199,35 @@ def test_text_of_every_script_comes_through(subscriber, sparql):
         '{"\\ud800":1,"alias":"\\ud800"}',
     ],
 )
-def test_half_a_surrogate_pair_does_no_harm(subscriber, sparql, message):
-    """JSON can say it and UTF-8 can't: the message is answered, and the connection and its writer go on."""
-    heard = subscriber.exchange(message)
-    assert set(heard) & {"notification", "error"}
-    assert 400 <= heard.get("status_code", 400) <= 500
+def test_lone_surrogate_does_not_break_the_connection(subscriber, sparql, message):
+    """JSON can express a lone surrogate, but UTF-8 cannot."""
+    received = subscriber.exchange(message)
+    assert set(received) & {"notification", "error"}
+    assert 400 <= received.get("status_code", 400) <= 500
 
     subscriber.subscribe(ALL)
     sparql.update("INSERT DATA { <a> <p> 'x' }")
-    told = [sent["notification"] for sent in subscriber.all_so_far()]
-    assert all(notification["sequence"] == 1 for notification in told)
-    assert told
+    notifications = [sent["notification"] for sent in subscriber.all_so_far()]
+    assert all(notification["sequence"] == 1 for notification in notifications)
+    assert notifications
 
 
 @pytest.mark.parametrize("path", ["/", "/nowhere", "/subscribe/x", "/secure", "/Subscribe", "/sparql"])
-def test_a_wrong_path_is_told_for_each_message(broker, url, path):
-    """The handshake is taken on any path, as SEPA's engine does; the alias is echoed."""
+def test_every_message_on_a_wrong_path_gets_wrong_path(broker, url, path):
+    """As in SEPA's engine, the handshake succeeds on any path."""
     base = url.removesuffix("/subscribe")
     with Subscriber(f"{base}{path}") as client:
-        heard = [client.exchange({"subscribe": {"sparql": ALL, "alias": alias}}) for alias in ("a", "b")]
-        heard.append(client.exchange({"unsubscribe": {"alias": "c"}}))
+        received = [client.exchange({"subscribe": {"sparql": ALL, "alias": alias}}) for alias in ("a", "b")]
+        received.append(client.exchange({"unsubscribe": {"alias": "c"}}))
         nameless = client.exchange("no JSON")
 
-    assert [message["alias"] for message in heard] == ["a", "b", "c"]
-    assert {message["error"] for message in [*heard, nameless]} == {"wrong_path"}
-    assert {message["status_code"] for message in heard} == {404}
-    assert heard[0]["error_description"] == f"subscriptions are at /subscribe, not at {path}"
+    assert [message["alias"] for message in received] == ["a", "b", "c"]
+    assert {message["error"] for message in [*received, nameless]} == {"wrong_path"}
+    assert {message["status_code"] for message in received} == {404}
+    assert received[0]["error_description"] == f"subscriptions are at /subscribe, not at {path}"
 
 
 @pytest.mark.parametrize("path", ["/secure/subscribe", "/subscribe/", "/subscribe?token=x"])
-def test_the_path_has_the_same_aliases_as_over_http(url, path):
-    """/secure, a slash at the end, a query string."""
+def test_subscribe_path_allows_secure_prefix_trailing_slash_and_query_string(url, path):
     with Subscriber(f"{url.removesuffix('/subscribe')}{path}") as client:
         assert client.subscribe(ALL)["sequence"] == 0
