@@ -1,1 +1,1 @@
-"""Bytes become nouns here, and nouns bytes; no I/O."""
+"""Encoders and decoders for the wire formats of the broker and its clients. No module here does I/O."""

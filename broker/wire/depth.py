@@ -1,7 +1,7 @@
-"""What stands before the readers of documents: depth that would end or hang the process, and JSON that is a lot of work.
+"""Checks that reject deeply nested or expensive documents before a parser crashes or hangs on them.
 
-Measured on pyoxigraph 0.5: 5,000 nested JSON-LD objects or 50,000 triple terms overflow the stack, 50,000 nested RDF/XML
-elements or ten lines of entities that multiply each other (billion laughs) take for ever.
+Measured on pyoxigraph 0.5: 5,000 nested JSON-LD objects or 50,000 triple terms overflow the stack. Parsing does not
+finish for 50,000 nested RDF/XML elements, or for ten lines of entities that expand each other ("billion laughs").
 """
 
 from __future__ import annotations
@@ -16,114 +16,116 @@ from pyoxigraph import RdfFormat
 from triplewire.broker.errors import QueryTooComplex, RequestError
 from triplewire.broker.sparql.lexer import tokens
 
-# One that never ends takes all the rest, also where that is in the middle of an escape: nobody scans it again.
-_STRING = r'"[^"\\]*+(?:\\.[^"\\]*+)*+(?:"|\\?\Z)'
-_JSON = re.compile(rf"{_STRING}|[\[{{]|[\]}}]".encode(), re.DOTALL)
-_MARKS = re.compile(rf"{_STRING}|[\[{{]|[\]}}]|,", re.DOTALL)
-# Of a message or a small document, whose sender has no reason for more: real ones have some dozens.
+# An unterminated string matches the rest of the input, even in the middle of an escape, so nothing is scanned
+# twice.
+_JSON_STRING = r'"[^"\\]*+(?:\\.[^"\\]*+)*+(?:"|\\?\Z)'
+_JSON_BRACKET_OR_STRING = re.compile(rf"{_JSON_STRING}|[\[{{]|[\]}}]".encode(), re.DOTALL)
+_JSON_TOKEN = re.compile(rf"{_JSON_STRING}|[\[{{]|[\]}}]|,", re.DOTALL)
+# Limits for messages and small documents. Real ones have a few dozen tokens.
 MOST_MARKS = 50_000
 MOST_NESTED = 100
 
 
-def check_depth(data: bytes, format_: RdfFormat, nesting: int) -> None:
-    """Refuse a document that is nested deeper than `nesting`.
+def check_depth(data: bytes, format_: RdfFormat, max_depth: int) -> None:
+    """Reject an RDF document that is nested deeper than `max_depth`.
 
     Raises:
-        QueryTooComplex: it is, or its entities multiply.
-        RequestError: it is RDF/XML and not well-formed.
+        QueryTooComplex: The document is nested too deeply, or its XML entities expand too much.
+        RequestError: The document is malformed RDF/XML.
     """
     if format_ == RdfFormat.RDF_XML:
-        _check_xml(data, nesting)
+        _check_xml_depth(data, max_depth)
     elif format_ in {RdfFormat.JSON_LD, RdfFormat.STREAMING_JSON_LD}:
-        _check_json(data, nesting)
-    elif data.count(b"<<") > nesting:
-        _check_triple_terms(data, nesting)
+        _check_json_depth(data, max_depth)
+    elif data.count(b"<<") > max_depth:
+        _check_triple_term_depth(data, max_depth)
 
 
 def json_of(text: str) -> Any:
-    """What a JSON text of a stranger says.
+    """Parse JSON from an untrusted sender, after checking its depth and its number of tokens.
 
-    Looked at before it is read: 16 MB of `[],` would be a second of work and 400 MB of lists.
+    Without the check, 16 MB of `[],` would take a second and allocate 400 MB of lists.
 
     Raises:
-        QueryTooComplex: it nests deeper than MOST_NESTED, or has more than MOST_MARKS strings, brackets and commas.
-        ValueError: it is not JSON.
+        QueryTooComplex: The text exceeds `MAX_JSON_DEPTH`, or has more than `MAX_JSON_TOKENS` strings,
+            brackets and commas.
+        ValueError: The text is not JSON.
     """
-    opened = text.count("[") + text.count("{")
-    if opened > MOST_NESTED or opened + text.count(",") + text.count('"') > MOST_MARKS:
-        _count_marks(text)  # to count characters is next to nothing, and most texts have few of them
+    open_brackets = text.count("[") + text.count("{")
+    if open_brackets > MOST_NESTED or open_brackets + text.count(",") + text.count('"') > MOST_MARKS:
+        _check_json_tokens(text)  # Most texts skip this scan: counting characters is much cheaper.
     return json.loads(text)
 
 
-def _count_marks(text: str) -> None:
+def _check_json_tokens(text: str) -> None:
     depth = 0
-    for count, match in enumerate(_MARKS.finditer(text), 1):
-        mark = match.group()
-        if mark in {"{", "["}:
+    for count, match in enumerate(_JSON_TOKEN.finditer(text), 1):
+        token = match.group()
+        if token in {"{", "["}:
             depth += 1
-        elif mark in {"}", "]"}:
+        elif token in {"}", "]"}:
             depth -= 1
         if depth > MOST_NESTED:
-            raise QueryTooComplex(f"the JSON is nested too deeply: {MOST_NESTED} levels are read")
+            raise QueryTooComplex(f"the JSON is nested too deeply: the limit is {MOST_NESTED} levels")
         if count > MOST_MARKS:
             raise QueryTooComplex(f"the JSON has more than {MOST_MARKS} strings, brackets and commas")
 
 
-def _check_json(data: bytes, nesting: int) -> None:
-    if data.count(b"{") + data.count(b"[") <= nesting:
+def _check_json_depth(data: bytes, max_depth: int) -> None:
+    if data.count(b"{") + data.count(b"[") <= max_depth:
         return
     depth = 0
-    for match in _JSON.finditer(data):
-        mark = match.group()
-        if mark in {b"{", b"["}:
+    for match in _JSON_BRACKET_OR_STRING.finditer(data):
+        token = match.group()
+        if token in {b"{", b"["}:
             depth += 1
-            if depth > nesting:
-                _too_deep(nesting)
-        elif mark in {b"}", b"]"}:
+            if depth > max_depth:
+                _raise_too_deep(max_depth)
+        elif token in {b"}", b"]"}:
             depth -= 1
 
 
-def _check_triple_terms(data: bytes, nesting: int) -> None:
+def _check_triple_term_depth(data: bytes, max_depth: int) -> None:
     depth = 0
     for token in tokens(data.decode("utf-8", "replace")):
         if token.text in {"<<", "<<("}:
             depth += 1
-            if depth > nesting:
-                _too_deep(nesting)
+            if depth > max_depth:
+                _raise_too_deep(max_depth)
         elif token.text in {">>", ")>>"}:
             depth -= 1
 
 
-def _check_xml(data: bytes, nesting: int) -> None:
+def _check_xml_depth(data: bytes, max_depth: int) -> None:
     depth = 0
 
-    def start(_: str, __: dict[str, str]) -> None:
+    def on_start_element(_: str, __: dict[str, str]) -> None:
         nonlocal depth
         depth += 1
-        if depth > nesting:
-            _too_deep(nesting)
+        if depth > max_depth:
+            _raise_too_deep(max_depth)
 
-    def end(_: str) -> None:
+    def on_end_element(_: str) -> None:
         nonlocal depth
         depth -= 1
 
-    def entity(name: str, _: bool, value: str | None, *__: str | None) -> None:
-        # expat expands what is used, Oxigraph what is declared
+    def on_entity_declaration(name: str, _: bool, value: str | None, *__: str | None) -> None:
+        # expat expands only the entities that are used, but Oxigraph expands all that are declared.
         if value is not None and "&" in value:
-            raise QueryTooComplex(f"the entity {name:.40} refers to other entities; that is not read here")
+            raise QueryTooComplex(f"the entity {name:.40} refers to other entities, which is not supported")
 
     parser = expat.ParserCreate()
-    parser.EntityDeclHandler = entity
-    parser.StartElementHandler = start
-    parser.EndElementHandler = end
+    parser.EntityDeclHandler = on_entity_declaration
+    parser.StartElementHandler = on_start_element
+    parser.EndElementHandler = on_end_element
     try:
-        # expat itself bounds how much entities may multiply (CVE-2013-0340), and fetches none from elsewhere
+        # expat limits entity expansion (CVE-2013-0340) and does not fetch external entities.
         parser.Parse(data, True)
-    except (expat.ExpatError, LookupError) as error:  # the second: an encoding that nobody knows
+    except (expat.ExpatError, LookupError) as error:  # LookupError: unknown encoding
         if isinstance(error, expat.ExpatError) and "amplification" in str(error):
             raise QueryTooComplex(f"the document's entities multiply too much: {error}") from error
         raise RequestError(f"the body is not RDF/XML: {error}", code="parsing failed") from error
 
 
-def _too_deep(nesting: int) -> NoReturn:
-    raise QueryTooComplex(f"the document is nested more than {nesting} deep (limits.nesting)")
+def _raise_too_deep(max_depth: int) -> NoReturn:
+    raise QueryTooComplex(f"the document is nested more than {max_depth} deep (limits.nesting)")

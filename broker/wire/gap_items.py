@@ -1,18 +1,17 @@
-"""The marker of a gap in a stream: an item that says which others could not be got, in the place where they would be.
+"""Gap markers: events that take the place of events that a relay could not fetch.
 
 ::
 
-    Event-Id: gap-<chain>-<first>-<last>          the same at whichever relay it is made
-    Source-Id: <the stream's own>
+    Event-Id: gap-<chain>-<first>-<last>          identical on every relay
+    Source-Id: <the stream's own ID>
     Syntax: application/json
     Event-Type: Triplewire-Gap
 
     {"gap": {"chain": "0011223344556677", "publisher": "client-1", "first": 7, "last": 9}}
 
-To who does not know it, it is an item like others.
+A client that does not know about gap markers sees an ordinary event.
 
-Where the chain is "*", items of any chain may be missing that were published between the times `first` and `last`, in seconds
-since 1970.
+If the chain is "*", `first` and `last` are Unix times, and any event published between them may be missing.
 """
 
 from __future__ import annotations
@@ -24,13 +23,16 @@ from .items import Item
 
 GAP: Final = "Triplewire-Gap"
 ANY_CHAIN: Final = "*"
-_JSON: Final = "application/json"
-# What is longer is no marker, and is not worth a look.
-_MOST_BYTES: Final = 4096
+_JSON_MEDIA_TYPE: Final = "application/json"
+# A longer body cannot be a gap marker, and is not parsed.
+_MAX_MARKER_BYTES: Final = 4096
 
 
 class Missing(NamedTuple):
-    """The items `first` to `last` of a chain; `publisher` is the client that the chain is certified for, "" for none."""
+    """Range of missing events, `first` to `last`, in one publishing relay's chain of numbered events.
+
+    `publisher` is the client that the chain is certified for, or "" if there is none.
+    """
 
     chain: str
     publisher: str
@@ -39,22 +41,22 @@ class Missing(NamedTuple):
 
 
 def gap_item(missing: Missing, source_id: str) -> Item:
-    """The marker, in the stream whose own Source-Id this is.
+    """Create the marker event for a range of missing events in the stream whose Source-Id is `source_id`.
 
     Raises:
-        ItemError: there can be no item with these.
+        ItemError: The values are not allowed in an event.
     """
     body = json.dumps({"gap": missing._asdict()}, separators=(",", ":")).encode()
     event_id = f"gap-{missing.chain}-{missing.first}-{missing.last}"
-    return Item(event_id, source_id, _JSON, body, event_type=GAP)
+    return Item(event_id, source_id, _JSON_MEDIA_TYPE, body, event_type=GAP)
 
 
-def missing_of(item: Item) -> Missing | None:
-    """What the marker says; None where the item is none."""
-    if item.event_type != GAP or item.syntax != _JSON or len(item.body) > _MOST_BYTES:
+def missing_of(event: Item) -> Missing | None:
+    """Return the range that a gap marker describes, or None if the event is not a valid gap marker."""
+    if event.event_type != GAP or event.syntax != _JSON_MEDIA_TYPE or len(event.body) > _MAX_MARKER_BYTES:
         return None
     try:
-        document = json.loads(item.body)
+        document = json.loads(event.body)
     except (ValueError, RecursionError):
         return None
     gap = document.get("gap") if isinstance(document, dict) else None
@@ -63,7 +65,7 @@ def missing_of(item: Item) -> Missing | None:
     chain, publisher, first, last = (gap.get(name) for name in Missing._fields)
     if not isinstance(chain, str) or not isinstance(publisher, str) or not chain:
         return None
-    # JSON's true is an int in Python
+    # isinstance() would accept JSON's true, because bool is a subclass of int.
     if type(first) is not int or type(last) is not int or not 0 < first <= last:
         return None
     return Missing(chain, publisher, first, last)

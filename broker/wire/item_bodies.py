@@ -1,8 +1,10 @@
-"""Reads the bodies of items: their quads, for filters, and whether Ztreamy's clients can parse them as they come.
+"""Validation of event bodies, and extraction of their quads for filters.
 
-Ztreamy's client for Python dies of a body of `text/n3`, `application/json` or `application/ld+json` that it can't read, in
-silence, and hears nothing more.  So a gate looks at these, and at no others; it changes none of them.  N3 is read as RDF:
-its variables are refused.  Where Oxigraph and rdflib differ, a body can pass here and end a client there.
+Ztreamy's Python client silently stops receiving when it cannot parse a body of type `text/n3`, `application/json` or
+`application/ld+json`. The stream gate therefore validates these three types, and no others. It never modifies a body.
+N3 is parsed as RDF, so variables are rejected. If Oxigraph and rdflib disagree, a body can pass here and
+still break a
+client.
 """
 
 from __future__ import annotations
@@ -21,76 +23,80 @@ from .items import Item, ItemError
 from .media import essence
 
 JSON: Final = "application/json"
-_JSON_LD: Final = "application/ld+json"
-_N3: Final = "text/n3"
-_BASE: Final = "http://localhost/"  # relative IRIs are fine: each client has a base of its own
-_NESTING = 100
+_JSON_LD_MEDIA_TYPE: Final = "application/ld+json"
+_N3_MEDIA_TYPE: Final = "text/n3"
+_BASE_IRI: Final = "http://localhost/"  # Relative IRIs are valid: each client has its own base.
+_MAX_BODY_DEPTH = 100
 
 
-def check_body(item: Item) -> None:
-    """Refuse a body that would end a client.  Takes about 15 us for a kilobyte of N3, and holds the lock of Python.
+def check_body(event: Item) -> None:
+    """Reject an event whose body would break a Ztreamy client. Takes about 15 us per kB of N3, holding the GIL.
 
     Raises:
-        ItemError: it is not what Syntax says, nests too deeply or has too many parts.
+        ItemError: The body does not match its Syntax header, is nested too deeply, or has too many tokens.
     """
-    media_type = essence(item.syntax)
-    if media_type in {JSON, _JSON_LD}:
-        json_value(item.body)
-    elif media_type == _N3:
-        _check_n3(item.body)
+    media_type = essence(event.syntax)
+    if media_type in {JSON, _JSON_LD_MEDIA_TYPE}:
+        json_value(event.body)
+    elif media_type == _N3_MEDIA_TYPE:
+        _check_n3(event.body)
 
 
 def json_value(body: bytes) -> Any:
-    """What a body of JSON says; NaN and infinities are not JSON, whatever Python says.
+    """Parse an event body as strict JSON, rejecting the NaN and Infinity that Python would accept.
 
     Raises:
-        ItemError: it is not JSON, nests too deeply or has too many parts.
+        ItemError: The body is not JSON, is nested too deeply, or has too many tokens.
     """
-    said = json_document(body, "body")
+    value = json_document(body, "body")
     try:
-        json.dumps(said, allow_nan=False)
+        json.dumps(value, allow_nan=False)
     except ValueError as error:
         raise ItemError(f"is not JSON: {error}", "body") from error
-    return said
+    return value
 
 
-def json_document(data: bytes, where: str) -> Any:
-    """What a stranger's JSON says.  Raises ItemError at `where`."""
+def json_document(data: bytes, location: str) -> Any:
+    """Parse untrusted JSON bytes, and report any failure as an `ItemError` at `location`."""
     try:
         return json_of(data.decode())
     except QueryTooComplex as error:
-        raise ItemError(error.description, where) from error
+        raise ItemError(error.description, location) from error
     except UnicodeDecodeError as error:
-        raise ItemError(f"byte {error.start} is not UTF-8", where) from error
+        raise ItemError(f"byte {error.start} is not UTF-8", location) from error
     except ValueError as error:
-        raise ItemError(f"is not JSON: {error}", where) from error
+        raise ItemError(f"is not JSON: {error}", location) from error
 
 
 def _check_n3(body: bytes) -> None:
     try:
-        for _ in pyoxigraph.parse(body, format=RdfFormat.N3, base_iri=_BASE):
+        for _ in pyoxigraph.parse(body, format=RdfFormat.N3, base_iri=_BASE_IRI):
             pass
     except (SyntaxError, ValueError) as error:
         raise ItemError(f"is not N3 of RDF: {ascii(str(error))[1:-1]:.300}", "body") from error
 
 
 def quads_in(body: bytes, format_: RdfFormat) -> tuple[Quad, ...]:
-    """Its quads; none where it is not well-formed, or nested too deep to be read."""
+    """Return the quads in an event body, or an empty tuple if the body is malformed or nested too deeply."""
     try:
-        check_depth(body, format_, _NESTING)
-        return tuple(pyoxigraph.parse(body, format=format_, base_iri=_BASE))
-    except (BrokerError, ValueError, SyntaxError):  # SyntaxError is what Oxigraph raises
+        check_depth(body, format_, _MAX_BODY_DEPTH)
+        return tuple(pyoxigraph.parse(body, format=format_, base_iri=_BASE_IRI))
+    except (BrokerError, ValueError, SyntaxError):  # Oxigraph raises SyntaxError.
         return ()
 
 
 def iris_of(quad: Quad) -> Iterator[str]:
-    """The IRIs in its triple, those of datatypes and inside of triple terms as well."""
-    ahead: list[NamedNode | BlankNode | Literal | Triple] = [quad.subject, quad.predicate, quad.object]
-    while ahead:
-        term = ahead.pop()
+    """Yield the IRIs in a quad's triple, including datatype IRIs and IRIs inside triple terms."""
+    pending_terms: list[NamedNode | BlankNode | Literal | Triple] = [
+        quad.subject,
+        quad.predicate,
+        quad.object,
+    ]
+    while pending_terms:
+        term = pending_terms.pop()
         if isinstance(term, NamedNode):
             yield term.value
         elif isinstance(term, Literal):
             yield term.datatype.value
         elif isinstance(term, Triple):
-            ahead += [term.subject, term.predicate, term.object]
+            pending_terms += [term.subject, term.predicate, term.object]

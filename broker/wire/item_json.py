@@ -1,16 +1,19 @@
-"""Items as JSON: an object, an array of them, or one a line (facts: Ztreamy's wire format, 1.7 and 1.8).
+"""Ztreamy's JSON format for events: one object, an array of objects, or one object per line.
 
 ::
 
-    {"Event-Id":"e2","Source-Id":"src-1","Syntax":"text/turtle","Aggregator-Ids":["a","b"],"X-Foo":"bar:baz","Body":"<a> <b> <c> ."}
+{"Event-Id":"e2","Source-Id":"src-1","Syntax":"text/turtle","Aggregator-Ids":["a","b"],"X-Foo":"bar:baz","Body":"<a>
+        <b> <c> ."}
 
-The headers are strings, Aggregator-Ids a list, and there is no Body-Length.  `Body` is what the body says where Syntax is
-`application/json`, else a string: the body as UTF-8.  Bytes that are no UTF-8 become U+FFFD, so who follows pictures has to
-read items as they are.
+Headers are strings, except that Aggregator-Ids is a list. There is no Body-Length. If Syntax is `application/json`,
+`Body` is the JSON value itself; otherwise it is the body decoded as UTF-8. Invalid bytes become U+FFFD, so
+consumers of
+binary bodies must use the native format.
 
-Ztreamy writes RDF bodies as expanded JSON-LD and puts `application/ld+json` in the place of their Syntax.  Here they stay
-what they are: a consumer that parses RDF reads Turtle as well, one that doesn't wants the text its publisher wrote, and an
-item has the same Syntax whichever way it is followed.
+Ztreamy converts RDF bodies to expanded JSON-LD and changes their Syntax to `application/ld+json`. Triplewire
+does not:
+a consumer that parses RDF also reads Turtle, other consumers want the publisher's text, and an event keeps the same
+Syntax in every format.
 """
 
 from __future__ import annotations
@@ -37,65 +40,65 @@ from .items import (
 )
 from .media import essence
 
-_COMPACT: Final = (",", ":")
-# Ids and names that are written as they are; Body-Length is known, and no member.
-_STRINGS: Final = {
+_COMPACT_SEPARATORS: Final = (",", ":")
+# Headers whose JSON value is a plain string. Body-Length does not appear in JSON.
+_STRING_HEADER_FIELDS: Final = {
     name: field for name, field in KNOWN.items() if name not in {"Aggregator-Ids", "Body-Length"}
 }
 
 
-def encode_object(item: Item) -> bytes:
-    """The item as one JSON object, in ASCII and without an end of line in it."""
-    members: dict[str, Any] = dict(item.lines())
-    if item.aggregator_ids:
-        members["Aggregator-Ids"] = item.aggregator_ids
-    head = json.dumps(members, separators=_COMPACT)
-    return f'{head[:-1]},"Body":{_body(item)}}}'.encode()
+def encode_object(event: Item) -> bytes:
+    """Encode an event as a single-line ASCII JSON object."""
+    headers: dict[str, Any] = dict(event.lines())
+    if event.aggregator_ids:
+        headers["Aggregator-Ids"] = event.aggregator_ids
+    head = json.dumps(headers, separators=_COMPACT_SEPARATORS)
+    return f'{head[:-1]},"Body":{_body(event)}}}'.encode()
 
 
-def encode_array(items: Iterable[Item]) -> bytes:
-    """A JSON array, as the answer to a long poll."""
-    return b"[" + b",".join([encode_object(item) for item in items]) + b"]"
+def encode_array(events: Iterable[Item]) -> bytes:
+    """Encode events as a JSON array, the format of a long-poll response."""
+    return b"[" + b",".join([encode_object(event) for event in events]) + b"]"
 
 
-def encode_lines(items: Iterable[Item]) -> bytes:
-    """An object a line, each line with its end: CRLF, which consumers split at."""
-    return b"".join([encode_object(item) + b"\r\n" for item in items])
+def encode_lines(events: Iterable[Item]) -> bytes:
+    """Encode events as one JSON object per line. Each line ends with CRLF, at which consumers split."""
+    return b"".join([encode_object(event) + b"\r\n" for event in events])
 
 
 def decode_json(data: bytes, limits: ItemLimits = PUBLISHED) -> list[Item]:
-    """The items of one object, or of an array of objects.
+    """Decode the events in a JSON object or an array of objects.
 
     Raises:
-        ItemError: it is not JSON or nests too deeply, or one of them is no item or over a limit.
+        ItemError: The data is not JSON or is nested too deeply, or an event is invalid or exceeds a limit.
     """
     document = json_document(data, "body")
     if not isinstance(document, list):
-        return [_item(document, limits)]
-    items = []
-    for number, each in enumerate(document, 1):
+        return [_decode_event(document, limits)]
+    events = []
+    for number, value in enumerate(document, 1):
         try:
-            items.append(_item(each, limits))
+            events.append(_decode_event(value, limits))
         except ItemError as error:
-            raise error.within(f"item {number}") from error
-    return items
+            raise error.within(f"event {number}") from error
+    return events
 
 
 class LineReader(PieceReader):
-    """Items from lines of JSON.  An empty line is no item; LF alone ends a line, too."""
+    """Incremental parser for events in line-delimited JSON. Empty lines are skipped, and a bare LF also ends a line."""
 
     def __init__(
         self, limits: ItemLimits = PUBLISHED, on_unfit: Callable[[ItemError], None] | None = None
     ) -> None:
         super().__init__(limits, on_unfit)
-        self._most = limits.header_bytes + limits.body_bytes
+        self._max_line_bytes = limits.header_bytes + limits.body_bytes
         self._rest = bytearray()
 
     def finish(self) -> list[Item]:
-        """No bytes follow; the item of a last line that has no end, if there is one.
+        """Signal the end of the input, and return the event on an unterminated last line, if any.
 
         Raises:
-            ItemError: that line is no item, or one was refused.
+            ItemError: The last line or an earlier line is not a valid event.
         """
         return self.feed(b"\n")
 
@@ -105,99 +108,99 @@ class LineReader(PieceReader):
     def _place(self) -> str:
         return f"line {self._number}"
 
-    def _take(self, data: bytes, items: list[Item]) -> None:
-        *lines, rest = data.split(b"\n")
+    def _take(self, data: bytes, events: list[Item]) -> None:
+        *lines, partial_line = data.split(b"\n")
         for line in lines:
-            self._line(line, items)
-        self._keep(rest)
+            self._parse_line(line, events)
+        self._buffer_partial_line(partial_line)
 
-    def _line(self, line: bytes, items: list[Item]) -> None:
+    def _parse_line(self, line: bytes, events: list[Item]) -> None:
         if self._rest:
-            self._keep(line)
+            self._buffer_partial_line(line)
             line = bytes(self._rest)
             self._rest = bytearray()
-        elif len(line) > self._most:
-            self._too_long()
+        elif len(line) > self._max_line_bytes:
+            self._raise_line_too_long()
         if line.strip():
             try:
-                items.append(_item(json_document(line, "object"), self._limits))
+                events.append(_decode_event(json_document(line, "object"), self._limits))
             except ItemError as error:
                 self._unfit(error)
         self._number += 1
 
-    def _keep(self, part: bytes) -> None:
-        if len(self._rest) + len(part) > self._most:
-            self._too_long()
+    def _buffer_partial_line(self, part: bytes) -> None:
+        if len(self._rest) + len(part) > self._max_line_bytes:
+            self._raise_line_too_long()
         self._rest += part
 
-    def _too_long(self) -> NoReturn:
-        raise ItemError(f"longer than {self._most} bytes", "object")
+    def _raise_line_too_long(self) -> NoReturn:
+        raise ItemError(f"longer than {self._max_line_bytes} bytes", "object")
 
 
-def _body(item: Item) -> str:
-    """The body as JSON; what is none, whatever it says that it is, as its text."""
-    if essence(item.syntax) == JSON:
+def _body(event: Item) -> str:
+    """Encode an event's body as a JSON value if it is declared as JSON and valid, and otherwise as a JSON string."""
+    if essence(event.syntax) == JSON:
         with suppress(ItemError):
-            return json.dumps(json_value(item.body), separators=_COMPACT)
-    return json.dumps(item.body.decode("utf-8", "replace"))
+            return json.dumps(json_value(event.body), separators=_COMPACT_SEPARATORS)
+    return json.dumps(event.body.decode("utf-8", "replace"))
 
 
-def _item(said: Any, limits: ItemLimits) -> Item:
-    """The item that an object of a stranger is."""
-    if not isinstance(said, dict):
-        raise ItemError(f"must be a JSON object; it is {said!a:.60}", "object")
-    members = {name: value for name, value in said.items() if value is not None or name == "Body"}
+def _decode_event(document: Any, limits: ItemLimits) -> Item:
+    """Build an event from an untrusted JSON object."""
+    if not isinstance(document, dict):
+        raise ItemError(f"must be a JSON object; it is {document!a:.60}", "object")
+    headers = {name: value for name, value in document.items() if value is not None or name == "Body"}
     for name in (*MANDATORY, "Body"):
-        if name not in members:
-            raise ItemError(why_missing(name, members), name)
-    said_body = members.pop("Body")
-    aggregators = _aggregators(members.pop("Aggregator-Ids", []))
-    values = {name: _string(name, value) for name, value in members.items()}
-    fields = {field: values.pop(name) for name, field in _STRINGS.items() if name in values}
-    item = Item(
-        body=_body_bytes(fields["syntax"], said_body),
+        if name not in headers:
+            raise ItemError(why_missing(name, headers), name)
+    body_value = headers.pop("Body")
+    aggregators = _decode_aggregator_ids(headers.pop("Aggregator-Ids", []))
+    values = {name: _decode_header_value(name, value) for name, value in headers.items()}
+    fields = {field: values.pop(name) for name, field in _STRING_HEADER_FIELDS.items() if name in values}
+    event = Item(
+        body=_decode_body(fields["syntax"], body_value),
         aggregator_ids=aggregators,
         headers=tuple(values.items()),
         **fields,
     )
-    _check_size(item, limits)
-    return item
+    _check_size(event, limits)
+    return event
 
 
-def _string(name: str, value: Any) -> str:
+def _decode_header_value(name: str, value: Any) -> str:
     if not isinstance(value, str):
         raise ItemError(f"must be a string; it is {value!a:.60}", shown_name(name))
     return value.strip(SPACE)
 
 
-def _aggregators(said: Any) -> tuple[str, ...]:
-    if isinstance(said, str):
-        return split_ids(said.strip(SPACE))
-    if not isinstance(said, list) or not all(isinstance(each, str) for each in said):
+def _decode_aggregator_ids(value: Any) -> tuple[str, ...]:
+    if isinstance(value, str):
+        return split_ids(value.strip(SPACE))
+    if not isinstance(value, list) or not all(isinstance(aggregator_id, str) for aggregator_id in value):
         raise ItemError("must be a list of strings", "Aggregator-Ids")
-    return tuple(each for each in said if each)
+    return tuple(aggregator_id for aggregator_id in value if aggregator_id)
 
 
-def _body_bytes(syntax: str, said: Any) -> bytes:
+def _decode_body(syntax: str, value: Any) -> bytes:
     media_type = essence(syntax)
-    if isinstance(said, str) and media_type != JSON:
+    if isinstance(value, str) and media_type != JSON:
         try:
-            return said.encode()
+            return value.encode()
         except UnicodeEncodeError as error:
-            raise ItemError("a lone surrogate has no UTF-8", "Body") from error
+            raise ItemError("a lone surrogate cannot be encoded as UTF-8", "Body") from error
     if media_type != JSON and not media_type.endswith("+json"):
-        raise ItemError(f"must be a string where Syntax is {syntax!a:.60}", "Body")
+        raise ItemError(f"must be a string if Syntax is {syntax!a:.60}", "Body")
     try:
-        return json.dumps(said, separators=_COMPACT, allow_nan=False).encode()
+        return json.dumps(value, separators=_COMPACT_SEPARATORS, allow_nan=False).encode()
     except ValueError as error:
         raise ItemError(f"is not JSON: {error}", "Body") from error
 
 
-def _check_size(item: Item, limits: ItemLimits) -> None:
-    """What was read in one form can be passed on in the other."""
-    if len(item.lines()) >= limits.headers:  # Body-Length is one more
+def _check_size(event: Item, limits: ItemLimits) -> None:
+    """Apply the limits of the native format, so that an event received as JSON can be forwarded natively."""
+    if len(event.lines()) >= limits.headers:  # Body-Length adds one header.
         raise ItemError(f"more than {limits.headers}", "headers")
-    if len(encode_head(item)) > limits.header_bytes:
+    if len(encode_head(event)) > limits.header_bytes:
         raise ItemError(f"longer than {limits.header_bytes} bytes", "headers")
-    if len(item.body) > limits.body_bytes:
-        raise ItemError(f"{len(item.body)} bytes; {limits.body_bytes} are read", "Body")
+    if len(event.body) > limits.body_bytes:
+        raise ItemError(f"{len(event.body)} bytes; the limit is {limits.body_bytes}", "Body")

@@ -1,10 +1,10 @@
-"""Bytes become items, whatever pieces they come in (facts: Ztreamy's wire format, 1.1, 1.8, and what its clients tolerate).
+"""Incremental parser for Ztreamy's native event format (docs/reference/stream-protocol.md).
 
-Lines end in CRLF, LF is tolerated.  Nothing stands between items, nor behind the last: an empty line where an item must
-begin is refused, as it would end Ztreamy's own clients.
+Lines end with CRLF; a bare LF is tolerated. There is no separator between events or after the last one. An empty line
+at the start of an event is rejected, because it would break Ztreamy's own clients.
 
-A reader goes from head to head by two searches: one for the empty line, one slice for the body.  What it keeps between
-two pieces is a head that has not ended, or a body that has not, so its memory is bounded by its limits.
+Each event costs one search for the empty line and one slice for the body. Between two chunks the parser buffers only
+an incomplete head or an incomplete body, so its limits bound its memory.
 """
 
 from __future__ import annotations
@@ -17,23 +17,23 @@ from typing import Any, Final
 
 from .items import KNOWN, MANDATORY, PUBLISHED, SPACE, Item, ItemError, ItemLimits, split_ids, why_missing
 
-_END: Final = re.compile(rb"\n\r?\n")
-_DIGITS: Final = re.compile(r"[0-9]{1,18}", re.ASCII)
+_END_OF_HEAD: Final = re.compile(rb"\n\r?\n")
+_BODY_LENGTH_PATTERN: Final = re.compile(r"[0-9]{1,18}", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
-class Head:
-    """An item without its body: what the constructor needs, how many bytes it had, and how many of body follow."""
+class EventHead:
+    """The parsed headers of an event: constructor arguments for `Item`, and the lengths of head and body in bytes."""
 
     fields: dict[str, Any]
     length: int
     body_length: int
 
     def item(self, body: bytes) -> Item:
-        """The item with its body.
+        """Build the event from these headers and its body.
 
         Raises:
-            ItemError: a mandatory header is missing, or it is none for another reason.
+            ItemError: A mandatory header is missing, or the event is otherwise invalid.
         """
         try:
             return Item(body=body, **self.fields)
@@ -46,119 +46,125 @@ class Head:
 
 
 class PieceReader(ABC):
-    """What readers of items from pieces of bytes promise, whichever form the items have.
+    """Base class for parsers that read events from arbitrary chunks of bytes.
 
-    What stands before a mistake is still given: the piece that has the mistake gives the items before it, and the error is
-    raised by the next call, or by the same if there are none.  So whoever reads gets the same items and the same error,
-    however the bytes were cut; `error` tells it at once.  There is no way on from an error: it is raised again.
+    Events before an error are still returned. The error is raised by the next call, or by the same call if it
+    has no events
+    to return. The caller therefore gets the same events and the same error however the input was split. The attribute
+    `error` is set immediately. An error is final: every later call raises it again.
 
-    Whoever follows another's stream can give `on_unfit`: what has a beginning and an end but is no item is told to it and
-    left out, and the next is read.  Else one such item would stop a relay for ever, as it comes again with every reconnect.
+    With `on_invalid`, an event that is correctly delimited but invalid is reported to that callback and
+    skipped. Consumers
+    need this: the event would arrive again after every reconnect, and block a relay forever.
     """
 
     def __init__(
-        self, limits: ItemLimits = PUBLISHED, on_unfit: Callable[[ItemError], None] | None = None
+        self, limits: ItemLimits = PUBLISHED, on_invalid: Callable[[ItemError], None] | None = None
     ) -> None:
         self._limits = limits
-        self._on_unfit = on_unfit
-        self._number = 1  # of the item or line that is being read
+        self._on_invalid = on_invalid
+        self._number = 1  # of the event or line being parsed
         self.error: ItemError | None = None
 
     def feed(self, data: bytes) -> list[Item]:
-        """The items that end within `data`.
+        """Parse a chunk of bytes, and return the events that it completes.
 
         Raises:
-            ItemError: what comes is no item, or is over a limit.
+            ItemError: The input is not a valid event, or exceeds a limit.
         """
-        self._raise()
-        items: list[Item] = []
+        self._raise_if_failed()
+        events: list[Item] = []
         try:
-            self._take(data, items)
+            self._take(data, events)
         except ItemError as error:
-            self._refuse(error)
-        if not items:
-            self._raise()
-        return items
+            self._record_error(error)
+        if not events:
+            self._raise_if_failed()
+        return events
 
     @abstractmethod
     def finish(self) -> list[Item]:
-        """No bytes follow; the items that this completes.
+        """Signal the end of the input, and return the events that this completes.
 
         Raises:
-            ItemError: an item has begun that has not ended, or one was refused.
+            ItemError: The last event is incomplete, or an earlier one was rejected.
         """
 
     @abstractmethod
-    def _take(self, data: bytes, items: list[Item]) -> None:
-        """Put the items that end within `data` behind the others."""
+    def _take(self, data: bytes, events: list[Item]) -> None:
+        """Append the events that end within `data` to `events`."""
 
     @abstractmethod
     def _drop(self) -> None:
-        """Keep nothing more."""
+        """Discard all buffered input."""
 
     @abstractmethod
     def _place(self) -> str:
-        """Where the item that is being read is."""
+        """Describe the position of the current event for an error message."""
 
-    def _raise(self) -> None:
+    def _raise_if_failed(self) -> None:
         if self.error is not None:
             raise ItemError(self.error.what, self.error.where)
 
-    def _refuse(self, error: ItemError) -> None:
+    def _record_error(self, error: ItemError) -> None:
         self.error = error.within(self._place())
         self._drop()
 
     def _unfit(self, error: ItemError) -> None:
-        if self._on_unfit is None:
+        if self._on_invalid is None:
             raise error
-        self._on_unfit(error.within(self._place()))
+        self._on_invalid(error.within(self._place()))
 
 
 class ItemReader(PieceReader):
-    """Items from bytes as they are on the wire."""
+    """Incremental parser for events in Ztreamy's native format."""
 
     def __init__(
         self, limits: ItemLimits = PUBLISHED, on_unfit: Callable[[ItemError], None] | None = None
     ) -> None:
         super().__init__(limits, on_unfit)
-        self._rest = b""  # of a head that has not ended
-        self._head: Head | None = None
-        self._body = bytearray()  # of that head, as far as it is there
-        self._read = 0  # bytes of items that are complete
+        self._rest = b""
+        self._head: EventHead | None = None
+        self._body = bytearray()  # belongs to `_head`
+        self._consumed_bytes = 0  # total size of the completed events
 
     def finish(self) -> list[Item]:
-        """No bytes follow.
+        """Signal the end of the input.
 
         Raises:
-            ItemError: an item has begun that has not ended, or one was refused.
+            ItemError: The last event is incomplete, or an earlier one was rejected.
         """
-        self._raise()
+        self._raise_if_failed()
         if self._head is not None:
-            missing = self._head.body_length - len(self._body)
-            self._refuse(ItemError(f"{missing} bytes of {self._head.body_length} are missing", "body"))
+            missing_bytes = self._head.body_length - len(self._body)
+            self._record_error(
+                ItemError(f"{missing_bytes} bytes of {self._head.body_length} are missing", "body")
+            )
         elif self._rest:
-            self._refuse(ItemError("the empty line behind them is missing", "headers"))
-        self._raise()
+            self._record_error(ItemError("the empty line after them is missing", "headers"))
+        self._raise_if_failed()
         return []
 
     def _drop(self) -> None:
         self._rest, self._head, self._body = b"", None, bytearray()
 
     def _place(self) -> str:
-        return f"item {self._number} at byte {self._read}"
+        return f"event {self._number} at byte {self._consumed_bytes}"
 
-    def _take(self, data: bytes, items: list[Item]) -> None:
+    def _take(self, data: bytes, events: list[Item]) -> None:
         position = 0
-        seen = 0  # bytes of the head that need not be searched again, or a head in tiny pieces would be quadratic work
+        searched_bytes = (
+            0  # Not searched again, or a head that arrives in tiny chunks would take quadratic time.
+        )
         if self._head is not None:
-            position = self._body_goes_on(data, self._head, items)
+            position = self._continue_body(data, self._head, events)
         elif self._rest:
-            seen = max(len(self._rest) - 2, 0)
+            searched_bytes = max(len(self._rest) - 2, 0)
             data = self._rest + data
             self._rest = b""
         while position < len(data):
-            end = self._end_of_head(data, position, seen)
-            seen = 0
+            end = self._find_end_of_head(data, position, searched_bytes)
+            searched_bytes = 0
             if end is None:
                 self._rest = data[position:]
                 return
@@ -167,53 +173,54 @@ class ItemReader(PieceReader):
             if position > len(data):
                 self._head, self._body = head, bytearray(data[end:])
                 return
-            self._complete(head, data[end:position], items)
+            self._complete_event(head, data[end:position], events)
 
-    def _body_goes_on(self, data: bytes, head: Head, items: list[Item]) -> int:
-        """Takes what belongs to the body that has begun; where in `data` the next item begins."""
-        missing = head.body_length - len(self._body)
-        self._body += data[:missing]
-        if len(data) >= missing:
+    def _continue_body(self, data: bytes, head: EventHead, events: list[Item]) -> int:
+        """Consume the bytes of the incomplete body, and return the offset in `data` at which the next event starts."""
+        missing_bytes = head.body_length - len(self._body)
+        self._body += data[:missing_bytes]
+        if len(data) >= missing_bytes:
             body = bytes(self._body)
             self._head, self._body = None, bytearray()
-            self._complete(head, body, items)
-        return missing
+            self._complete_event(head, body, events)
+        return missing_bytes
 
-    def _complete(self, head: Head, body: bytes, items: list[Item]) -> None:
+    def _complete_event(self, head: EventHead, body: bytes, events: list[Item]) -> None:
         try:
-            items.append(head.item(body))
+            events.append(head.item(body))
         except ItemError as error:
             self._unfit(error)
-        self._read += head.length + head.body_length
+        self._consumed_bytes += head.length + head.body_length
         self._number += 1
 
-    def _end_of_head(self, data: bytes, start: int, seen: int) -> int | None:
-        """Where the body begins; None while that is to come.  There is no end within the first `seen` bytes."""
+    def _find_end_of_head(self, data: bytes, start: int, searched_bytes: int) -> int | None:
+        """Return the offset at which the body starts, or None if the head is incomplete.
+
+        The search skips the first `searched_bytes` bytes of the head.
+        """
         if data.startswith((b"\n", b"\r\n"), start):
-            raise ItemError(
-                "an empty line, or bytes behind the last item, where an item must begin", "headers"
-            )
-        most = self._limits.header_bytes
-        found = _END.search(data, start + seen, start + most)
-        if found is not None:
-            return found.end()
-        if len(data) - start >= most:
-            raise ItemError(f"longer than {most} bytes", "headers")
+            raise ItemError("an empty line where an event must begin", "headers")
+        max_head_bytes = self._limits.header_bytes
+        match = _END_OF_HEAD.search(data, start + searched_bytes, start + max_head_bytes)
+        if match is not None:
+            return match.end()
+        if len(data) - start >= max_head_bytes:
+            raise ItemError(f"longer than {max_head_bytes} bytes", "headers")
         return None
 
 
-def read_head(block: bytes, limits: ItemLimits) -> Head:
-    """The headers up to the empty line, which is the end of `block`.
+def read_head(block: bytes, limits: ItemLimits) -> EventHead:
+    """Parse the headers of an event. `block` ends with the empty line.
 
     Raises:
-        ItemError: a line is no header, a known one is there twice, or it is over a limit.
+        ItemError: A line is not a header, a standard header is repeated, or a limit is exceeded.
     """
     try:
         text = block.decode()
     except UnicodeDecodeError as error:
         raise ItemError(f"byte {error.start} is not UTF-8", "headers") from error
     lines = text.replace("\r\n", "\n").split("\n")
-    del lines[-2:]  # behind the last line's end, and behind the empty line's
+    del lines[-2:]  # the empty line, and the empty string after it
     if len(lines) > limits.headers:
         raise ItemError(f"more than {limits.headers}", "headers")
     fields: dict[str, Any] = {}
@@ -224,27 +231,27 @@ def read_head(block: bytes, limits: ItemLimits) -> Head:
         if field is None:
             if not colon:
                 raise ItemError(f"the line {line[:60]!a} has no colon", "headers")
-            extensions[name] = value.strip(SPACE)  # twice: the last one counts
+            extensions[name] = value.strip(SPACE)  # If it is repeated, the last value wins.
         elif not colon or field in fields:
-            raise ItemError("must be there once" if colon else "must have a colon behind it", name)
+            raise ItemError("must appear only once" if colon else "must be followed by a colon", name)
         else:
             fields[field] = value.strip(SPACE)
     return _head(fields, extensions, len(block), limits)
 
 
-def _head(fields: dict[str, Any], extensions: dict[str, str], length: int, limits: ItemLimits) -> Head:
-    body_length = _body_length(fields.pop("body_length", "0"), limits)
+def _head(fields: dict[str, Any], extensions: dict[str, str], length: int, limits: ItemLimits) -> EventHead:
+    body_length = _parse_body_length(fields.pop("body_length", "0"), limits)
     if "aggregator_ids" in fields:
         fields["aggregator_ids"] = split_ids(fields["aggregator_ids"])
     if extensions:
         fields["headers"] = tuple(extensions.items())
-    return Head(fields, length, body_length)
+    return EventHead(fields, length, body_length)
 
 
-def _body_length(value: str, limits: ItemLimits) -> int:
-    if _DIGITS.fullmatch(value) is None:
+def _parse_body_length(value: str, limits: ItemLimits) -> int:
+    if _BODY_LENGTH_PATTERN.fullmatch(value) is None:
         raise ItemError(f"must be a number of bytes; it is {value[:60]!a}", "Body-Length")
     length = int(value)
     if length > limits.body_bytes:
-        raise ItemError(f"{length} bytes; {limits.body_bytes} are read", "Body-Length")
+        raise ItemError(f"{length} bytes; the limit is {limits.body_bytes}", "Body-Length")
     return length

@@ -1,24 +1,25 @@
-"""Items of a stream: a noun that can't be an invalid one, and its bytes (facts: Ztreamy's wire format, 1.1 and 1.2).
+"""Stream events (`Item`), and their encoding in Ztreamy's native format (docs/reference/stream-protocol.md).
 
 ::
 
     Event-Id: e2
-    Source-Id: src-1                               empty in commands only
+    Source-Id: src-1                               may be empty only in commands
     Syntax: text/turtle                            or `ztreamy-command`, `ztreamy-test`
-    Application-Id: app                            may be absent, as the next three
-    Aggregator-Ids: f2bf3339-...,<next>            the streams that it came through
+    Application-Id: app                            optional, like the next three
+    Aggregator-Ids: f2bf3339-...,<next>            the streams that the event passed through
     Event-Type: T
     Timestamp: 2026-01-01T00:00:00.000+00:00       any text
-    X-Foo: bar:baz                                 any number of extensions
+    X-Foo: bar:baz                                 any number of extension headers
     Body-Length: 13                                in bytes
 
-    <a> <b> <c> .                                  nothing ends it: the next item follows at once
+    <a> <b> <c> .                                  no terminator: the next event follows directly
 
-They are written in this order, lines end in CRLF, and read in any.
+Headers are written in this order, with CRLF line endings, and are accepted in any order.
 
-A client of Ztreamy's that meets an item it can't read dies without a word and hears nothing more.  So whatever such an
-item could be is refused where it is made: header names in another case, one header twice, control characters in a value
-(which would be headers of their own, or the end of the item), a command that is not one of the four.
+A Ztreamy client that cannot parse an event silently stops receiving. The constructor therefore rejects
+everything that
+could cause this: standard header names in the wrong case, repeated headers, control characters in values (which would
+start a new header or end the head), and unknown commands.
 """
 
 from __future__ import annotations
@@ -36,11 +37,11 @@ TEST_CONNECTION: Final = "Test-Connection"
 SOURCE_STARTED: Final = "Event-Source-Started"
 SOURCE_FINISHED: Final = "Event-Source-Finished"
 STREAM_FINISHED: Final = "Stream-Finished"
-# Any other, `Set-Compression` of the papers too, raises in every client.
+# Any other command raises an exception in every Ztreamy client, even `Set-Compression` from the Ztreamy papers.
 COMMANDS: Final = frozenset({TEST_CONNECTION, SOURCE_STARTED, SOURCE_FINISHED, STREAM_FINISHED})
 _COMMAND_BODIES: Final = {name.encode(): name for name in COMMANDS}
 
-# Header names are case-sensitive; none of them, in any case, can be an extension's.
+# Header names are case-sensitive, but an extension header may not use one of these names in any case.
 KNOWN: Final = {
     "Event-Id": "event_id",
     "Source-Id": "source_id",
@@ -55,37 +56,42 @@ MANDATORY: Final = ("Event-Id", "Source-Id", "Syntax")
 _RESERVED: Final = {name.lower(): name for name in (*KNOWN, "Body")}
 SPACE: Final = " \t"
 
-# Controls (RFC 9110, 5.5, has tabs but no others), what some readers of lines take for an end of a line, and what has no
-# UTF-8.
+# Control characters except tab (RFC 9110, 5.5), characters that some parsers treat as line breaks, and surrogates.
 _UNFIT: Final = re.compile("[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 _NAME: Final = re.compile(r"[^\s:\x00-\x20\x7f-\x9f\ud800-\udfff]+")
 # RFC 6838, 4.2, and parameters as in RFC 9110, 5.6.6
 _TYPE: Final = r"[A-Za-z0-9][A-Za-z0-9!#$&^_.+-]*+"
-_PARAMETER: Final = r"[A-Za-z0-9!#$%&'*+.^_`|~-]++"
-_QUOTED: Final = r'"[^"\\]*+(?:\\.[^"\\]*+)*+"'
-_SYNTAX: Final = re.compile(
-    rf"{_TYPE}/{_TYPE}(?:[ \t]*+;[ \t]*+{_PARAMETER}=(?:{_PARAMETER}|{_QUOTED}))*+", re.ASCII
+_PARAMETER_WORD: Final = r"[A-Za-z0-9!#$%&'*+.^_`|~-]++"
+_QUOTED_STRING: Final = r'"[^"\\]*+(?:\\.[^"\\]*+)*+"'
+_MEDIA_TYPE: Final = re.compile(
+    rf"{_TYPE}/{_TYPE}(?:[ \t]*+;[ \t]*+{_PARAMETER_WORD}=(?:{_PARAMETER_WORD}|{_QUOTED_STRING}))*+",
+    re.ASCII,
 )
 
 
 class ItemError(ProtocolError):
-    """Something that is no item: `what` is wrong, and `where`: a header's name, the body, an item of many."""
+    """An event is invalid.
 
-    def __init__(self, what: str, where: str) -> None:
-        super().__init__(f"{where}: {what}")
-        self.what = what
-        self.where = where
+    Attributes:
+        problem: Description of the error.
+        location: The header or body that has the error, and the event's position if there are several events.
+    """
 
-    def within(self, place: str) -> ItemError:
-        """The same error, of an item that is at `place`."""
-        return ItemError(self.what, f"{place}, {self.where}")
+    def __init__(self, problem: str, location: str) -> None:
+        super().__init__(f"{location}: {problem}")
+        self.what = problem
+        self.where = location
+
+    def within(self, outer_location: str) -> ItemError:
+        """Return a copy of this error with `outer_location` prepended to its location."""
+        return ItemError(self.what, f"{outer_location}, {self.where}")
 
 
 @dataclass(frozen=True, slots=True)
 class ItemLimits:
-    """What is read of one item at most: the headers with the empty line behind them, how many there are, the body.
+    """Size limits for one event: bytes of the head with its empty line, number of headers, and bytes of the body.
 
-    In JSON a line, or the whole, may be as long as the headers and the body together.
+    In JSON, a line or document may be as long as head and body together.
     """
 
     header_bytes: int = 16_384
@@ -94,19 +100,30 @@ class ItemLimits:
 
 
 PUBLISHED: Final = ItemLimits()
-# Each stream that an item comes through adds to its Aggregator-Ids, and JSON has up to six characters for one of text: who
-# follows a stream has to read more than its publishers could say.
+# Consumers must accept more than publishers may send: each stream adds an ID to Aggregator-Ids, and JSON escapes
+# one character as up to six.
 FOLLOWED: Final = ItemLimits(header_bytes=65_536, headers=200, body_bytes=64 * 1024 * 1024)
 
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """An event of a stream; `headers` are extension fields, names and values.
+    """An event of a stream: headers and a body, usually RDF.
 
-    Values have no space around them, as readers strip it.
+    Header values must not start or end with whitespace, because parsers strip it.
+
+    Args:
+        event_id: Unique ID of the event. Streams drop events whose ID they already have.
+        source_id: ID of the event's producer. May be empty only in commands.
+        syntax: Media type of the body.
+        body: Content of the event.
+        application_id: ID of the application that the event belongs to.
+        aggregator_ids: IDs of the streams that the event has passed through.
+        event_type: Application-defined type of the event.
+        timestamp: Time of the event, usually in RFC 3339 format.
+        headers: Extension headers, as pairs of name and value.
 
     Raises:
-        ItemError: it would be no item on the wire.
+        ItemError: A value is not allowed in the wire format.
     """
 
     event_id: str
@@ -121,20 +138,23 @@ class Item:
     _wire: bytes | None = field(default=None, init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        if not self._looks_fit():
+        if not self._passes_quick_check():
             for name, value in self.lines():
-                _check_value(name, value)
+                _check_header_value(name, value)
         if self.headers:
             _check_extensions(self.headers)
         if self.aggregator_ids:
             _check_aggregators(self.aggregator_ids)
         if not self.event_id:
             raise ItemError("must not be empty", "Event-Id")
-        if not self.source_id or _SYNTAX.fullmatch(self.syntax) is None:
+        if not self.source_id or _MEDIA_TYPE.fullmatch(self.syntax) is None:
             self._check_command()
 
-    def _looks_fit(self) -> bool:
-        """Whether all values surely are: all printable, and no space at a border, even where a value has the border in it."""
+    def _passes_quick_check(self) -> bool:
+        """Return True if all header values are certainly valid: printable, and without leading or trailing spaces.
+
+        A value that contains "|" can cause a false negative, but never a false positive.
+        """
         text = "|".join(
             (
                 "",
@@ -155,10 +175,10 @@ class Item:
         if self.syntax == COMMAND:
             if self.body not in _COMMAND_BODIES:
                 raise ItemError(
-                    f"{self.body[:60]!r} is none of the commands {', '.join(sorted(COMMANDS))}", "body"
+                    f"{self.body[:60]!r} is not one of the commands {', '.join(sorted(COMMANDS))}", "body"
                 )
         elif not self.source_id:
-            raise ItemError("must not be empty, but for commands", "Source-Id")
+            raise ItemError("must not be empty, except in commands", "Source-Id")
         elif self.syntax != TEST:
             raise ItemError(
                 f"must be a media type, {COMMAND} or {TEST}; it is {_elided(self.syntax)}", "Syntax"
@@ -166,11 +186,11 @@ class Item:
 
     @property
     def command(self) -> str | None:
-        """The name of the command that this is, one of COMMANDS; None for what is no command."""
+        """The command name, one of `COMMANDS`, or None if the event is not a command."""
         return _COMMAND_BODIES[self.body] if self.syntax == COMMAND else None
 
     def lines(self) -> list[tuple[str, str]]:
-        """The headers that are there, names and values, in the order in which they are written; without Body-Length."""
+        """Return the event's headers as (name, value) pairs in wire order, without Body-Length."""
         lines = [("Event-Id", self.event_id), ("Source-Id", self.source_id), ("Syntax", self.syntax)]
         if self.application_id is not None:
             lines.append(("Application-Id", self.application_id))
@@ -184,66 +204,68 @@ class Item:
         return lines
 
 
-def encode_item(item: Item) -> bytes:
-    """The item on the wire, the same object each time: it is encoded once, whoever asks."""
-    wire = item._wire  # noqa: SLF001 - the cache is the item's, as it lives as long
-    if wire is None:
-        wire = encode_head(item) + item.body
-        object.__setattr__(item, "_wire", wire)
-    return wire
+def encode_item(event: Item) -> bytes:
+    """Encode an event in the native format. The result is cached on the event, so all callers share one object."""
+    encoded = event._wire  # noqa: SLF001 - the cache must live as long as the event
+    if encoded is None:
+        encoded = encode_head(event) + event.body
+        object.__setattr__(event, "_wire", encoded)
+    return encoded
 
 
-def encode_head(item: Item) -> bytes:
-    """The item on the wire up to its body."""
-    lines = "".join([f"{name}: {value}\r\n" for name, value in item.lines()])
-    return f"{lines}Body-Length: {len(item.body)}\r\n\r\n".encode()
+def encode_head(event: Item) -> bytes:
+    """Encode an event's headers, including the empty line that ends them."""
+    lines = "".join([f"{name}: {value}\r\n" for name, value in event.lines()])
+    return f"{lines}Body-Length: {len(event.body)}\r\n\r\n".encode()
 
 
 def command_item(name: str, event_id: str, source_id: str = "", timestamp: str | None = None) -> Item:
-    """A command.
+    """Create a command event, such as `Test-Connection`.
 
     Raises:
-        ItemError: there is no such command.
+        ItemError: The command is unknown.
     """
     return Item(event_id, source_id, COMMAND, name.encode(), timestamp=timestamp)
 
 
-def why_missing(name: str, others: Iterable[str]) -> str:
-    """What to say of a mandatory header that is not there; it may be, in another case."""
-    variant = next((other for other in others if other.lower() == name.lower()), None)
+def why_missing(name: str, present_names: Iterable[str]) -> str:
+    """Build the error text for a missing mandatory header, mentioning a header that differs only in case."""
+    variant = next((other for other in present_names if other.lower() == name.lower()), None)
     if variant is None:
         return "is missing"
     return f"is missing: names are case-sensitive, and there is {_elided(variant)}"
 
 
 def split_ids(value: str) -> tuple[str, ...]:
-    """The ids of Aggregator-Ids.  Not stripped; empty ones, which relays make of an empty header, are left out."""
-    return tuple(each for each in value.split(",") if each)
+    """Split an Aggregator-Ids value at commas, without stripping. Drop the empty IDs that relays make of an empty header."""
+    return tuple(aggregator_id for aggregator_id in value.split(",") if aggregator_id)
 
 
-def _check_value(name: str, value: str) -> None:
-    found = _UNFIT.search(value)
-    if found is not None:
-        raise ItemError(f"must have no {found.group()!a}; it is {_elided(value)}", shown_name(name))
+def _check_header_value(name: str, value: str) -> None:
+    match = _UNFIT.search(value)
+    if match is not None:
+        raise ItemError(f"must have no {match.group()!a}; it is {_elided(value)}", shown_name(name))
     if value.strip(SPACE) != value:
         raise ItemError(f"must have no space around it; it is {_elided(value)}", shown_name(name))
 
 
 def _check_extensions(headers: tuple[tuple[str, str], ...]) -> None:
-    seen = set()
+    seen_names = set()
     for name, _ in headers:
         if _NAME.fullmatch(name) is None:
-            raise ItemError(f"{_elided(name)} is no name of a header", "extensions")
-        known = _RESERVED.get(name.lower())
-        if known is not None:
-            raise ItemError("can't be an extension" if name == known else f"must be written {known}", name)
-        if name in seen:
-            raise ItemError("must be there once", shown_name(name))
-        seen.add(name)
+            raise ItemError(f"{_elided(name)} is not a valid header name", "extensions")
+        standard_name = _RESERVED.get(name.lower())
+        if standard_name is not None:
+            raise ItemError(
+                "can't be an extension" if name == standard_name else f"must be written {standard_name}", name
+            )
+        if name in seen_names:
+            raise ItemError("must appear only once", shown_name(name))
+        seen_names.add(name)
 
 
 def _check_aggregators(aggregator_ids: tuple[str, ...]) -> None:
-    if "" in aggregator_ids or any("," in each for each in aggregator_ids):
+    if "" in aggregator_ids or any("," in aggregator_id for aggregator_id in aggregator_ids):
         raise ItemError("each must be an id without a comma", "Aggregator-Ids")
 
 
@@ -252,5 +274,5 @@ def _elided(value: str) -> str:
 
 
 def shown_name(name: str) -> str:
-    """A header's name as it can stand in a sentence, whatever it is."""
+    """Format an untrusted header name for an error message, escaping and truncating it if necessary."""
     return name if len(name) <= 60 and name.isprintable() else _elided(name)

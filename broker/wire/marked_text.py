@@ -1,6 +1,6 @@
-"""Reads files as editors save them: a byte order mark tells the encoding, and is no part of the text.
+"""Decoding of text files as editors save them: a byte order mark (BOM) selects the encoding and is removed.
 
-Where JSON or TOML can't be read, a `hint` says why, as their parsers only say what they expected.
+`explain_syntax_error` adds the likely cause to JSON and TOML errors, whose parsers only report what they expected.
 """
 
 from __future__ import annotations
@@ -12,12 +12,16 @@ import unicodedata
 from typing import Any, Final
 
 MARK: Final = "\ufeff"
-_MARKS: Final = {codecs.BOM_UTF8: "utf-8", codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
-_PLACE = re.compile(r"at line (\d+), column (\d+)")
+_ENCODING_BY_BOM: Final = {
+    codecs.BOM_UTF8: "utf-8",
+    codecs.BOM_UTF16_LE: "utf-16-le",
+    codecs.BOM_UTF16_BE: "utf-16-be",
+}
+_TOML_ERROR_POSITION = re.compile(r"at line (\d+), column (\d+)")
 
 
 class NotUtf8(UnicodeDecodeError):
-    """A text in an encoding that nothing tells; it says where that shows."""
+    """A text is not valid UTF-8 and declares no other encoding. The message names the first invalid line."""
 
     def __str__(self) -> str:
         line = self.object[: self.start].count(b"\n") + 1
@@ -25,13 +29,13 @@ class NotUtf8(UnicodeDecodeError):
 
 
 def encoding_of(start: bytes) -> tuple[str, int]:
-    """The encoding that the start of a text tells, else UTF-8, and how long its mark is.
+    """Return the encoding of a text (UTF-8 by default) and the length of its byte order mark, given its first bytes.
 
-    All texts that are read here begin with a character of ASCII, so that UTF-16 shows without a mark, too.
+    All supported formats start with an ASCII character, so UTF-16 is also detected without a byte order mark.
     """
-    for mark, name in _MARKS.items():
-        if start.startswith(mark):
-            return name, len(mark)
+    for bom, name in _ENCODING_BY_BOM.items():
+        if start.startswith(bom):
+            return name, len(bom)
     is_zero = [byte == 0 for byte in start[:4]]
     if is_zero[:2] == is_zero[2:] and any(is_zero) and not all(is_zero):
         return ("utf-16-be" if is_zero[0] else "utf-16-le"), 0
@@ -39,54 +43,58 @@ def encoding_of(start: bytes) -> tuple[str, int]:
 
 
 def decoded(data: bytes) -> str:
-    """The text, with line ends as they stand there.
+    """Decode bytes in their detected encoding, leaving line endings unchanged.
 
     Raises:
-        NotUtf8: it is in another encoding.
+        NotUtf8: The data is in an unsupported encoding.
     """
-    encoding, length = encoding_of(data)
+    encoding, bom_length = encoding_of(data)
     try:
-        return data[length:].decode(encoding)
+        return data[bom_length:].decode(encoding)
     except UnicodeDecodeError as error:
-        raise NotUtf8(error.encoding, data, error.start + length, error.end + length, error.reason) from None
+        raise NotUtf8(
+            error.encoding, data, error.start + bom_length, error.end + bom_length, error.reason
+        ) from None
 
 
 def in_utf_8(data: bytes) -> bytes:
-    """The same text in UTF-8, without a mark.
+    """Convert encoded text to UTF-8 without a byte order mark.
 
     Raises:
-        NotUtf8: it is marked as UTF-16, and is none.
+        NotUtf8: The data looks like UTF-16 but is invalid.
     """
-    encoding, length = encoding_of(data)
-    return data[length:] if encoding == "utf-8" else decoded(data).encode()
+    encoding, bom_length = encoding_of(data)
+    return data[bom_length:] if encoding == "utf-8" else decoded(data).encode()
 
 
 def hint(text: str, line: int, column: int) -> str:
-    """What stands at the place of an error, to follow its message; empty if that is nothing unusual."""
-    at = sum(len(one) + 1 for one in text.split("\n")[: line - 1]) + column - 1
-    rest = text[at:]
+    """Return a hint to append to a syntax error at `line` and `column`, or "" if there is no common mistake there."""
+    offset = sum(len(previous_line) + 1 for previous_line in text.split("\n")[: line - 1]) + column - 1
+    remaining = text[offset:]
     if not text.strip():
         return "; the file is empty"
-    if rest.startswith("```"):
+    if remaining.startswith("```"):
         return "; remove the lines of ``` around it"
-    if rest.startswith(("//", "/*")):
-        return f"; a comment with {rest[:2]} is not allowed"
-    if rest.startswith(("}", "]")) and text[:at].rstrip().endswith(","):
-        return f"; remove the comma before {rest[0]}"
-    if not rest[:1].isascii():
-        return f"; there is U+{ord(rest[0]):04X} {unicodedata.name(rest[0], '')}".rstrip()
+    if remaining.startswith(("//", "/*")):
+        return f"; a comment with {remaining[:2]} is not allowed"
+    if remaining.startswith(("}", "]")) and text[:offset].rstrip().endswith(","):
+        return f"; remove the comma before {remaining[0]}"
+    if not remaining[:1].isascii():
+        return f"; there is U+{ord(remaining[0]):04X} {unicodedata.name(remaining[0], '')}".rstrip()
     return ""
 
 
 def toml_of(data: bytes) -> dict[str, Any]:
-    """The tables of a file, whichever line ends it has.
+    """Parse the bytes of a TOML file with any kind of line endings.
 
     Raises:
-        ValueError: it is no TOML, or not in UTF-8.
+        ValueError: The data is not TOML, or not UTF-8.
     """
     text = re.sub(r"\r\n?", "\n", decoded(data))
     try:
         return tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        place = _PLACE.search(str(error))
-        raise ValueError(f"{error}{hint(text, int(place[1]), int(place[2])) if place else ''}") from None
+        position = _TOML_ERROR_POSITION.search(str(error))
+        raise ValueError(
+            f"{error}{hint(text, int(position[1]), int(position[2])) if position else ''}"
+        ) from None

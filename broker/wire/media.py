@@ -1,6 +1,6 @@
-"""Media types: what answers can be written as, what documents can be read from, and how Accept chooses.
+"""Media types of query results and RDF documents, and content negotiation.
 
-RFC 9110, 12.5.1 for Accept; SPARQL 1.1 Protocol 2.1.5 for the formats.
+See RFC 9110, 12.5.1 for Accept, and SPARQL 1.1 Protocol, 2.1.5 for the formats.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from triplewire.broker.model import QueryForm
 
 @dataclass(frozen=True, slots=True)
 class AnswerFormat:
-    """A way to write an answer: the media type we send, the names it is asked for by, Oxigraph's writer."""
+    """A serialization of query results: its media type, the aliases that select it, and Oxigraph's writer for it."""
 
     media_type: str
     names: tuple[str, ...]
@@ -26,18 +26,18 @@ class AnswerFormat:
 
     @property
     def content_type(self) -> str:
-        """The value of Content-Type."""
+        """The value of the Content-Type header for this format."""
         return f"{self.media_type}; charset=utf-8" if self.charset else self.media_type
 
 
-Formats: TypeAlias = tuple[AnswerFormat, ...]
+ResponseFormats: TypeAlias = tuple[AnswerFormat, ...]
 
-# What stands between commas and semicolons, which may also stand in quotes (RFC 9110, 5.6.4 and 5.6.6).
+# Commas and semicolons inside quoted strings are not separators (RFC 9110, 5.6.4 and 5.6.6).
 _QUOTED = r'"(?:[^"\\]|\\.)*"?'
-_COMMAS = re.compile(f'(?:[^,"]|{_QUOTED})+')
-_SEMICOLONS = re.compile(f'(?:[^;"]|{_QUOTED})+')
+_COMMA_SEPARATED_ITEM = re.compile(f'(?:[^,"]|{_QUOTED})+')
+_SEMICOLON_SEPARATED_ITEM = re.compile(f'(?:[^;"]|{_QUOTED})+')
 
-# In the order of preference where Accept leaves the choice: JSON first, as SEPA's clients need.
+# In order of preference. JSON is first because SEPA's clients need it.
 JSON = AnswerFormat(
     "application/sparql-results+json",
     ("application/json", "text/json"),
@@ -49,7 +49,7 @@ XML = AnswerFormat(
 )
 CSV = AnswerFormat("text/csv", (), QueryResultsFormat.CSV)
 TSV = AnswerFormat("text/tab-separated-values", ("text/tsv",), QueryResultsFormat.TSV)
-RESULTS: Formats = (JSON, XML, CSV, TSV)
+RESULTS: ResponseFormats = (JSON, XML, CSV, TSV)
 
 TURTLE = AnswerFormat("text/turtle", ("application/turtle", "application/x-turtle"), RdfFormat.TURTLE)
 N_TRIPLES = AnswerFormat("application/n-triples", ("text/plain",), RdfFormat.N_TRIPLES)
@@ -60,48 +60,48 @@ JSON_LD = AnswerFormat("application/ld+json", ("application/json",), RdfFormat.J
 N3 = AnswerFormat("text/n3", ("text/rdf+n3",), RdfFormat.N3)
 TRIG = AnswerFormat("application/trig", ("application/x-trig",), RdfFormat.TRIG)
 N_QUADS = AnswerFormat("application/n-quads", ("text/x-nquads", "text/nquads"), RdfFormat.N_QUADS)
-GRAPHS: Formats = (TURTLE, N_TRIPLES, RDF_XML, JSON_LD, N3, TRIG, N_QUADS)
+GRAPHS: ResponseFormats = (TURTLE, N_TRIPLES, RDF_XML, JSON_LD, N3, TRIG, N_QUADS)
 
 
-def formats_of(form: QueryForm) -> Formats:
-    """The formats that answers of this form can be written in."""
+def formats_of(form: QueryForm) -> ResponseFormats:
+    """Return the response formats that are available for a query form."""
     return GRAPHS if form.is_graph else RESULTS
 
 
-def negotiate(accept: str | None, formats: Formats) -> AnswerFormat:
-    """The format of `formats` that the Accept header wants most; the first where it does not care.
+def negotiate(accept: str | None, formats: ResponseFormats) -> AnswerFormat:
+    """Return the format that the Accept header prefers, or the first of `formats` if it has no preference.
 
     Raises:
-        NotAcceptable: it rules out all of them.
+        NotAcceptable: The header excludes all formats.
     """
     if accept is None or not accept.strip():
         return formats[0]
-    ranges = _ranges(accept)
+    ranges = _parse_accept(accept)
     best, best_rank = None, (0.0, 0)
-    for place, format_ in enumerate(formats):
-        rank = (_quality(ranges, format_), -place)
+    for index, format_ in enumerate(formats):
+        rank = (_match_quality(ranges, format_), -index)
         if rank[0] > 0 and (best is None or rank > best_rank):
             best, best_rank = format_, rank
     if best is None:
         offered = ", ".join(format_.media_type for format_ in formats)
         raise NotAcceptable(
-            f"none of the media types in Accept can be made of this answer; there are {offered}"
+            f"none of the media types in Accept is available for these results; choose from {offered}"
         )
     return best
 
 
-def _ranges(accept: str) -> list[tuple[str, float]]:
-    found: list[tuple[str, float]] = []
-    for part in _COMMAS.findall(accept):
-        name, *parameters = _SEMICOLONS.findall(part) or [""]
+def _parse_accept(accept: str) -> list[tuple[str, float]]:
+    ranges: list[tuple[str, float]] = []
+    for part in _COMMA_SEPARATED_ITEM.findall(accept):
+        name, *parameters = _SEMICOLON_SEPARATED_ITEM.findall(part) or [""]
         quality = 1.0
         for parameter in parameters:
             key, _, value = parameter.partition("=")
             if key.strip().lower() == "q":
                 quality = _number(value)
         if name.strip():
-            found.append((name.strip().lower(), quality))
-    return found
+            ranges.append((name.strip().lower(), quality))
+    return ranges
 
 
 def _number(value: str) -> float:
@@ -111,34 +111,34 @@ def _number(value: str) -> float:
         return 0.0
 
 
-def _quality(ranges: list[tuple[str, float]], format_: AnswerFormat) -> float:
-    """The quality of the most specific range that names the format (RFC 9110, 12.5.1)."""
+def _match_quality(ranges: list[tuple[str, float]], format_: AnswerFormat) -> float:
+    """Return the quality of the most specific media range that matches a format (RFC 9110, 12.5.1)."""
     specificity, quality = -1, 0.0
     major = format_.media_type.partition("/")[0]
-    for name, q in ranges:
+    for name, range_quality in ranges:
         if name == format_.media_type:
-            found = 3
+            range_specificity = 3
         elif name in format_.names:
-            found = 2
+            range_specificity = 2
         elif name == f"{major}/*":
-            found = 1
+            range_specificity = 1
         elif name == "*/*":
-            found = 0
+            range_specificity = 0
         else:
             continue
-        if found > specificity or (found == specificity and q > quality):
-            specificity, quality = found, q
+        if range_specificity > specificity or (range_specificity == specificity and range_quality > quality):
+            specificity, quality = range_specificity, range_quality
     return quality
 
 
 def essence(content_type: str | None) -> str:
-    """The media type without its parameters, in lower case."""
+    """Return the media type of a Content-Type value in lower case, without parameters."""
     return (content_type or "").partition(";")[0].strip().lower()
 
 
 def parameter(content_type: str | None, name: str) -> str | None:
-    """One parameter of a media type, unquoted."""
-    parts: list[str] = _SEMICOLONS.findall(content_type or "")
+    """Return the unquoted value of one parameter of a Content-Type, or None if it is absent."""
+    parts: list[str] = _SEMICOLON_SEPARATED_ITEM.findall(content_type or "")
     for part in parts[1:]:
         key, _, value = part.partition("=")
         if key.strip().lower() == name:
@@ -147,19 +147,19 @@ def parameter(content_type: str | None, name: str) -> str | None:
 
 
 def rdf_format(content_type: str | None) -> RdfFormat:
-    """The reader for a document of this media type.
+    """Return the RDF format for parsing a document of the given Content-Type.
 
     Raises:
-        UnsupportedMediaType: there is none.
+        UnsupportedMediaType: The media type is not a supported RDF format.
     """
     media_type = essence(content_type)
-    # text/plain and the generic types are too vague to read from
+    # text/plain and application/json do not identify an RDF syntax.
     for format_ in GRAPHS:
         if media_type == format_.media_type or (
             media_type in format_.names and media_type not in {"text/plain", "application/json"}
         ):
             assert isinstance(format_.writer, RdfFormat)
             return format_.writer
-    known = ", ".join(format_.media_type for format_ in GRAPHS)
-    given = f"{media_type!r} is not read here" if media_type else "the body needs a Content-Type"
-    raise UnsupportedMediaType(f"{given}; there are {known}")
+    supported = ", ".join(format_.media_type for format_ in GRAPHS)
+    problem = f"{media_type!r} is not supported" if media_type else "the body needs a Content-Type"
+    raise UnsupportedMediaType(f"{problem}; supported types are {supported}")

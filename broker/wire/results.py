@@ -1,6 +1,6 @@
-"""SPARQL 1.1 Query Results JSON Format, as SEPA's notifications carry it, and back.
+"""Encoder and decoder for the SPARQL 1.1 Query Results JSON Format, as used in SEPA's notifications.
 
-Oxigraph's own writer serves the answers to queries; this codec serves notifications, whose rows the broker holds.
+Query responses use Oxigraph's writer. Notifications need this module, because their rows are Python objects.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ _DEFAULT_GRAPH = NamedNode("urn:x-arq:DefaultGraphNode")
 
 
 def encode_term(term: Term) -> str:
-    """A term as the JSON object of Results JSON 3.2.2 (triple terms and base directions as in its 1.2)."""
+    """Encode an RDF term as a Results JSON object (section 3.2.2; triple terms and base directions as in version 1.2)."""
     if isinstance(term, NamedNode):
-        return f'{{"type":"uri","value":{_quoted(term.value)}}}'
+        return f'{{"type":"uri","value":{_quote_json(term.value)}}}'
     if isinstance(term, Literal):
         return _encode_literal(term)
     if isinstance(term, BlankNode):
-        return f'{{"type":"bnode","value":{_quoted(term.value)}}}'
+        return f'{{"type":"bnode","value":{_quote_json(term.value)}}}'
     return _encode_triple(term)
 
 
 def _encode_triple(term: Triple) -> str:
     parts: list[str] = []
     object_: Term = term
-    while isinstance(object_, Triple):  # no recursion: an update can nest stored terms without end
+    while isinstance(object_, Triple):  # Not recursive: updates can nest stored terms to any depth.
         subject, predicate = encode_term(object_.subject), encode_term(object_.predicate)
         parts.append(f'{{"type":"triple","value":{{"subject":{subject},"predicate":{predicate},"object":')
         object_ = object_.object
@@ -44,57 +44,59 @@ def _encode_triple(term: Triple) -> str:
 
 
 def _encode_literal(term: Literal) -> str:
-    value = _quoted(term.value)
+    value = _quote_json(term.value)
     if term.language is not None:
-        direction = f',"its:dir":{_quoted(str(term.direction))}' if term.direction is not None else ""
-        return f'{{"type":"literal","value":{value},"xml:lang":{_quoted(term.language)}{direction}}}'
+        direction = f',"its:dir":{_quote_json(str(term.direction))}' if term.direction is not None else ""
+        return f'{{"type":"literal","value":{value},"xml:lang":{_quote_json(term.language)}{direction}}}'
     datatype = term.datatype.value
     if datatype == XSD_STRING:
         return f'{{"type":"literal","value":{value}}}'
-    return f'{{"type":"literal","value":{value},"datatype":{_quoted(datatype)}}}'
+    return f'{{"type":"literal","value":{value},"datatype":{_quote_json(datatype)}}}'
 
 
-# Not ASCII-escaped: the wire is UTF-8, and a text in Georgian would be six times as long.
-_quoted = encode_basestring
+# Non-ASCII characters are not escaped: the output is UTF-8, and escapes would make Georgian text six times as long.
+_quote_json = encode_basestring
 
 
 def decode_term(value: Any) -> Term:
-    """The term of a Results JSON object.
+    """Decode a Results JSON object into an RDF term.
 
     Raises:
-        ProtocolError: it is not one.
+        ProtocolError: The object is not a valid term.
     """
-    around: list[tuple[Any, Any]] = []
+    enclosing_triples: list[tuple[Any, Any]] = []
     try:
         while value["type"] == "triple":
             parts = value["value"]
-            around.append((_decode_plain(parts["subject"]), _decode_plain(parts["predicate"])))
+            enclosing_triples.append(
+                (_decode_simple_term(parts["subject"]), _decode_simple_term(parts["predicate"]))
+            )
             value = parts["object"]
-        term: Term = _decode_plain(value)
-        for subject, predicate in reversed(around):
-            term = Triple(subject, predicate, term)  # its constructor checks
+        term: Term = _decode_simple_term(value)
+        for subject, predicate in reversed(enclosing_triples):
+            term = Triple(subject, predicate, term)  # The constructor validates the terms.
     except (KeyError, TypeError, ValueError) as error:
         raise ProtocolError(f"not an RDF term in Results JSON: {shortened(value):.100}") from error
     return term
 
 
-def _decode_plain(value: Any) -> NamedNode | BlankNode | Literal:
+def _decode_simple_term(value: Any) -> NamedNode | BlankNode | Literal:
     kind, text = value["type"], value["value"]
     if not isinstance(text, str):
         raise TypeError(text)
     if kind == "uri":
         return NamedNode(text)
     if kind == "bnode":
-        return _decode_blank(text)
+        return _decode_blank_node(text)
     if kind in {"literal", "typed-literal"}:
         return _decode_literal(text, value)
     raise ValueError(kind)
 
 
-def _decode_blank(label: str) -> BlankNode:
+def _decode_blank_node(label: str) -> BlankNode:
     try:
         return BlankNode(label)
-    except ValueError:  # Virtuoso's are `nodeID://b10001`
+    except ValueError:  # Virtuoso uses labels like `nodeID://b10001`.
         return BlankNode(f"x{label.encode().hex()}")
 
 
@@ -108,16 +110,16 @@ def _decode_literal(text: str, value: dict[str, str]) -> Literal:
 
 
 @lru_cache(maxsize=4096)
-def _head(variables: tuple[str, ...]) -> tuple[str, tuple[str, ...]]:
-    """What stands before the rows, and before the term of each variable."""
-    names = [_quoted(name) for name in variables]
+def _encode_head(variables: tuple[str, ...]) -> tuple[str, tuple[str, ...]]:
+    """Return the JSON text that precedes the rows, and the object key for each variable."""
+    names = [_quote_json(name) for name in variables]
     head = f'{{"head":{{"vars":[{",".join(names)}]}},"results":{{"bindings":['
     return head, tuple(f"{name}:" for name in names)
 
 
 def encode_rows(variables: tuple[str, ...], rows: Iterable[Row]) -> str:
-    """Head and bindings; an unbound variable is left out of its row (Results JSON 3.2.1)."""
-    head, keys = _head(variables)
+    """Encode rows as a Results JSON document. Unbound variables are omitted from their row (section 3.2.1)."""
+    head, keys = _encode_head(variables)
     encoded = []
     for row in rows:
         terms = [key + encode_term(term) for key, term in zip(keys, row, strict=True) if term is not None]
@@ -126,7 +128,7 @@ def encode_rows(variables: tuple[str, ...], rows: Iterable[Row]) -> str:
 
 
 def encode_delta(delta: BindingsDelta) -> bytes:
-    """The two members `addedResults` and `removedResults`, in full shape; encoded once for one delta."""
+    """Encode a notification's `addedResults` and `removedResults` fields. The result is cached on the delta."""
     if not delta.encoded:
         added = encode_rows(delta.vars, delta.added.elements())
         removed = encode_rows(delta.vars, delta.removed.elements())
@@ -135,39 +137,39 @@ def encode_delta(delta: BindingsDelta) -> bytes:
 
 
 def decode_bindings(document: Any) -> Bindings:
-    """The rows of a Results JSON document; ASK becomes one row over `boolean`.
+    """Decode the rows of a Results JSON document. An ASK result becomes one row with the variable `boolean`.
 
     Raises:
-        ProtocolError: it is not a Results JSON document.
+        ProtocolError: The document is not Results JSON.
     """
     if not isinstance(document, dict):
         raise ProtocolError("SPARQL results must be a JSON object")
     if isinstance(document.get("boolean"), bool):
         return Bindings(("boolean",), ((Literal(document["boolean"]),),))
     try:
-        variables, found = document["head"].get("vars", []), document["results"]["bindings"]
+        variables, json_rows = document["head"].get("vars", []), document["results"]["bindings"]
     except (KeyError, TypeError, AttributeError) as error:
         raise ProtocolError("SPARQL results must have head.vars and results.bindings") from error
     if not isinstance(variables, list) or not all(isinstance(name, str) and name for name in variables):
         raise ProtocolError("head.vars must be an array of names")
-    if not isinstance(found, list) or not all(isinstance(row, dict) for row in found):
+    if not isinstance(json_rows, list) or not all(isinstance(row, dict) for row in json_rows):
         raise ProtocolError("results.bindings must be an array of objects")
-    rows = (tuple(decode_term(row[name]) if name in row else None for name in variables) for row in found)
+    rows = (tuple(decode_term(row[name]) if name in row else None for name in variables) for row in json_rows)
     return Bindings(tuple(variables), tuple(rows))
 
 
 def decode_delta(notification: dict[str, Any]) -> BindingsDelta:
-    """The delta of a notification; an empty object (older brokers) is an empty bag.
+    """Decode the added and removed rows of a notification. An empty object, as older brokers send, means no rows.
 
     Raises:
-        ProtocolError: a side is missing or is not Results JSON.
+        ProtocolError: `addedResults` or `removedResults` is missing or is not Results JSON.
     """
     sides: list[Bindings] = []
-    for member in ("addedResults", "removedResults"):
-        found = notification.get(member)
-        if found is None:
-            raise ProtocolError(f"a notification must have {member}")
-        sides.append(decode_bindings(found) if found else Bindings((), ()))
+    for field_name in ("addedResults", "removedResults"):
+        results = notification.get(field_name)
+        if results is None:
+            raise ProtocolError(f"a notification must have {field_name}")
+        sides.append(decode_bindings(results) if results else Bindings((), ()))
     added, removed = sides
     if added.vars and removed.vars and added.vars != removed.vars:
         raise ProtocolError("addedResults and removedResults must have the same head.vars")
@@ -175,38 +177,39 @@ def decode_delta(notification: dict[str, Any]) -> BindingsDelta:
 
 
 def parse_results(data: bytes | str) -> Bindings:
-    """A whole Results JSON document.
+    """Parse the text of a Results JSON document into rows.
 
     Raises:
-        ProtocolError: it is not one.
+        ProtocolError: The text is not Results JSON.
     """
     try:
         return decode_bindings(json.loads(data))
     except ProtocolError:
         raise
-    except (ValueError, RecursionError) as error:  # JSON's and UTF-8's errors are ValueErrors
+    except (ValueError, RecursionError) as error:  # JSON and UTF-8 errors are both ValueErrors.
         raise ProtocolError(f"SPARQL results must be JSON: {error}") from error
 
 
 def encode_quad_delta(delta: QuadDelta) -> str:
-    """The quads that an update added and removed, in the shape of SEPA's engine ("AR quads").
+    """Encode the quads that an update added and removed, in the format of SEPA's engine ("AR quads").
 
-    ``{"added":[{"graph":{..},"subject":{..},"predicate":{..},"object":{..}}],"removed":[..]}``; the default graph has the
-    name that Jena gives it.
+    The format is ``{"added":[{"graph":{..},"subject":{..},"predicate":{..},"object":{..}}],"removed":[..]}``.
+    The default
+    graph has the name that Jena uses for it.
     """
     return f'{{"added":{_quads(delta.inserted)},"removed":{_quads(delta.deleted)}}}'
 
 
 def count_quads(delta: QuadDelta) -> str:
-    """How many there are on each side."""
+    """Encode the numbers of added and removed quads as a JSON object."""
     return f'{{"added":{len(delta.inserted)},"removed":{len(delta.deleted)}}}'
 
 
 def _quads(quads: Iterable[Quad]) -> str:
-    return f"[{','.join(map(_quad, quads))}]"
+    return f"[{','.join(map(_encode_quad, quads))}]"
 
 
-def _quad(quad: Quad) -> str:
+def _encode_quad(quad: Quad) -> str:
     graph = _DEFAULT_GRAPH if isinstance(quad.graph_name, DefaultGraph) else quad.graph_name
     parts = {"graph": graph, "subject": quad.subject, "predicate": quad.predicate, "object": quad.object}
     return "{" + ",".join(f'"{name}":{encode_term(term)}' for name, term in parts.items()) + "}"

@@ -1,4 +1,4 @@
-"""The messages of the SPARQL 1.1 Secure Event Protocol, both ways: JSON texts on a WebSocket.
+"""Encoder and decoder for the JSON messages that the SPARQL 1.1 Secure Event Protocol sends over WebSocket.
 
 ::
 
@@ -10,16 +10,19 @@
              {"renewed":{"expires_in","alias"?}}
              {"error","status_code","error_description","alias"?,"spuid"?}
 
-Real clients send more: an alias of null, graphs as one string, a token beside `subscribe` (sepy), kilobytes of foreign
-members (sepa-js).  What is not known is not looked at.  Where a client names default graphs only, GRAPH
-finds these, too; an empty list of named ones says that there are none.  The codes of the errors are those of SEPA's engine.
+Real clients deviate from this: a null alias, graphs as a single string, a token next to `subscribe` (sepy),
+kilobytes of
+unrelated fields (sepa-js). Unknown fields are ignored. If a client names only default graphs, GRAPH patterns
+also match
+them; an empty list of named graphs means that there are none. Error codes are those of SEPA's engine.
 
-`resume` is ours: `{}` says that the client can resume the subscription after a lost connection, and
-`{"spuid":..,"sequence":n}` that it is back and saw the notification n last.  The answer is the notification n + 1 with
-all that it missed, or, where that can't be had, first results as ever.
+`resume` is a Triplewire extension. `{}` announces that the client can resume after a lost connection.
+`{"spuid":..,"sequence":n}` resumes after notification n. The broker responds with notification n + 1, which
+contains all
+missed changes, or with initial results if it cannot resume.
 
-`renew` is ours, too: another token for all subscriptions that the same client has on this connection.  `expires_in` is
-in whole seconds, as in RFC 6749, 5.1.
+`renew` is also an extension. It replaces the token of all of the client's subscriptions on this connection.
+`expires_in` is in whole seconds, as in RFC 6749, 5.1.
 """
 
 from __future__ import annotations
@@ -41,7 +44,7 @@ _LONE_SURROGATE = re.compile("[\ud800-\udfff]")
 
 @dataclass(frozen=True, slots=True)
 class SubscribeMessage:
-    """A client's subscribe; `authorization` is the token in either of its places, without `Bearer`."""
+    """A client's subscribe request. `authorization` is the token without its `Bearer` prefix."""
 
     query: Query
     alias: str | None = None
@@ -52,7 +55,7 @@ class SubscribeMessage:
 
 @dataclass(frozen=True, slots=True)
 class UnsubscribeMessage:
-    """A client's unsubscribe."""
+    """A client's unsubscribe request."""
 
     spuid: str
     alias: str | None = None
@@ -61,7 +64,7 @@ class UnsubscribeMessage:
 
 @dataclass(frozen=True, slots=True)
 class RenewMessage:
-    """A client's new token, before or after its last one ran out."""
+    """A client's request to replace its token, before or after the old token expires."""
 
     authorization: str | None = field(repr=False)
     alias: str | None = None
@@ -69,7 +72,7 @@ class RenewMessage:
 
 @dataclass(frozen=True, slots=True)
 class Renewed:
-    """The answer to a renew: how many seconds the token is good for; None where it does not expire."""
+    """The response to a renew request, with the token's lifetime in seconds, or None if it does not expire."""
 
     expires_in: int | None
     alias: str | None = None
@@ -80,7 +83,7 @@ BrokerMessage: TypeAlias = Notification | Unsubscribed | Failure | Renewed
 
 
 class MessageError(ProtocolError):
-    """A client's text that is no message; `code` is SEPA's, `alias` names the request where it could be read."""
+    """A client's message is invalid. `code` is SEPA's error code, and `alias` identifies the request if it is known."""
 
     def __init__(self, code: str, description: str, alias: str | None = None) -> None:
         super().__init__(description)
@@ -89,12 +92,12 @@ class MessageError(ProtocolError):
 
 
 def decode_client(text: str) -> ClientMessage:
-    """What a client said.
+    """Decode a message from a client.
 
     Raises:
-        MessageError: it is not JSON, has neither member, or a member is of the wrong kind.
+        MessageError: The text is not JSON or not a known request, or a field has the wrong type.
     """
-    document = _document(text)
+    document = _parse_message_object(text)
     if "subscribe" in document:
         return _subscribe(document)
     if "unsubscribe" in document:
@@ -108,7 +111,7 @@ def decode_client(text: str) -> ClientMessage:
     )
 
 
-def _document(text: str) -> dict[str, Any]:
+def _parse_message_object(text: str) -> dict[str, Any]:
     try:
         document = json_of(text)
     except QueryTooComplex as error:
@@ -128,19 +131,21 @@ def _subscribe(document: dict[str, Any]) -> SubscribeMessage:
     sparql = body.get("sparql")
     if not isinstance(sparql, str):
         raise MessageError("Exception", "sparql member not found: subscribe.sparql must be a string", alias)
-    default = _graphs(body, "default-graph-uri", alias)
-    # SEPA's engine finds a default graph by GRAPH, too: its applications name one in both places
-    named = default if body.get("named-graph-uri") is None else _graphs(body, "named-graph-uri", alias)
-    query = Query(sparql, default, named)
+    default_graphs = _graphs(body, "default-graph-uri", alias)
+    # In SEPA's engine GRAPH also matches the default graphs, and SEPA applications rely on that.
+    named_graphs = (
+        default_graphs if body.get("named-graph-uri") is None else _graphs(body, "named-graph-uri", alias)
+    )
+    query = Query(sparql, default_graphs, named_graphs)
     resume = body.get("resume")
     return SubscribeMessage(query, alias, _token(document, body), isinstance(resume, dict), _resume(resume))
 
 
-def _resume(found: Any) -> Resume | None:
-    """What the client held; anything that is not understood is a client that begins."""
-    if not isinstance(found, dict):
+def _resume(value: Any) -> Resume | None:
+    """Decode the position to resume from. Return None, which starts a new subscription, if the value is invalid."""
+    if not isinstance(value, dict):
         return None
-    spuid, sequence = found.get("spuid"), found.get("sequence")
+    spuid, sequence = value.get("spuid"), value.get("sequence")
     if not isinstance(spuid, str) or not isinstance(sequence, int) or isinstance(sequence, bool):
         return None
     return Resume(spuid, sequence)
@@ -162,42 +167,44 @@ def _renew(document: dict[str, Any]) -> RenewMessage:
     return RenewMessage(_token(document, body), alias)
 
 
-def _alias(*places: Any) -> str | None:
-    found = (place.get("alias") for place in places if isinstance(place, dict))
-    return next((alias for alias in found if isinstance(alias, str)), None)
+def _alias(*objects: Any) -> str | None:
+    aliases = (candidate.get("alias") for candidate in objects if isinstance(candidate, dict))
+    return next((alias for alias in aliases if isinstance(alias, str)), None)
 
 
-def _graphs(body: dict[str, Any], member: str, alias: str | None) -> tuple[str, ...]:
-    """Absent, null, one string (sepy), or an array of strings."""
-    found = body.get(member)
-    if not found:
+def _graphs(body: dict[str, Any], field_name: str, alias: str | None) -> tuple[str, ...]:
+    """Decode a list of graph IRIs, which may be absent, null, a single string (sepy), or an array of strings."""
+    value = body.get(field_name)
+    if not value:
         return ()
-    if isinstance(found, str):
-        return (found,)
-    if isinstance(found, list) and all(isinstance(graph, str) for graph in found):
-        return tuple(found)
-    raise MessageError("Exception", f"subscribe.{member} must be an IRI or an array of IRIs", alias)
+    if isinstance(value, str):
+        return (value,)
+    if isinstance(value, list) and all(isinstance(graph, str) for graph in value):
+        return tuple(value)
+    raise MessageError("Exception", f"subscribe.{field_name} must be an IRI or an array of IRIs", alias)
 
 
 def _token(document: dict[str, Any], body: dict[str, Any]) -> str | None:
-    found = body.get("authorization") or document.get("authorization")
-    if not isinstance(found, str):
+    authorization = body.get("authorization") or document.get("authorization")
+    if not isinstance(authorization, str):
         return None
-    scheme, _, token = found.partition(" ")
-    return token.strip() if scheme.lower() == "bearer" and token else found
+    scheme, _, token = authorization.partition(" ")
+    return token.strip() if scheme.lower() == "bearer" and token else authorization
 
 
 def encode_broker(message: BrokerMessage) -> str:
-    """The text that tells a client `message`."""
+    """Encode a message from the broker as JSON text."""
     return broker_bytes(message).decode()
 
 
 def broker_bytes(message: BrokerMessage) -> bytes:
-    """The same in UTF-8: of a notification only what is the subscriber's own is made, the rows are encoded once."""
+    """Encode a message from the broker as UTF-8. The rows of a notification are encoded once for all subscribers."""
     if isinstance(message, Notification):
         alias = "" if message.alias is None else f',"alias":{quoted(message.alias)}'
-        own = f'{{"notification":{{"spuid":{quoted(message.spuid)}{alias},"sequence":{message.sequence},'
-        return b"%b%b}}" % (utf8(own), encode_delta(message.delta))
+        subscriber_prefix = (
+            f'{{"notification":{{"spuid":{quoted(message.spuid)}{alias},"sequence":{message.sequence},'
+        )
+        return b"%b%b}}" % (utf8(subscriber_prefix), encode_delta(message.delta))
     if isinstance(message, Unsubscribed):
         return utf8(f'{{"unsubscribed":{{"spuid":{quoted(message.spuid)}}}}}')
     if isinstance(message, Renewed):
@@ -208,15 +215,15 @@ def broker_bytes(message: BrokerMessage) -> bytes:
 
 
 def utf8(text: str) -> bytes:
-    """The bytes of a JSON text; half a surrogate pair (a client's alias may be one) stays the escape it came as."""
+    """Encode JSON text as UTF-8. A lone surrogate, which a client's alias may contain, is written as a JSON escape."""
     try:
         return text.encode()
     except UnicodeEncodeError:
-        return _LONE_SURROGATE.sub(lambda found: f"\\u{ord(found[0]):04x}", text).encode()
+        return _LONE_SURROGATE.sub(lambda match: f"\\u{ord(match[0]):04x}", text).encode()
 
 
 def encode_failure(failure: Failure) -> str:
-    """SEPA's flat error object, the same on HTTP and WebSocket."""
+    """Encode a failure as SEPA's flat error object, which is the same for HTTP and WebSocket."""
     document: dict[str, Any] = {
         "error": failure.code,
         "status_code": failure.status,
@@ -230,7 +237,7 @@ def encode_failure(failure: Failure) -> str:
 
 
 def encode_client(message: ClientMessage) -> str:
-    """The text by which a client says `message`."""
+    """Encode a client's message as JSON text."""
     if isinstance(message, UnsubscribeMessage):
         body: dict[str, Any] = {"spuid": message.spuid}
         return json.dumps({"unsubscribe": body | _said(message)}, ensure_ascii=False)
@@ -249,19 +256,19 @@ def encode_client(message: ClientMessage) -> str:
 
 
 def _said(message: ClientMessage) -> dict[str, str]:
-    said: dict[str, str] = {}
+    fields: dict[str, str] = {}
     if message.alias is not None:
-        said["alias"] = message.alias
+        fields["alias"] = message.alias
     if message.authorization is not None:
-        said["authorization"] = f"Bearer {message.authorization}"
-    return said
+        fields["authorization"] = f"Bearer {message.authorization}"
+    return fields
 
 
 def decode_broker(text: str | bytes) -> BrokerMessage:
-    """What a broker said.
+    """Decode a message from the broker.
 
     Raises:
-        ProtocolError: it is none of the four messages.
+        ProtocolError: The text is not one of the four broker messages.
     """
     try:
         document = json.loads(text)
@@ -277,7 +284,7 @@ def decode_broker(text: str | bytes) -> BrokerMessage:
         if "unsubscribed" in document:
             return Unsubscribed(str(document["unsubscribed"]["spuid"]))
         if "renewed" in document:
-            return _renewed(document["renewed"])
+            return _decode_renewed(document["renewed"])
     except ProtocolError:
         raise
     except (KeyError, TypeError, ValueError, OverflowError) as error:
@@ -289,13 +296,13 @@ def _notification(body: dict[str, Any]) -> Notification:
     return Notification(str(body["spuid"]), _alias(body), int(body["sequence"]), decode_delta(body))
 
 
-def _renewed(body: dict[str, Any]) -> Renewed:
+def _decode_renewed(body: dict[str, Any]) -> Renewed:
     expires = body["expires_in"]
     return Renewed(None if expires is None else int(expires), _alias(body))
 
 
 def decode_failure(document: dict[str, Any]) -> Failure:
-    """SEPA's flat error object; a member that is missing is filled in rather than refused."""
+    """Decode SEPA's flat error object, using defaults for missing fields."""
     status = document.get("status_code")
     return Failure(
         str(document.get("error")),
@@ -307,5 +314,5 @@ def decode_failure(document: dict[str, Any]) -> Failure:
 
 
 def refusal(failure: Failure) -> BrokerRefused:
-    """The exception that our clients raise for it."""
+    """Return the exception that the clients raise for an error message from the broker."""
     return BrokerRefused(failure.code, failure.status, failure.description)

@@ -1,6 +1,6 @@
-"""Clients of streams: consumers and publishers of items, each blocking and for asyncio, and filters.
+"""Stream clients: blocking and asyncio consumers and publishers, and event filters.
 
-`triplewire.broker.wire.items.Item` is what they give and take.
+Events are instances of `triplewire.broker.wire.items.Item`.
 """
 
 from triplewire.broker.wire.items import Item

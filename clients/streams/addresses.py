@@ -1,45 +1,45 @@
-"""Where a stream is read and written, worked out from the one URL that a user gives."""
+"""Derivation of a stream's consume and publish URLs from any one of its URLs."""
 
 from __future__ import annotations
 
 import re
 from urllib.parse import urlsplit, urlunsplit
 
-FOLLOWED = ("stream", "compressed", "priority")
-_TRACKED = re.compile(rf"/consume/[^/]+/(?:{'|'.join(FOLLOWED)})\Z")
-_KNOWN = {*FOLLOWED, "long-polling", "publish", "publish-cont"}
+CONSUME_ENDPOINTS = ("stream", "compressed", "priority")
+_TRACKER_PATH = re.compile(rf"/consume/[^/]+/(?:{'|'.join(CONSUME_ENDPOINTS)})\Z")
+_ALL_ENDPOINTS = {*CONSUME_ENDPOINTS, "long-polling", "publish", "publish-cont"}
 
 
-def followed_url(url: str, access: str = "compressed") -> str:
-    """The URL to read at: the one given where it ends in one of FOLLOWED, else `access` of that stream.
-
-    Raises:
-        ValueError: it is not an http or https URL of a stream.
-    """
-    return _with(url, access, FOLLOWED)
-
-
-def published_url(url: str, access: str = "publish") -> str:
-    """The URL to send items to; any of a stream's URLs may be given.
+def followed_url(url: str, endpoint: str = "compressed") -> str:
+    """Return `url` if it already ends in one of `CONSUME_ENDPOINTS`, and otherwise the stream's URL for `endpoint`.
 
     Raises:
-        ValueError: it is not an http or https URL of a stream.
+        ValueError: `url` is not the http or https URL of a stream.
     """
-    return _with(url, access, ())
+    return _with_endpoint(url, endpoint, CONSUME_ENDPOINTS)
+
+
+def published_url(url: str, endpoint: str = "publish") -> str:
+    """Return the URL to publish events to, given any of the stream's URLs.
+
+    Raises:
+        ValueError: `url` is not the http or https URL of a stream.
+    """
+    return _with_endpoint(url, endpoint, ())
 
 
 def is_at_tracker(url: str) -> bool:
-    """Whether it is where a tracker sends consumers to a relay: /consume/NAME/compressed, below whatever prefix."""
-    return _TRACKED.search(urlsplit(url).path) is not None
+    """Return whether a URL is a tracker's redirect to a relay, such as /consume/NAME/compressed under any prefix."""
+    return _TRACKER_PATH.search(urlsplit(url).path) is not None
 
 
-def _with(url: str, access: str, kept: tuple[str, ...]) -> str:
+def _with_endpoint(url: str, endpoint: str, accepted_endpoints: tuple[str, ...]) -> str:
     parts = urlsplit(url)
-    stream, _, last = parts.path.rstrip("/").rpartition("/")
-    if parts.scheme not in {"http", "https"} or not parts.hostname or not last:
+    stream_path, _, last_segment = parts.path.rstrip("/").rpartition("/")
+    if parts.scheme not in {"http", "https"} or not parts.hostname or not last_segment:
         raise ValueError(f"a stream's URL is like http://localhost:8001/events; {url!r} is not")
-    # A stream may itself be called `stream`: a single segment is always a name.
-    if stream and last in kept:
+    # A single segment is always the stream's name, because a stream may be called `stream`.
+    if stream_path and last_segment in accepted_endpoints:
         return url
-    path = stream if stream and last in _KNOWN else f"{stream}/{last}"
-    return urlunsplit((parts.scheme, parts.netloc, f"{path}/{access}", parts.query, ""))
+    path = stream_path if stream_path and last_segment in _ALL_ENDPOINTS else f"{stream_path}/{last_segment}"
+    return urlunsplit((parts.scheme, parts.netloc, f"{path}/{endpoint}", parts.query, ""))

@@ -1,6 +1,6 @@
-"""One POST whose body is sent as it comes, in chunks (RFC 9112, 7.1), and whose answer may come before its end.
+"""A POST request with a chunked body (RFC 9112, 7.1) whose response may arrive before the body ends.
 
-httpx looks for the answer only when the whole body has been sent, and this one is sent for seconds.
+httpx is not suitable: it reads the response only after sending the whole body, which takes seconds here.
 """
 
 from __future__ import annotations
@@ -18,28 +18,28 @@ from triplewire.clients.protocol.flows import Dropped, Reply
 
 from .settings import StreamSettings
 
-_MOST_OF_AN_ANSWER = 64 * 1024
-_MOST_HEADERS = 100
+_MAX_RESPONSE_BYTES = 64 * 1024
+_MAX_RESPONSE_HEADERS = 100
 
 
 class Answered(Exception):
-    """The server has answered before the body's end, and will read no more of it."""
+    """The server responded before the request body ended, and will not read the rest."""
 
 
 class ChunkedPost:
-    """One connection, one POST."""
+    """A single chunked POST request on its own connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, url: str) -> None:
         self._writer = writer
         self._url = url
-        self._reply = asyncio.ensure_future(_answer(reader, url))
+        self._reply = asyncio.ensure_future(_read_response(reader, url))
 
     @classmethod
     async def open(cls, url: str, headers: Mapping[str, str], settings: StreamSettings) -> ChunkedPost:
-        """Connect, and send the head.
+        """Connect to the server and send the request head.
 
         Raises:
-            ConnectionLost: nobody is there.
+            ConnectionLost: The server cannot be reached.
         """
         parts = urlsplit(url)
         tls = client_context(settings.ca_file, verify=settings.verify) if parts.scheme == "https" else None
@@ -57,11 +57,11 @@ class ChunkedPost:
         return cls(reader, writer, url)
 
     async def send(self, data: bytes) -> None:
-        """One chunk.
+        """Send one chunk of the request body.
 
         Raises:
-            Answered: `finish` has the answer.
-            ConnectionLost: the connection broke.
+            EarlyResponse: The server has already responded. `finish` returns the response.
+            ConnectionLost: The connection broke.
         """
         if self._reply.done():
             raise Answered
@@ -69,30 +69,30 @@ class ChunkedPost:
         try:
             await self._writer.drain()
         except ConnectionError as error:
-            # What the server said before it closed the connection may be there to be read.
+            # The server may have sent a response before it closed the connection.
             with suppress(TimeoutError):
                 await asyncio.wait_for(asyncio.shield(self._reply), 1.0)
                 raise Answered from error
             raise Dropped(f"the connection to {self._url} broke: {error}") from error
 
     async def finish(self, timeout_s: float) -> Reply:
-        """End the body, where that is still wanted, and the answer to it.
+        """End the request body, unless the server has already responded, and return the response.
 
         Raises:
-            ConnectionLost: there is none, or not in time.
-            BrokerMisbehaved: it is not HTTP.
+            ConnectionLost: No response arrived within `timeout_s`.
+            BrokerMisbehaved: The response is not HTTP.
         """
         if not self._reply.done():
             self._writer.write(b"0\r\n\r\n")
         try:
             return await asyncio.wait_for(self._reply, timeout_s)
         except TimeoutError as error:
-            raise ConnectionLost(f"no answer from {self._url} in time") from error
+            raise ConnectionLost(f"no response from {self._url} in time") from error
 
     async def close(self) -> None:
-        """Close the connection, whatever is under way on it."""
+        """Close the connection, even if the request is in progress."""
         self._reply.cancel()
-        # Its error is of no interest to whoever closes, and asyncio complains where nobody has looked at it.
+        # Retrieve the task's exception, or asyncio logs that it was never retrieved.
         await asyncio.wait([self._reply])
         if not self._reply.cancelled():
             self._reply.exception()
@@ -101,8 +101,8 @@ class ChunkedPost:
             await self._writer.wait_closed()
 
 
-class _Answer:
-    """What httptools found in it."""
+class _ResponseCollector:
+    """Target of httptools' callbacks, which collects the headers and the body of a response."""
 
     def __init__(self) -> None:
         self.headers: dict[str, str] = {}
@@ -110,32 +110,32 @@ class _Answer:
         self.complete = False
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        if len(self.headers) < _MOST_HEADERS:
+        if len(self.headers) < _MAX_RESPONSE_HEADERS:
             self.headers[name.decode("latin-1").lower()] = value.decode("latin-1")
 
     def on_body(self, body: bytes) -> None:
-        self.body = (self.body + body)[:_MOST_OF_AN_ANSWER]
+        self.body = (self.body + body)[:_MAX_RESPONSE_BYTES]
 
     def on_message_complete(self) -> None:
         self.complete = True
 
 
-async def _answer(reader: asyncio.StreamReader, url: str) -> Reply:
-    answer = _Answer()
-    parser = httptools.HttpResponseParser(answer)
-    read = 0
-    while not answer.complete:
+async def _read_response(reader: asyncio.StreamReader, url: str) -> Reply:
+    response = _ResponseCollector()
+    parser = httptools.HttpResponseParser(response)
+    received_bytes = 0
+    while not response.complete:
         try:
-            data = await reader.read(_MOST_OF_AN_ANSWER)
+            data = await reader.read(_MAX_RESPONSE_BYTES)
         except OSError as error:
             raise Dropped(f"the connection to {url} broke: {error}") from error
-        read += len(data)
-        if not data or read > 2 * _MOST_OF_AN_ANSWER:
-            break  # an answer without a length ends with the connection
+        received_bytes += len(data)
+        if not data or received_bytes > 2 * _MAX_RESPONSE_BYTES:
+            break  # A response without a length ends with the connection.
         try:
             parser.feed_data(data)
         except httptools.HttpParserError as error:
             raise BrokerMisbehaved(f"{url} did not speak HTTP: {error}") from error
-    if not read or not parser.get_status_code():
-        raise Dropped(f"{url} closed the connection without an answer")
-    return Reply(parser.get_status_code(), answer.headers, answer.body)
+    if not received_bytes or not parser.get_status_code():
+        raise Dropped(f"{url} closed the connection without a response")
+    return Reply(parser.get_status_code(), response.headers, response.body)

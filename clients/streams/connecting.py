@@ -1,8 +1,11 @@
-"""Connections to a stream, one after the other, as a flow without I/O: each at the first place that gives one.
+"""Opening a connection to a stream by trying its servers in turn. This is a flow, without I/O.
 
-**A relay that refuses us may be alone with that**: its clock is wrong, its permissions are old, it has just left the stream,
-or it sends us to where nobody can go.  Where a tracker named it, others are tried, and the same is believed when another one
-says it, or a tracker names the same one again.  Trackers, and servers that a user named, are believed at once.
+A refusal may be specific to one relay: its clock is wrong, its permissions are outdated, it has just left the
+stream, or
+it redirects to an unusable URL. If a tracker chose the relay, the consumer therefore tries others. It gives up when a
+second relay returns the same status, or when a tracker chooses the same relay again. Refusals by trackers,
+and by servers
+that the user configured, are final.
 """
 
 from __future__ import annotations
@@ -21,16 +24,16 @@ from .settings import StreamSettings
 Parameters: TypeAlias = tuple[tuple[str, str], ...]
 ConnectFlow: TypeAlias = Generator[Call | Wait | Authorize, Any, Reply]
 
-# What one relay can be wrong about.
-_DOUBTED = REDIRECTS | {401, 403, 404}
+# Statuses that a single faulty relay can cause.
+_RELAY_SPECIFIC_STATUSES = REDIRECTS | {401, 403, 404}
 
 
 class Connector:
-    """Asks at `places` for a stream from where `begins` says that a connection to a URL begins."""
+    """Opener of connections to a stream. `resume_parameters` returns the query parameters to resume with at a URL."""
 
     def __init__(  # noqa: PLR0913 - all but two are keywords
         self,
-        places: Places,
+        servers: Places,
         settings: StreamSettings,
         *,
         backoff: Backoff,
@@ -38,108 +41,109 @@ class Connector:
         authorization: Authorization | None,
         compressed: bool,
     ) -> None:
-        self._places = places
+        self._places = servers
         self._settings = settings
         self._backoff = backoff
-        self._begins = begins
-        self._source = source_of(authorization)
+        self._resume_parameters = begins
+        self._token_source = source_of(authorization)
         self._accept_encoding = "deflate, identity;q=0.5" if compressed else "identity"
-        # What was said since the last connection: by which relay, and whether that is where a tracker sent us
-        self._doubted: dict[int, tuple[str, bool]] = {}
-        self.connected = False  # whether there ever was one
+        # Refusals since the last connection, by status: the relay, and whether a tracker redirected to it.
+        self._unconfirmed_refusals: dict[int, tuple[str, bool]] = {}
+        self.connected = False  # at least once
 
     def opened(self) -> ConnectFlow:
-        """A connection: a reply whose body is the stream.
+        """Connect to the first server that accepts, and return the response whose body is the stream.
 
         Raises:
-            BrokerRefused: a place answered with an error of ours; or with any, with `reconnect` off.
-            ConnectionLost: nobody could be reached, at first or with `reconnect` off.
+            BrokerRefused: A server responded with a client error, or with any error if `reconnect` is off.
+            ConnectionLost: No server is reachable, on the first attempt or with `reconnect` off.
         """
         while True:
             failures: list[ClientError] = []
-            is_promising = self.connected
-            is_sent = False
-            asked_s = 0.0
-            for trail in self._places.trails():
+            should_retry = self.connected
+            was_redirected = False
+            retry_after_s = 0.0
+            for route in self._places.trails():
                 try:
-                    reply, refusal = yield from self._answer(trail)
+                    reply, refusal = yield from self._answer(route)
                 except ConnectionLost as error:
-                    self._places.failed(trail)
+                    self._places.failed(route)
                     failures.append(error)
-                    is_promising |= trail.is_moved  # a tracker that is there finds another relay
-                    is_sent |= trail.is_moved
+                    should_retry |= route.is_moved  # A working tracker will find another relay.
+                    was_redirected |= route.is_moved
                     continue
-                is_sent |= trail.is_moved
+                was_redirected |= route.is_moved
                 if refusal is None:
-                    self._places.reached(trail)
-                    self._doubted.clear()
+                    self._places.reached(route)
+                    self._unconfirmed_refusals.clear()
                     self.connected = True
                     return reply
-                self._places.failed(trail)
-                if reply.status == 404 and not self._places.is_last(trail):
-                    continue  # another may know the stream
-                if reply.status < 500 and not self._is_doubtful(reply, trail):
+                self._places.failed(route)
+                if reply.status == 404 and not self._places.is_last(route):
+                    continue  # Another server may have the stream.
+                if reply.status < 500 and not self._may_be_relay_specific(reply, route):
                     raise refusal
-                # Busy, or shedding load: its Retry-After, and never in step with the others.
+                # The server is busy. Honor Retry-After, and add jitter so that consumers do not retry together.
                 failures.append(refusal)
-                is_promising = True
+                should_retry = True
                 if "retry-after" in reply.headers:
-                    asked_s = max(asked_s, wait_s(reply, 0, self._settings))
-            if not is_sent:
+                    retry_after_s = max(retry_after_s, wait_s(reply, 0, self._settings))
+            if not was_redirected:
                 self._places.avoid_none()
-            if not (is_promising and self._settings.reconnect):
+            if not (should_retry and self._settings.reconnect):
                 raise failures[0]
-            yield Wait(asked_s + self._backoff.next_s())
+            yield Wait(retry_after_s + self._backoff.next_s())
 
-    def _answer(self, trail: Trail) -> Generator[Call | Authorize, Any, tuple[Reply, BrokerRefused | None]]:
-        """What is answered at the end of a trail, wherever that is, and to another token where one was refused.
+    def _answer(self, route: Trail) -> Generator[Call | Authorize, Any, tuple[Reply, BrokerRefused | None]]:
+        """Request the stream, following redirects and retrying once with a new token after a 401.
 
-        With it why it is no stream, None where it is one.
+        Returns:
+            The final response, and the error that it represents, or None if it is the stream.
         """
         refused_token: str | None = None
         refusal: Reply | None = None
         while True:
             token = Token(None)
-            if trail.shares_token:
-                token = yield from token_from(self._source, refused_token)
+            if route.shares_token:
+                token = yield from token_from(self._token_source, refused_token)
                 if refusal is not None and token.text == refused_token:
                     return refusal, refused(refusal)
-            call = self._call(trail, token)
+            call = self._build_request(route, token)
             reply: Reply = yield call
             if reply.status in REDIRECTS:
                 try:
-                    trail.follow(reply, (name for name, _ in call.params))
+                    route.follow(reply, (name for name, _ in call.params))
                 except BrokerRefused as error:
                     return reply, error
             elif reply.status == 401 and token.text is not None and refusal is None:
                 refusal, refused_token = reply, token.text
             else:
-                return reply, None if 200 <= reply.status < 300 else self._refused(reply, trail)
+                return reply, None if 200 <= reply.status < 300 else self._refused(reply, route)
 
-    def _is_doubtful(self, reply: Reply, trail: Trail) -> bool:
-        """Whether a refusal says nothing of other relays."""
+    def _may_be_relay_specific(self, reply: Reply, route: Trail) -> bool:
+        """Return whether another relay might accept the request that this relay refused."""
         status = reply.status
-        if status == 404 and trail.is_moved and self.connected:
-            return True  # it has left the stream
-        if not trail.node or status not in _DOUBTED:
+        if status == 404 and route.is_moved and self.connected:
+            return True  # The relay has left the stream.
+        if not route.node or status not in _RELAY_SPECIFIC_STATUSES:
             return False
-        if status == 401 and not trail.shares_token:
-            return False  # nor does any other get it
-        relay, is_named = self._doubted.get(status, (trail.node, False))
-        if relay != trail.node or (is_named and trail.is_moved):
+        if status == 401 and not route.shares_token:
+            return False  # No other relay would receive the token either.
+        relay, was_chosen_by_tracker = self._unconfirmed_refusals.get(status, (route.node, False))
+        if relay != route.node or (was_chosen_by_tracker and route.is_moved):
             return False
-        self._doubted[status] = (relay, is_named or trail.is_moved)
+        self._unconfirmed_refusals[status] = (relay, was_chosen_by_tracker or route.is_moved)
         return True
 
     @staticmethod
-    def _refused(reply: Reply, trail: Trail) -> BrokerRefused:
+    def _refused(reply: Reply, route: Trail) -> BrokerRefused:
         error = refused(reply)
-        if reply.status == 401 and not trail.shares_token:
-            why = f"{error.description}; no token is sent on to {trail.url} (trusted_redirects)"
-            return BrokerRefused(error.code, error.status, why)
+        if reply.status == 401 and not route.shares_token:
+            description = f"{error.description}; no token is sent on to {route.url} (trusted_redirects)"
+            return BrokerRefused(error.code, error.status, description)
         return error
 
-    def _call(self, trail: Trail, token: Token) -> Call:
+    def _build_request(self, route: Trail, token: Token) -> Call:
         headers = {
             "accept": "application/ztreamy-stream, */*;q=0.1",
             "accept-encoding": self._accept_encoding,
@@ -147,5 +151,5 @@ class Connector:
         }
         if token.text is not None:
             headers["authorization"] = f"Bearer {token.text}"
-        params = (*self._begins(trail.url), *self._places.wishes(trail))
-        return Call("GET", trail.url, params, headers, streamed=True, head_s=self._places.patience_s(trail))
+        params = (*self._resume_parameters(route.url), *self._places.wishes(route))
+        return Call("GET", route.url, params, headers, streamed=True, head_s=self._places.patience_s(route))

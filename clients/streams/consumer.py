@@ -1,4 +1,4 @@
-"""Consumers of a stream: `StreamConsumer` blocks, `AsyncStreamConsumer` is for asyncio."""
+"""Stream consumers: the blocking `StreamConsumer`, and `AsyncStreamConsumer` for asyncio."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from .last_seen import LastSeen, LastSeenFile
 from .settings import StreamSettings
 
 
-class _Consuming:
-    """What both consumers are made from, and know."""
+class _BaseStreamConsumer:
+    """Constructor and state shared by the blocking and the asyncio consumer."""
 
     def __init__(  # noqa: PLR0913 - all but one are keywords
         self,
@@ -41,10 +41,10 @@ class _Consuming:
         transport: httpx.BaseTransport | httpx.AsyncBaseTransport | None = None,
     ) -> None:
         self._settings = settings or StreamSettings()
-        self._transport: Any = transport  # of the kind that the driver needs; for tests
-        access = "compressed" if compressed else "stream"
+        self._transport: Any = transport  # for tests; blocking or async, to match the driver
+        endpoint = "compressed" if compressed else "stream"
         self._following = Following(
-            [followed_url(each, access) for each in (url, *others)],
+            [followed_url(stream_url, endpoint) for stream_url in (url, *others)],
             self._settings,
             told=Told(tuple(filters), on_gap, on_disconnect, on_reconnect, commands),
             rng=SystemRandom(),
@@ -60,19 +60,19 @@ class _Consuming:
 
     @property
     def last_seen(self) -> str | None:
-        """The id of the last item that has been dealt with."""
+        """The ID of the last event that was processed."""
         return self._following.last_seen
 
     def done(self) -> None:
-        """The item that came last has been dealt with.
+        """Mark the most recent event as processed.
 
-        To ask for the next one says so, too: this is for whoever stops, or crashes, before that.
+        Requesting the next event does this implicitly. Call `done` if the program may stop or crash before then.
         """
         self._following.done()
 
 
-class StreamConsumer(_Consuming, Closing):
-    """Iterates over the events of a stream, each once and in order, also over lost connections.
+class StreamConsumer(_BaseStreamConsumer, Closing):
+    """Iterator over the events of a stream, which yields each event once and in order, even across reconnects.
 
     ::
 
@@ -80,15 +80,29 @@ class StreamConsumer(_Consuming, Closing):
             for event in consumer:
                 print(event.body)
 
-    `url` is the stream's, or one that ends in `/compressed`, `/stream` or `/priority`.  It can also be a tracker's,
-    `http://tracker:8003/consume/events`, which redirects to a relay, and to another one when that ends or refuses the
-    consumer; `others` are used if it does not respond.  `state` is a file that keeps the ID of the last event, `last_seen` the ID
-    if there is no such file.  `filters` are functions of an event.  With `commands`, `Event-Source-Started`,
-    `Event-Source-Finished` and gap markers are events, too.
+    A lost or idle connection is reopened after a growing delay.
 
-    A lost or silent connection is opened again, after a growing delay.  `on_gap` is called when events may be missing.
-    Iterating raises BrokerRefused for a 4xx response, BrokerMisbehaved if the server sends no events, and ConnectionLost if it
-    can't be reached at first; of relays that a tracker named, after two of them.
+    Args:
+        url: URL of the stream, optionally ending in `/compressed`, `/stream` or `/priority`. A tracker's URL,
+            such as `http://tracker:8003/consume/events`, redirects to a relay, and to another relay if that
+            one fails or refuses.
+        *others: URLs to try if `url` does not respond.
+        settings: Timeouts and limits.
+        authorization: Token, or source of tokens.
+        last_seen: ID of the event to resume after, if there is no `state` file yet.
+        state: File that stores the ID of the last processed event.
+        compressed: Whether to request a compressed stream.
+        filters: Predicates that an event must all satisfy.
+        on_gap: Called when events may be missing.
+        on_disconnect: Called with the error, if any, when a connection has ended and will be reopened.
+        on_reconnect: Called when a connection has been reopened.
+        commands: Whether to also yield `Event-Source-Started`, `Event-Source-Finished` and gap markers.
+        transport: httpx transport, for tests.
+
+    Raises:
+        BrokerRefused: While iterating: a 4xx response. Among relays that a tracker chose, two must refuse.
+        BrokerMisbehaved: While iterating: the response is not a stream of events. Likewise after two such relays.
+        ConnectionLost: While iterating: the first connection cannot be opened.
     """
 
     def _begin(self) -> None:
@@ -96,37 +110,37 @@ class StreamConsumer(_Consuming, Closing):
 
     def __iter__(self) -> Generator[Item]:
         for batch in self.batches():
-            for item in batch:
-                self._following.gives(item)
-                yield item
+            for event in batch:
+                self._following.gives(event)
+                yield event
                 self._following.had()
 
     def batches(self) -> Generator[tuple[Item, ...]]:
-        """The items, as many at a time as have come: to ask for more says that all of them have been dealt with."""
+        """Yield the events in batches as they arrive. Requesting a batch marks the previous batch as processed."""
         return self._driver.items(self._following.flow())
 
     def close(self) -> None:
-        """End the iteration, from any thread, and close the connection."""
+        """Stop the iteration and close the connection. May be called from any thread."""
         self._driver.close()
 
 
-class AsyncStreamConsumer(_Consuming, AsyncClosing):
-    """`StreamConsumer` for asyncio: `async with`, `async for`."""
+class AsyncStreamConsumer(_BaseStreamConsumer, AsyncClosing):
+    """The asyncio version of `StreamConsumer`, for `async with` and `async for`. It takes the same arguments."""
 
     def _begin(self) -> None:
         self._driver = AsyncFollowDriver(self._settings, self._transport)
 
     async def __aiter__(self) -> AsyncGenerator[Item]:
         async for batch in self.batches():
-            for item in batch:
-                self._following.gives(item)
-                yield item
+            for event in batch:
+                self._following.gives(event)
+                yield event
                 self._following.had()
 
     def batches(self) -> AsyncGenerator[tuple[Item, ...]]:
-        """As `StreamConsumer.batches`."""
+        """Yield the events in batches as they arrive. Requesting a batch marks the previous batch as processed."""
         return self._driver.items(self._following.flow())
 
     async def close(self) -> None:
-        """End the iteration, also one in another task, and close the connection."""
+        """Stop the iteration, even if it runs in another task, and close the connection."""
         await self._driver.close()

@@ -1,11 +1,12 @@
-"""Publishing without waiting for each answer: one POST in chunks, which is ended and answered now and then.
+"""Continuous publishers, which stream events in a long chunked POST instead of waiting for a response to each.
 
-`AsyncContinuousPublisher` works on an event loop; `ContinuousPublisher` is the same, on a thread of its own.
+`AsyncContinuousPublisher` runs on an event loop. `ContinuousPublisher` runs one on a background thread.
 
-Items are gathered for `buffering_s`, then sent as one chunk.  The server says that it has taken them at the end of the
-POST, which is after `post_items`, `post_bytes` or `post_s`, or when `flush` asks for it.  Until then they are kept
-here; where the answer does not come, all of the POST is sent again under the same ids, of which the server passes
-over those that it has.  So nothing is lost, and nothing comes twice while the ids are in the server's history.
+Events are collected for `buffering_s` and sent as one chunk. The response acknowledges all events of the POST, which
+ends after `post_items`, `post_bytes` or `post_s`, or on `flush`. Until then the publisher retains the events. If no
+response arrives, it sends them again with the same IDs, and the server drops those that it already has. So no
+event is
+lost, and none is duplicated while its ID is in the server's history.
 """
 
 from __future__ import annotations
@@ -27,83 +28,91 @@ from .addresses import published_url
 from .chunked_post import Answered, ChunkedPost
 from .settings import StreamSettings
 
-# One for all publishers of the process.
-_LOOP = LoopThread()
-_STREAM = "application/ztreamy-stream"
+# Shared by all blocking publishers of the process.
+_LOOP_THREAD = LoopThread()
+_STREAM_MEDIA_TYPE = "application/ztreamy-stream"
 
 
 class SendBuffer:
-    """What a continuous publisher still owes: items as bytes, in the order in which they were published.  No I/O.
+    """The encoded events that a continuous publisher has accepted and the server has not yet acknowledged.
 
-    They wait, go into a POST, and are forgotten when it has been answered; numbers count all items since the beginning.
+    An event is queued, moves into a POST, and is dropped when that POST succeeds. The counters count all
+    events since the
+    start. This class does no I/O.
     """
 
     def __init__(self, settings: StreamSettings) -> None:
-        self._most_waiting = settings.waiting_items
-        self._most_items = settings.post_items
-        self._most_bytes = settings.post_bytes
-        self._waiting: deque[bytes] = deque()
-        self._posted: list[bytes] = []
+        self._max_queued_events = settings.waiting_items
+        self._max_post_events = settings.post_items
+        self._max_post_bytes = settings.post_bytes
+        self._queued_events: deque[bytes] = deque()
+        self._posted_events: list[bytes] = []
         self._posted_bytes = 0
         self.published = 0
         self.taken = 0
-        self.wanted = 0  # up to which item somebody waits for an answer
+        self.wanted = 0  # the `acknowledged_count` that a flush waits for
 
     @property
     def is_crowded(self) -> bool:
-        """Whether no more can wait."""
-        return len(self._waiting) >= self._most_waiting
+        """Whether the queue has reached `waiting_items`."""
+        return len(self._queued_events) >= self._max_queued_events
 
     @property
     def is_idle(self) -> bool:
-        """Whether nothing is owed."""
+        """Whether all published events have been acknowledged."""
         return self.published == self.taken
 
     @property
     def is_hungry(self) -> bool:
-        """Whether nothing waits for a POST."""
-        return not self._waiting
+        """Whether no events are queued for a POST."""
+        return not self._queued_events
 
     @property
     def is_full(self) -> bool:
-        """Whether the POST has to end, and be answered, before there can be more."""
-        return len(self._posted) >= self._most_items or self._posted_bytes >= self._most_bytes
+        """Whether the current POST has reached its size limit and must end."""
+        return len(self._posted_events) >= self._max_post_events or self._posted_bytes >= self._max_post_bytes
 
     @property
     def is_asked(self) -> bool:
-        """Whether somebody waits for the answer to the POST, and all that this is about is in it."""
-        return self.taken < self.wanted <= self.taken + len(self._posted)
+        """Whether a flush is waiting and all of its events are in the current POST."""
+        return self.taken < self.wanted <= self.taken + len(self._posted_events)
 
-    def put(self, wire: bytes) -> None:
-        """One more that waits."""
-        self._waiting.append(wire)
+    def put(self, encoded_event: bytes) -> None:
+        """Add an encoded event to the queue."""
+        self._queued_events.append(encoded_event)
         self.published += 1
 
     def take(self) -> bytes:
-        """What waits goes into the POST, as far as there is room: the bytes to be sent."""
-        begin = len(self._posted)
-        while self._waiting and not self.is_full:
-            wire = self._waiting.popleft()
-            self._posted.append(wire)
-            self._posted_bytes += len(wire)
-        return b"".join(self._posted[begin:])
+        """Move as many queued events as fit into the current POST, and return their bytes."""
+        start = len(self._posted_events)
+        while self._queued_events and not self.is_full:
+            encoded_event = self._queued_events.popleft()
+            self._posted_events.append(encoded_event)
+            self._posted_bytes += len(encoded_event)
+        return b"".join(self._posted_events[start:])
 
     def again(self) -> bytes:
-        """All of the POST, to be sent once more."""
-        return b"".join(self._posted)
+        """Return the bytes of all events in the current POST, for sending them again."""
+        return b"".join(self._posted_events)
 
     def answered(self) -> None:
-        """The POST has been taken."""
-        self.taken += len(self._posted)
-        self._posted.clear()
+        """Drop the events of the current POST, which the server has accepted."""
+        self.taken += len(self._posted_events)
+        self._posted_events.clear()
         self._posted_bytes = 0
 
 
 class AsyncContinuousPublisher(AsyncClosing):
-    """Sends items to one stream in the background.
+    """Publisher for asyncio that sends events to one stream in the background.
 
-    What can't be sent now is tried again, with growing waits and without an end, while at most `waiting_items` wait.
-    An error of ours (4xx) ends it: every later call raises it.
+    Failed requests are retried indefinitely with growing delays, while up to `waiting_items` events are
+    queued. A client
+    error (4xx) stops the publisher, and every later call raises it.
+
+    Args:
+        url: URL of the stream.
+        settings: Timeouts and limits.
+        authorization: Token, or source of tokens.
     """
 
     def __init__(
@@ -111,60 +120,62 @@ class AsyncContinuousPublisher(AsyncClosing):
     ) -> None:
         self._settings = settings or StreamSettings()
         self._url = published_url(url, "publish-cont")
-        self._source = source_of(authorization)
+        self._token_source = source_of(authorization)
         self._backoff = create_backoff(self._settings)
-        self._outgoing = SendBuffer(self._settings)
-        self._work = asyncio.Event()  # for the sender: there is more to send, or somebody wants an answer
-        # For the others: less waits, more has been taken, or it has ended
+        self._send_buffer = SendBuffer(self._settings)
+        self._wake_sender = asyncio.Event()  # set for new events and for a flush
+        # Notified when the queue shrinks, events are acknowledged, or the sender fails.
         self._progress = asyncio.Condition()
         self._task: asyncio.Task[None] | None = None
-        self._error: Exception | None = None  # what ended it
-        self._lost: ConnectionLost | None = None  # why the last attempt failed
+        self._fatal_error: Exception | None = None
+        self._lost: ConnectionLost | None = None
         self._refused_token: str | None = None
 
     @property
     def unanswered(self) -> int:
-        """How many items were published and not yet taken, as far as is known here."""
-        return self._outgoing.published - self._outgoing.taken
+        """The number of published events that the server has not acknowledged yet."""
+        return self._send_buffer.published - self._send_buffer.taken
 
     async def publish(self, *items: Item) -> None:
-        """Have them sent in their order; waits while too many wait already.
+        """Queue events for sending in order. Wait while the queue is full.
 
         Raises:
-            BrokerRefused: the server took no items of ours; what was published and not flushed may be lost.
+            BrokerRefused: The server rejected a request. Events published since the last flush may be lost.
         """
         if self._task is None:
-            self._task = asyncio.ensure_future(self._run())
-        for item in items:
-            if self._outgoing.is_crowded:
-                await self._until(lambda: not self._outgoing.is_crowded)
-            self._raise()
-            self._outgoing.put(encode_item(item))
-            self._work.set()
+            self._task = asyncio.ensure_future(self._run_sender())
+        for event in items:
+            if self._send_buffer.is_crowded:
+                await self._until(lambda: not self._send_buffer.is_crowded)
+            self._raise_if_failed()
+            self._send_buffer.put(encode_item(event))
+            self._wake_sender.set()
 
     async def flush(self, timeout_s: float | None = None) -> None:
-        """Return when all that was published so far has been taken.
+        """Wait until the server has acknowledged all events published so far.
 
         Raises:
-            BrokerRefused: as `publish`.
-            ConnectionLost: it was not taken in time.  It is still tried.
+            BrokerRefused: The server rejected a request.
+            ConnectionLost: The timeout expired. The publisher keeps retrying.
         """
-        wanted = self._outgoing.wanted = self._outgoing.published
-        self._work.set()
+        flush_target = self._send_buffer.wanted = self._send_buffer.published
+        self._wake_sender.set()
         try:
             async with asyncio.timeout(timeout_s):
-                await self._until(lambda: self._outgoing.taken >= wanted)
+                await self._until(lambda: self._send_buffer.taken >= flush_target)
         except TimeoutError as error:
-            why = f": {self._lost}" if self._lost is not None else ""
-            raise ConnectionLost(f"{self.unanswered} items were not taken in time{why}") from error
-        self._raise()
+            cause = f": {self._lost}" if self._lost is not None else ""
+            raise ConnectionLost(f"{self.unanswered} events were not acknowledged in time{cause}") from error
+        self._raise_if_failed()
 
     async def close(self, timeout_s: float | None = None) -> None:
-        """Flush, and end; what was not taken in `timeout_s`, or the settings' own, is given up.
+        """Flush and stop the publisher. Events still unacknowledged after `timeout_s` are dropped.
+
+        The default timeout is `settings.timeout_s`.
 
         Raises:
-            BrokerRefused: as `publish`.
-            ConnectionLost: it was not taken in time.
+            BrokerRefused: The server rejected a request.
+            ConnectionLost: The timeout expired.
         """
         try:
             await self.flush(self._settings.timeout_s if timeout_s is None else timeout_s)
@@ -173,31 +184,31 @@ class AsyncContinuousPublisher(AsyncClosing):
                 self._task.cancel()
                 await asyncio.wait([self._task])
 
-    async def _until(self, reached: Callable[[], bool]) -> None:
+    async def _until(self, condition: Callable[[], bool]) -> None:
         async with self._progress:
-            await self._progress.wait_for(lambda: reached() or self._error is not None)
+            await self._progress.wait_for(lambda: condition() or self._fatal_error is not None)
 
     async def _tell(self) -> None:
         async with self._progress:
             self._progress.notify_all()
 
-    def _raise(self) -> None:
-        if self._error is not None:
-            raise self._error
+    def _raise_if_failed(self) -> None:
+        if self._fatal_error is not None:
+            raise self._fatal_error
 
-    async def _run(self) -> None:
+    async def _run_sender(self) -> None:
         try:
             while True:
-                while self._outgoing.is_idle:
-                    await self._work.wait()
-                    self._work.clear()
-                await self._attempt()
-        except Exception as error:  # noqa: BLE001 - whoever waits is told, whatever it was
-            self._error = error
+                while self._send_buffer.is_idle:
+                    await self._wake_sender.wait()
+                    self._wake_sender.clear()
+                await self._attempt_post()
+        except Exception as error:  # noqa: BLE001 - any error is passed on to the callers
+            self._fatal_error = error
             await self._tell()
 
-    async def _attempt(self) -> None:
-        """One POST with what has no answer yet, and what comes meanwhile."""
+    async def _attempt_post(self) -> None:
+        """Send one POST with the unacknowledged and newly queued events, and back off if it fails."""
         try:
             reply = await self._post()
         except ConnectionLost as error:
@@ -207,31 +218,31 @@ class AsyncContinuousPublisher(AsyncClosing):
         if reply is None:
             return
         if 200 <= reply.status < 300:
-            self._outgoing.answered()
+            self._send_buffer.answered()
             self._backoff.reset()
             self._refused_token = self._lost = None
             await self._tell()
             return
         self._lost = ConnectionLost(str(refused(reply)))
-        asked_s = wait_s(reply, 0, self._settings) if "retry-after" in reply.headers else 0.0
-        await asyncio.sleep(asked_s + self._backoff.next_s())
+        retry_after_s = wait_s(reply, 0, self._settings) if "retry-after" in reply.headers else 0.0
+        await asyncio.sleep(retry_after_s + self._backoff.next_s())
 
     async def _post(self) -> Reply | None:
-        """The answer, None where it should be tried at once with another token.
+        """Send one POST and return its response, or None if it should be retried immediately with a new token.
 
         Raises:
-            BrokerRefused: it will not be better next time.
-            ConnectionLost: it may.
+            BrokerRefused: The failure is permanent.
+            ConnectionLost: The failure may be temporary.
         """
         refused_token = self._refused_token
-        token = self._source.known(refused_token) or await self._source.token_async(refused_token)
-        headers = {"Content-Type": _STREAM, "Accept": "application/json, */*;q=0.1"}
+        token = self._token_source.known(refused_token) or await self._token_source.token_async(refused_token)
+        headers = {"Content-Type": _STREAM_MEDIA_TYPE, "Accept": "application/json, */*;q=0.1"}
         if token.text is not None:
             headers["Authorization"] = f"Bearer {token.text}"
         post = await ChunkedPost.open(self._url, headers, self._settings)
         try:
             with suppress(Answered):
-                await self._send_all(post)
+                await self._send_body(post)
             reply = await post.finish(self._settings.timeout_s)
         finally:
             await post.close()
@@ -242,36 +253,36 @@ class AsyncContinuousPublisher(AsyncClosing):
             raise refused(reply)
         return reply
 
-    async def _send_all(self, post: ChunkedPost) -> None:
-        """What an attempt before had, and then what comes, until the POST has to be answered."""
+    async def _send_body(self, post: ChunkedPost) -> None:
+        """Resend the events of a failed attempt, then send new events until the POST must end."""
         loop = asyncio.get_running_loop()
         ends_at = loop.time() + self._settings.post_s
-        data = self._outgoing.again() + self._outgoing.take()
+        data = self._send_buffer.again() + self._send_buffer.take()
         while True:
             if data:
                 await post.send(data)
                 await self._tell()
-            if self._outgoing.is_full or self._outgoing.is_asked:
+            if self._send_buffer.is_full or self._send_buffer.is_asked:
                 return
             try:
                 async with asyncio.timeout_at(ends_at):
-                    await self._gather()
+                    await self._wait_for_events()
             except TimeoutError:
                 return
-            data = self._outgoing.take()
+            data = self._send_buffer.take()
 
-    async def _gather(self) -> None:
-        """Wait for items, and a little longer for others, unless somebody waits for them to be taken."""
-        self._work.clear()
-        while self._outgoing.is_hungry and not self._outgoing.is_asked:
-            await self._work.wait()
-            self._work.clear()
-        if self._outgoing.wanted <= self._outgoing.taken:
+    async def _wait_for_events(self) -> None:
+        """Wait for an event, and then `buffering_s` for more events unless a flush is waiting."""
+        self._wake_sender.clear()
+        while self._send_buffer.is_hungry and not self._send_buffer.is_asked:
+            await self._wake_sender.wait()
+            self._wake_sender.clear()
+        if self._send_buffer.wanted <= self._send_buffer.taken:
             await asyncio.sleep(self._settings.buffering_s)
 
 
 class ContinuousPublisher(Closing):
-    """`AsyncContinuousPublisher` for blocking code; threads may share it."""
+    """The blocking version of `AsyncContinuousPublisher`, with the same arguments. Threads may share a publisher."""
 
     def __init__(
         self, url: str, *, settings: StreamSettings | None = None, authorization: Authorization | None = None
@@ -280,17 +291,17 @@ class ContinuousPublisher(Closing):
 
     @property
     def unanswered(self) -> int:
-        """As `AsyncContinuousPublisher.unanswered`."""
+        """The number of published events that the server has not acknowledged yet."""
         return self._publisher.unanswered
 
     def publish(self, *items: Item) -> None:
-        """As `AsyncContinuousPublisher.publish`."""
-        _LOOP.run(self._publisher.publish(*items))
+        """Queue events for sending in order, blocking while the queue is full. See `AsyncContinuousPublisher.publish`."""
+        _LOOP_THREAD.run(self._publisher.publish(*items))
 
     def flush(self, timeout_s: float | None = None) -> None:
-        """As `AsyncContinuousPublisher.flush`."""
-        _LOOP.run(self._publisher.flush(timeout_s))
+        """Block until the server has acknowledged all published events. See `AsyncContinuousPublisher.flush`."""
+        _LOOP_THREAD.run(self._publisher.flush(timeout_s))
 
     def close(self, timeout_s: float | None = None) -> None:
-        """As `AsyncContinuousPublisher.close`."""
-        _LOOP.run(self._publisher.close(timeout_s))
+        """Flush and stop the publisher. See `AsyncContinuousPublisher.close`."""
+        _LOOP_THREAD.run(self._publisher.close(timeout_s))

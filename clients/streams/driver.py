@@ -1,6 +1,6 @@
-"""Runs the flows of `following.py` over httpx: once blocking, once under asyncio.
+"""Blocking and asyncio drivers that perform the I/O of a consumer's flow (`following.py`) with httpx.
 
-The bodies are read raw: httpx's own decoding has no bound on what little bytes become.
+Response bodies are read raw, because httpx does not limit the size of decompressed data.
 """
 
 from __future__ import annotations
@@ -26,35 +26,37 @@ from triplewire.clients.protocol.flows import Call, Reply, Wait
 from .following import FollowFlow, Items, Read
 from .settings import StreamSettings
 
-_MOST_OF_AN_ERROR = 64 * 1024
-# What httpcore says when there is a socket to wake, and of how many: more than a tracker and its relays need at a time.
-_OPENED = {"connection.connect_tcp.complete", "connection.start_tls.complete"}
-_SOCKETS = 16
-# A server that says how often it sends something at least, in seconds, is gone when so many times in turn it did not; a
-# busy one may be late.
-_SIGN_OF_LIFE = "triplewire-sign-of-life"
-_SECONDS = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?")
-_PROMISES = 3
-_LEAST_SILENCE_S = 5.0
+_MAX_ERROR_BODY_BYTES = 64 * 1024
+# httpcore's trace events for a new socket. More sockets are tracked than a tracker and its relays need at one time.
+_SOCKET_OPENED_EVENTS = {"connection.connect_tcp.complete", "connection.start_tls.complete"}
+_MAX_TRACKED_SOCKETS = 16
+# A server can announce its heartbeat interval in seconds. A busy server may be late, so the connection counts as
+# lost only after several intervals.
+_HEARTBEAT_HEADER = "triplewire-sign-of-life"
+_SECONDS_PATTERN = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?")
+_MAX_MISSED_HEARTBEATS = 3
+_MIN_IDLE_TIMEOUT_S = 5.0
 
 
 class FollowDriver:
-    """Blocking: one connection at a time.  `transport` is for tests."""
+    """Blocking driver of a consumer's flow, with one connection at a time. `transport` is for tests."""
 
     def __init__(self, settings: StreamSettings, transport: httpx.BaseTransport | None = None) -> None:
         self._settings = settings
         self._http = httpx.Client(
-            timeout=_timeout(settings),
+            timeout=_build_timeout(settings),
             transport=transport,
             verify=client_context(settings.ca_file, verify=settings.verify),
         )
         self._stopped = threading.Event()
         self._response: httpx.Response | None = None
         self._chunks: Iterator[bytes] = iter(())
-        self._streams: deque[Any] = deque(maxlen=_SOCKETS)  # what httpcore has opened, the newest last
+        self._network_streams: deque[Any] = deque(
+            maxlen=_MAX_TRACKED_SOCKETS
+        )  # opened by httpcore, newest last
 
     def items(self, flow: FollowFlow) -> Generator[Items]:
-        """The items that the flow gives, until it returns or `stop` is called; raises what the flow raises."""
+        """Run the flow and yield its batches of events until it returns or `stop` is called. Its errors propagate."""
         try:
             step = next(flow)
             while not self._stopped.is_set():
@@ -63,7 +65,7 @@ class FollowDriver:
                     step = next(flow)
                     continue
                 try:
-                    result = self._perform(step)
+                    result = self._perform_step(step)
                 except ClientError as error:
                     if self._stopped.is_set():
                         return
@@ -74,24 +76,24 @@ class FollowDriver:
             return
         finally:
             flow.close()
-            self._hang_up()
+            self._close_response()
 
     def stop(self) -> None:
-        """End it, from any thread: whoever waits for a head, or for what comes next, is woken."""
+        """Stop the iteration from any thread, interrupting a blocked read."""
         self._stopped.set()
-        for stream in tuple(self._streams):
-            # To close a socket wakes nobody who reads it; to shut it down does.
+        for stream in tuple(self._network_streams):
+            # shutdown() wakes a blocked reader; close() does not.
             connection = stream.get_extra_info("socket")
             if connection is not None:
-                with suppress(OSError):  # it is closed already
+                with suppress(OSError):  # already closed
                     connection.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
-        """Close the connection."""
+        """Stop the iteration and close the connection."""
         self.stop()
         self._http.close()
 
-    def _perform(self, step: Call | Wait | Authorize | Read) -> Reply | Token | bytes | None:
+    def _perform_step(self, step: Call | Wait | Authorize | Read) -> Reply | Token | bytes | None:
         if isinstance(step, Wait):
             self._stopped.wait(step.seconds)
             return None
@@ -100,42 +102,42 @@ class FollowDriver:
         try:
             return self._open(step) if isinstance(step, Call) else next(self._chunks, b"")
         except httpx.HTTPError as error:
-            raise translated(error, _url_of(step)) from error
+            raise translated(error, _step_url(step)) from error
 
     def _open(self, call: Call) -> Reply:
-        self._hang_up()
+        self._close_response()
         request = request_of(self._http, call)
-        request.extensions["trace"] = self._notice
+        request.extensions["trace"] = self._track_socket
         response = self._http.send(request, stream=True)
-        _let_be_silent(request, response, call, self._settings)
+        _set_body_timeout(request, response, call, self._settings)
         self._response = response
         # An empty chunk would look like the end.
         self._chunks = (chunk for chunk in response.iter_raw() if chunk)
         body = b""
-        patience = _Patience(response, call, self._settings)
-        while patience.reads(body) and (data := next(self._chunks, b"")):
+        error_body_limit = _ErrorBodyLimit(response, call, self._settings)
+        while error_body_limit.reads(body) and (data := next(self._chunks, b"")):
             body += data
         return reply_of(response, body, streamed=True)
 
-    def _notice(self, event: str, told: dict[str, Any]) -> None:
-        if event in _OPENED:
-            self._streams.append(told["return_value"])
+    def _track_socket(self, event: str, info: dict[str, Any]) -> None:
+        if event in _SOCKET_OPENED_EVENTS:
+            self._network_streams.append(info["return_value"])
             if self._stopped.is_set():
                 self.stop()
 
-    def _hang_up(self) -> None:
+    def _close_response(self) -> None:
         response, self._response = self._response, None
         if response is not None:
             response.close()
 
 
 class AsyncFollowDriver:
-    """Under asyncio: one connection at a time.  `transport` is for tests."""
+    """Driver of a consumer's flow for asyncio, with one connection at a time. `transport` is for tests."""
 
     def __init__(self, settings: StreamSettings, transport: httpx.AsyncBaseTransport | None = None) -> None:
         self._settings = settings
         self._http = httpx.AsyncClient(
-            timeout=_timeout(settings),
+            timeout=_build_timeout(settings),
             transport=transport,
             verify=client_context(settings.ca_file, verify=settings.verify),
         )
@@ -144,7 +146,7 @@ class AsyncFollowDriver:
         self._chunks: AsyncIterator[bytes] | None = None
 
     async def items(self, flow: FollowFlow) -> AsyncGenerator[Items]:
-        """The items that the flow gives, until it returns or this is closed; raises what the flow raises."""
+        """Run the flow and yield its batches of events until it returns or `close` is called. Its errors propagate."""
         try:
             step = next(flow)
             while not self._stopped.is_set():
@@ -153,7 +155,7 @@ class AsyncFollowDriver:
                     step = next(flow)
                     continue
                 try:
-                    result = await self._perform(step)
+                    result = await self._perform_step(step)
                 except ClientError as error:
                     if self._stopped.is_set():
                         return
@@ -164,15 +166,15 @@ class AsyncFollowDriver:
             return
         finally:
             flow.close()
-            await self._hang_up()
+            await self._close_response()
 
     async def close(self) -> None:
-        """End the iteration, also one in another task, and close the connection."""
+        """Stop the iteration, even if it runs in another task, and close the connection."""
         self._stopped.set()
-        await self._hang_up()
+        await self._close_response()
         await self._http.aclose()
 
-    async def _perform(self, step: Call | Wait | Authorize | Read) -> Reply | Token | bytes | None:
+    async def _perform_step(self, step: Call | Wait | Authorize | Read) -> Reply | Token | bytes | None:
         if isinstance(step, Wait):
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._stopped.wait(), step.seconds)
@@ -182,17 +184,17 @@ class AsyncFollowDriver:
         try:
             return await self._open(step) if isinstance(step, Call) else await self._next()
         except httpx.HTTPError as error:
-            raise translated(error, _url_of(step)) from error
+            raise translated(error, _step_url(step)) from error
 
     async def _open(self, call: Call) -> Reply:
-        await self._hang_up()
+        await self._close_response()
         request = request_of(self._http, call)
         response = await self._http.send(request, stream=True)
-        _let_be_silent(request, response, call, self._settings)
+        _set_body_timeout(request, response, call, self._settings)
         self._response, self._chunks = response, response.aiter_raw()
         body = b""
-        patience = _Patience(response, call, self._settings)
-        while patience.reads(body) and (data := await self._next()):
+        error_body_limit = _ErrorBodyLimit(response, call, self._settings)
+        while error_body_limit.reads(body) and (data := await self._next()):
             body += data
         return reply_of(response, body, streamed=True)
 
@@ -203,46 +205,48 @@ class AsyncFollowDriver:
                 return chunk
         return b""
 
-    async def _hang_up(self) -> None:
+    async def _close_response(self) -> None:
         response, self._response = self._response, None
         if response is not None:
             await response.aclose()
 
 
-def _timeout(settings: StreamSettings) -> httpx.Timeout:
-    # For the head of the response, too: there are servers that hold it back until there is something to send.
+def _build_timeout(settings: StreamSettings) -> httpx.Timeout:
+    # The read timeout also covers the response head, which some servers delay until they have an event.
     return httpx.Timeout(settings.timeout_s, read=settings.silence_s)
 
 
-class _Patience:
-    """How much of an error's body is read, and how long: what has no end would be waited for for ever."""
+class _ErrorBodyLimit:
+    """Size and time limit for reading the body of an error response, which might never end."""
 
     def __init__(self, response: httpx.Response, call: Call, settings: StreamSettings) -> None:
         self._is_error = not response.is_success
-        self._until = time.monotonic() + _error_s(call, settings)
+        self._until = time.monotonic() + _error_body_timeout_s(call, settings)
 
     def reads(self, body: bytes) -> bool:
-        """Whether more than this is read."""
-        return self._is_error and len(body) < _MOST_OF_AN_ERROR and time.monotonic() < self._until
+        """Return whether to continue reading an error response after `body`."""
+        return self._is_error and len(body) < _MAX_ERROR_BODY_BYTES and time.monotonic() < self._until
 
 
-def _error_s(call: Call, settings: StreamSettings) -> float:
+def _error_body_timeout_s(call: Call, settings: StreamSettings) -> float:
     return settings.timeout_s if call.head_s is None else call.head_s
 
 
-def _let_be_silent(
+def _set_body_timeout(
     request: httpx.Request, response: httpx.Response, call: Call, settings: StreamSettings
 ) -> None:
-    """The head has come: from now on it is a stream.  httpcore looks into the request when it reads the body."""
+    """Set the read timeout for the response body. httpcore takes it from the request when it reads the body."""
     if not response.is_success:
-        request.extensions["timeout"]["read"] = _error_s(call, settings)
+        request.extensions["timeout"]["read"] = _error_body_timeout_s(call, settings)
         return
-    promised = response.headers.get(_SIGN_OF_LIFE, "")
-    silence_s = settings.silence_s
-    if _SECONDS.fullmatch(promised):
-        silence_s = min(silence_s, max(_PROMISES * float(promised), _LEAST_SILENCE_S))
-    request.extensions["timeout"]["read"] = silence_s
+    heartbeat_header = response.headers.get(_HEARTBEAT_HEADER, "")
+    idle_timeout_s = settings.silence_s
+    if _SECONDS_PATTERN.fullmatch(heartbeat_header):
+        idle_timeout_s = min(
+            idle_timeout_s, max(_MAX_MISSED_HEARTBEATS * float(heartbeat_header), _MIN_IDLE_TIMEOUT_S)
+        )
+    request.extensions["timeout"]["read"] = idle_timeout_s
 
 
-def _url_of(step: Call | Read) -> str:
+def _step_url(step: Call | Read) -> str:
     return step.url if isinstance(step, Call) else str(step.reply.stream.url)

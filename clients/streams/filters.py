@@ -1,18 +1,19 @@
-"""Filters of items for consumers: functions that say whether an item is wanted.
+"""Client-side event filters: predicates that select the events a consumer receives.
 
-Any function of an item is one, also with a memory of its own: an object with `__call__`, or a closure::
+Any function of an event is a filter. It may have state, as a callable object or a closure::
 
     def changed():
         last = {}
 
-        def passes(item):
-            known, last[item.source_id] = last.get(item.source_id), item.body
-            return item.body != known
+        def passes(event):
+            previous, last[event.source_id] = last.get(event.source_id), event.body
+            return event.body != previous
 
         return passes
 
-`filter_of` makes those that servers know as parameters of a stream's URL.  The last three look at the RDF in the body;
-an item that has none, or none that can be read, passes none of them.
+`build_filters` creates the filters that servers accept as URL parameters. `vocabulary`, `triple` and `ask`
+inspect the
+RDF in the body, and reject events without valid RDF.
 """
 
 from __future__ import annotations
@@ -36,60 +37,61 @@ _ANY = re.compile(r"(?<!\S)\*(?!\S)")
 
 
 def from_sources(*source_ids: str) -> Filter:
-    """Items of one of these sources."""
-    return lambda item: item.source_id in source_ids
+    """Return a filter for events with one of the given source IDs."""
+    return lambda event: event.source_id in source_ids
 
 
 def of_applications(*application_ids: str) -> Filter:
-    """Items of one of these applications."""
-    return lambda item: item.application_id in application_ids
+    """Return a filter for events with one of the given application IDs."""
+    return lambda event: event.application_id in application_ids
 
 
 def of_types(*event_types: str) -> Filter:
-    """Items of one of these event types."""
-    return lambda item: item.event_type in event_types
+    """Return a filter for events with one of the given event types."""
+    return lambda event: event.event_type in event_types
 
 
 def with_vocabulary(*prefixes: str) -> Filter:
-    """Items in whose RDF an IRI, a datatype's too, begins with one of these."""
-    return lambda item: any(iri.startswith(prefixes) for quad in quads_of(item) for iri in iris_of(quad))
+    """Return a filter for events whose RDF has an IRI, or datatype IRI, that starts with one of `prefixes`."""
+    return lambda event: any(iri.startswith(prefixes) for quad in quads_of(event) for iri in iris_of(quad))
 
 
 def with_triple(pattern: str) -> Filter:
-    """Items in which a triple matches: three terms as in SPARQL, `*` for any, `?x` for any that is the same again.
+    """Return a filter for events that contain a triple matching `pattern`.
 
-    Servers read terms as in N-Triples only.
+    The pattern is three terms in SPARQL syntax. `*` matches any term, and a repeated `?x` must match the same term.
+    Servers accept only N-Triples syntax.
 
     Raises:
-        ValueError: it is no such pattern.
+        ValueError: The pattern is invalid.
     """
     numbers = iter(range(3))
     terms = _ANY.sub(lambda _: f"?any{next(numbers, 0)}", pattern)
-    if any(mark in terms for mark in "{}"):
+    if any(brace in terms for brace in "{}"):
         raise ValueError(f"not a triple's pattern: {pattern!r}")
     try:
-        return answering(f"ASK {{ {terms} }}")
+        return matching_ask(f"ASK {{ {terms} }}")
     except ValueError as error:
         raise ValueError(f"not a triple's pattern, as `* <http://example.org/p> ?v`: {pattern!r}") from error
 
 
-def answering(ask: str) -> Filter:
-    """Items whose RDF, as a default graph, answers a SPARQL ASK by true.
+def matching_ask(ask: str) -> Filter:
+    """Return a filter for events whose RDF, as the default graph, satisfies a SPARQL ASK query.
 
-    The query is the user's own, and nothing bounds what it costs.
+    The query comes from the local user, so its cost is not limited.
 
     Raises:
-        ValueError: it is no ASK.
+        ValueError: The text is not an ASK query.
     """
     try:
-        answer = Store().query(ask)
+        result = Store().query(ask)
     except SyntaxError as error:
         raise ValueError(f"not SPARQL: {error.msg}") from error
-    if not isinstance(answer, QueryBoolean):
-        raise ValueError("the query must be an ASK")  # noqa: TRY004 - it is a text's value that is wrong
+    if not isinstance(result, QueryBoolean):
+        raise ValueError("the query must be an ASK")  # noqa: TRY004 - the argument has the right type but a wrong value
 
-    def passes(item: Item) -> bool:
-        quads = quads_of(item)
+    def passes(event: Item) -> bool:
+        quads = quads_of(event)
         if not quads:
             return False
         store = Store()
@@ -100,22 +102,22 @@ def answering(ask: str) -> Filter:
 
 
 def any_of(*filters: Filter) -> Filter:
-    """Items that one of the filters wants; those behind the first that does are not asked."""
-    return lambda item: any(passes(item) for passes in filters)
+    """Return a filter for events that pass at least one of `filters`. Evaluation stops at the first match."""
+    return lambda event: any(passes(event) for passes in filters)
 
 
-def filters_of(given: Iterable[tuple[str, str]]) -> list[Filter]:
-    """Those of names, which are some of NAMES, and values: of one name any value counts, all names must be met.
+def filters_of(parameters: Iterable[tuple[str, str]]) -> list[Filter]:
+    """Build filters from (name, value) pairs. Values of the same name are alternatives; all names must match.
 
     Raises:
-        ValueError: a name is none of them, or a value is wrong for it.
+        ValueError: A name is not in `FILTER_NAMES`, or a value is invalid.
     """
     by_name: dict[str, list[str]] = {}
-    for name, value in given:
+    for name, value in parameters:
         if name not in NAMES:
-            raise ValueError(f"{name!r} is no filter; there are {', '.join(NAMES)}")
+            raise ValueError(f"{name!r} is not a filter; choose from {', '.join(NAMES)}")
         by_name.setdefault(name, []).append(value)
-    # What costs little comes first.
+    # Cheap filters come first.
     return [_filter(name, by_name[name]) for name in NAMES if name in by_name]
 
 
@@ -132,29 +134,29 @@ def _filter(name: str, values: list[str]) -> Filter:
         case "triple":
             return any_of(*map(with_triple, values))
         case _:
-            return any_of(*map(answering, values))
+            return any_of(*map(matching_ask, values))
 
 
-class _Last(threading.local):
-    """The item that was read last on a thread, as its filters are asked one after the other."""
+class _LastParsedEvent(threading.local):
+    """Per-thread cache of the last parsed event, so that consecutive filters parse its body only once."""
 
     item: Item | None = None
     quads: tuple[Quad, ...] = ()
 
 
-_LAST = _Last()
+_LAST_PARSED = _LastParsedEvent()
 
 
-def quads_of(item: Item) -> tuple[Quad, ...]:
-    """What the body says in RDF; nothing where it is not RDF, or not well-formed, or nested too deep to be read."""
-    if _LAST.item is not item:
-        _LAST.quads = _read(item)
-        _LAST.item = item
-    return _LAST.quads
+def quads_of(event: Item) -> tuple[Quad, ...]:
+    """Return the quads in an event's body, or an empty tuple if the body is not valid RDF or is nested too deeply."""
+    if _LAST_PARSED.item is not event:
+        _LAST_PARSED.quads = _read(event)
+        _LAST_PARSED.item = event
+    return _LAST_PARSED.quads
 
 
-def _read(item: Item) -> tuple[Quad, ...]:
+def _read(event: Item) -> tuple[Quad, ...]:
     try:
-        return quads_in(item.body, rdf_format(item.syntax))
+        return quads_in(event.body, rdf_format(event.syntax))
     except UnsupportedMediaType:
         return ()

@@ -1,22 +1,28 @@
-"""Following a stream over any number of connections, as a flow without I/O (see `clients/protocol/flows.py`).
+"""Consuming a stream across reconnects, as a flow without I/O (see `clients/protocol/flows.py`).
 
-Nothing is lost and nothing comes twice, as far as the server's history reaches: each connection asks for what comes
-after an item that was had (`last-seen`), and what was had is not given again.
+As far as the server's history reaches, no event is lost or duplicated. Each connection requests the events
+after one that
+was processed (`last-seen`), and events that were already processed are dropped.
 
-**What can be known of a gap.**  To a server that does not know the id, `last-seen` means its whole history, and it
-does not say so.  So we ask for what comes after the last item *but one*: where the history reaches back, the last item
-comes again first, which is the proof, and is dropped.  Where something else comes first, the history no longer
-reaches back to what we had, or the server has begun anew, and items may have been lost: `on_gap` is told when that
-first item comes.  It can't be known where only one item was ever had, or its id alone was given.
+**Detecting gaps.** A server that does not know the `last-seen` ID silently sends its whole history. The
+consumer therefore
+requests the events after the *second to last* one. If the history reaches back far enough, the last event
+arrives again
+first, and is dropped. If another event arrives first, the history is too short or the server has restarted,
+and `on_gap`
+is called. No gap can be detected if only one event was ever received, or if only one ID was given.
 
-**Where a stream has several relays** (`places.py`), a connection begins a while before the last item (`remembered.py`), as
-the next relay has the items in another order.  Servers that know what that is say that they have the item asked for, and
-how long before it they begin: then nothing is missing between, but of an origin that has been silent for longer than that:
-`on_gap` is told where something else of it comes first than the last that was had.  Servers that have not got that item are
-told how old it may be (`away`), and begin there.  Items that a relay could not get are told by markers, which `on_gap`
-is told of, too.
+**Streams with several relays** (`servers.py`). Relays order the events of different publishers differently, so a new
+connection starts some time before the last event (`seen_events.py`). A Triplewire server that has the requested event
+reports how much of this overlap it covers. Then events can be missing only from an origin that was idle for
+longer than
+that, and `on_gap` is called if the first event from such an origin is new. A server that lacks the requested
+event starts
+at its maximum age (`away`). Relays replace events that they could not fetch by gap markers, which also
+trigger `on_gap`.
 
-An item counts as had when more is asked for, or `done` is called: what was interrupted comes again.
+An event counts as processed when the application requests the next one or calls `done`. An event whose processing was
+interrupted is delivered again.
 """
 
 from __future__ import annotations
@@ -47,26 +53,28 @@ from .settings import StreamSettings
 
 logger = logging.getLogger("triplewire.clients")
 
-# Neither is in a history, and both tell of the connection only: what to do at its end is known without them.
-_OF_THE_CONNECTION = {TEST_CONNECTION, STREAM_FINISHED}
+# These commands concern only the connection and are not in any history. The consumer does not need them.
+_CONNECTION_COMMANDS = {TEST_CONNECTION, STREAM_FINISHED}
 
-_PIECE = 256 * 1024
-_BITS = {"deflate": zlib.MAX_WBITS, "gzip": 16 + zlib.MAX_WBITS, "x-gzip": 16 + zlib.MAX_WBITS}
+_MAX_INFLATED_CHUNK_BYTES = 256 * 1024
+_ZLIB_WINDOW_BITS = {"deflate": zlib.MAX_WBITS, "gzip": 16 + zlib.MAX_WBITS, "x-gzip": 16 + zlib.MAX_WBITS}
 
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """Read what comes next of a streamed reply, b"" where it has ended."""
+    """Flow step that reads the next chunk of a streamed response. The result is b"" at the end."""
 
     reply: Reply
 
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """Events may be missing between the last one that was received and `first`.
+    """A possible loss of events, reported to `on_gap`.
 
-    With `missing` they certainly are: the relay could not fetch these, and `first` is the marker for them.  `last_seen`
-    is "" if nothing was received before.
+    Attributes:
+        last_seen: ID of the last event before the gap, or "" if none was received.
+        first: First event after the gap, or the gap marker if `missing` is set.
+        missing: Events that the relay could not fetch. If this is set, the loss is certain.
     """
 
     last_seen: str
@@ -75,16 +83,17 @@ class Gap:
 
 
 Items: TypeAlias = tuple[Item, ...]
-Step: TypeAlias = Call | Wait | Authorize | Read | Items
-FollowFlow: TypeAlias = Generator[Step, Any, None]
+ConsumerStep: TypeAlias = Call | Wait | Authorize | Read | Items
+FollowFlow: TypeAlias = Generator[ConsumerStep, Any, None]
 
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """Whom the follower tells what, all on the consumer's own thread; exceptions end the following.
+    """The application's filters and callbacks. They run on the consumer's thread, and an exception stops the consumer.
 
-    `filters` are asked in turn: an item that one of them refuses is not given, and not shown to the others.
-    `commands` tells whether commands of sources, and markers of gaps, are given like items; no filter is asked about them.
+    `filters` are applied in order until one rejects the event. With `deliver_commands`, source commands and
+    gap markers are
+    delivered like events, without filtering.
     """
 
     filters: tuple[Callable[[Item], bool], ...] = ()
@@ -95,7 +104,7 @@ class Told:
 
 
 class Following:
-    """One stream, as far as it was followed."""
+    """State of one consumer of one stream, across all of its connections."""
 
     def __init__(  # noqa: PLR0913 - all but two are keywords
         self,
@@ -111,16 +120,16 @@ class Following:
         clock: Callable[[], float] = elapsed_s,
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
-        """It can be followed at any of `urls`, the first of which is asked first; what is in `state` counts before `last_seen`.
+        """Prepare to consume from any of `urls`, starting with the first. A `state` file overrides `last_seen`.
 
-        `clock` gives seconds that do not go back, `wall_clock` seconds since 1970.
+        `clock` returns monotonic time, and `wall_clock` Unix time.
 
         Raises:
-            ClientError: the state is no file of ours.
-            ValueError: one of settings.trusted_redirects is no server's URL.
+            ClientError: The state file is invalid.
+            ValueError: An entry of `settings.trusted_redirects` is not a server URL.
         """
         self._settings = settings
-        self._told = told
+        self._hooks = told
         self._backoff = create_backoff(settings, rng)
         if isinstance(last_seen, str):
             last_seen = LastSeen(last_seen)
@@ -129,7 +138,7 @@ class Following:
         self._progress = Progress(
             settings, self._places, seen, state=state, clock=clock, wall_clock=wall_clock
         )
-        self._connecting = Connector(
+        self._connector = Connector(
             self._places,
             settings,
             backoff=self._backoff,
@@ -137,192 +146,196 @@ class Following:
             authorization=authorization,
             compressed=compressed,
         )
-        self._misled = False  # whether a relay sent what is no stream, and nothing new came since
-        self._pending: deque[Item] = deque()  # what came and has not been dealt with, also what is not wanted
-        self._given: Item | None = None  # as far as that is being dealt with
+        self._relay_misbehaved = False  # A relay sent invalid data, and no new event has arrived since.
+        self._pending: deque[Item] = deque()  # including those that the filters rejected
+        self._given: Item | None = None  # the event that the application is processing
 
     @property
     def last_seen(self) -> str | None:
-        """The id of the last item that was had."""
+        """The ID of the last event that was processed."""
         return self._progress.last_seen
 
     def flow(self) -> FollowFlow:
-        """The items, as many at a time as have come, for ever; returns where the stream ended and `reconnect` is off.
+        """Yield I/O steps and batches of events. Return only if the stream ends and `reconnect` is off.
 
         Raises:
-            BrokerRefused: the server answered with an error of ours (4xx); of relays that a tracker named, two did, or the only one.
-            BrokerMisbehaved: what it sends is no stream of items; of such relays, what two sent.
-            ConnectionLost: it could not be reached at first, or at all with `reconnect` off.
+            BrokerRefused: The server responded with a 4xx. Among relays that a tracker chose, two did, or the
+                only one.
+            BrokerMisbehaved: The server, or two such relays, sent something other than events.
+            ConnectionLost: The first connection failed, or any connection if `reconnect` is off.
         """
-        self._pending.clear()  # of an iteration that was left
+        self._pending.clear()  # left over from an abandoned iteration
         while True:
-            is_again = self._connecting.connected
-            reply = yield from self._connecting.opened()
+            is_reconnect = self._connector.connected
+            reply = yield from self._connector.opened()
             self._progress.opened(reply)
-            if is_again and self._told.on_reconnect is not None:
-                self._told.on_reconnect()
-            lost: ClientError | None = None
+            if is_reconnect and self._hooks.on_reconnect is not None:
+                self._hooks.on_reconnect()
+            connection_error: ClientError | None = None
             try:
-                yield from self._read(reply)
+                yield from self._read_stream(reply)
             except ConnectionLost as error:
-                lost = error
+                connection_error = error
             except BrokerMisbehaved as error:
-                if self._misled or not self._places.is_named:
+                if self._relay_misbehaved or not self._places.is_named:
                     raise
-                self._misled = True
-                lost = error
+                self._relay_misbehaved = True
+                connection_error = error
             finally:
                 self._progress.keep()
             if not self._settings.reconnect:
-                if lost is not None:
-                    raise lost
+                if connection_error is not None:
+                    raise connection_error
                 return
             self._places.lost()
-            if self._told.on_disconnect is not None:
-                self._told.on_disconnect(lost)
+            if self._hooks.on_disconnect is not None:
+                self._hooks.on_disconnect(connection_error)
             yield Wait(self._backoff.next_s())
 
-    def gives(self, item: Item) -> None:
-        """Of what the flow gave last, this item is being dealt with."""
-        self._given = item
+    def gives(self, event: Item) -> None:
+        """Record that the application is now processing `event` from the current batch."""
+        self._given = event
 
     def had(self) -> None:
-        """What was given has been dealt with."""
-        given, self._given = self._given, None
-        while given is not None and self._pending:
-            item = self._pending.popleft()
-            self._remember(item)
-            if item is given:
+        """Mark all events up to the last delivered event as processed."""
+        delivered, self._given = self._given, None
+        while delivered is not None and self._pending:
+            event = self._pending.popleft()
+            self._record_processed(event)
+            if event is delivered:
                 return
 
     def done(self) -> None:
-        """What was given last has been dealt with, and that is kept."""
+        """Mark the last delivered event as processed, and save the position to the state file."""
         self.had()
         self._progress.keep()
 
-    def _read(self, reply: Reply) -> FollowFlow:
-        reader = ItemReader(FOLLOWED, self._unfit)
-        coding = Decompressor(reply.headers.get("content-encoding", ""))
+    def _read_stream(self, reply: Reply) -> FollowFlow:
+        reader = ItemReader(FOLLOWED, self._log_invalid_event)
+        decompressor = Decompressor(reply.headers.get("content-encoding", ""))
         while data := (yield Read(reply)):
             self._backoff.reset()
             self._progress.came()
-            for piece in coding.pieces(data):
+            for chunk in decompressor.pieces(data):
                 try:
-                    items = reader.feed(piece)
+                    events = reader.feed(chunk)
                 except ItemError as error:
-                    raise self._misbehaved(error) from error
-                for part in _parts(items):
-                    if wanted := self._wanted(part):
-                        self._given = wanted[-1]
-                        yield wanted
-                    self._pass_over()
+                    raise self._build_protocol_error(error) from error
+                for part in _split_at_gap_markers(events):
+                    if selected := self._select_events(part):
+                        self._given = selected[-1]
+                        yield selected
+                    self._mark_all_processed()
                 if reader.error is not None:
-                    raise self._misbehaved(reader.error)
+                    raise self._build_protocol_error(reader.error)
             self._progress.keep()
-        # An item that was cut off at the end comes again.
+        # An event that was truncated by the end of the connection is sent again.
 
-    def _unfit(self, error: ItemError) -> None:
-        """It would come again with every reconnection."""
-        logger.warning("= an item of %s is passed over: %s", self._places.relay, error)
+    def _log_invalid_event(self, error: ItemError) -> None:
+        """Log and skip an invalid event. Raising would not help, because every reconnect would deliver it again."""
+        logger.warning("skipping an invalid event from %s: %s", self._places.relay, error)
 
-    def _misbehaved(self, error: ItemError) -> BrokerMisbehaved:
-        return BrokerMisbehaved(f"{self._places.relay} sends what is no stream of items: {error}")
+    def _build_protocol_error(self, error: ItemError) -> BrokerMisbehaved:
+        return BrokerMisbehaved(f"{self._places.relay} did not send a stream of events: {error}")
 
-    def _wanted(self, items: list[Item]) -> Items:
-        """Those that are to be given; all that are new are pending then."""
-        new: dict[str, Item] = {}
-        for item in items:
-            if item.command in _OF_THE_CONNECTION:
+    def _select_events(self, events: list[Item]) -> Items:
+        """Report gaps, add the new events to the unprocessed ones, and return the events to deliver."""
+        new_events: dict[str, Item] = {}
+        for event in events:
+            if event.command in _CONNECTION_COMMANDS:
                 continue
-            had = item.event_id in self._progress
-            missing = missing_of(item)
+            is_duplicate = event.event_id in self._progress
+            missing = missing_of(event)
             if missing is not None:
-                if not had and item.event_id not in new:
-                    self._tell_of_gap(item, missing)
-            elif self._progress.shows_gap(item, had=had or item.event_id in new):
-                self._tell_of_gap(item)
-            if not had:
-                new.setdefault(item.event_id, item)
-        self._pending.extend(new.values())
-        return tuple(item for item in new.values() if self._is_wanted(item))
+                if not is_duplicate and event.event_id not in new_events:
+                    self._report_gap(event, missing)
+            elif self._progress.shows_gap(event, had=is_duplicate or event.event_id in new_events):
+                self._report_gap(event)
+            if not is_duplicate:
+                new_events.setdefault(event.event_id, event)
+        self._pending.extend(new_events.values())
+        return tuple(event for event in new_events.values() if self._should_deliver(event))
 
-    def _pass_over(self) -> None:
-        """All that came has been dealt with."""
+    def _mark_all_processed(self) -> None:
+        """Mark all received events as processed."""
         while self._pending:
-            self._remember(self._pending.popleft())
+            self._record_processed(self._pending.popleft())
 
-    def _is_wanted(self, item: Item) -> bool:
-        if item.command is not None or missing_of(item) is not None:
-            return self._told.commands
-        return all(passes(item) for passes in self._told.filters)
+    def _should_deliver(self, event: Item) -> bool:
+        if event.command is not None or missing_of(event) is not None:
+            return self._hooks.commands
+        return all(passes(event) for passes in self._hooks.filters)
 
-    def _tell_of_gap(self, first: Item, missing: Missing | None = None) -> None:
-        if self._told.on_gap is not None:
-            self._told.on_gap(Gap(self.last_seen or "", first, missing))
+    def _report_gap(self, first: Item, missing: Missing | None = None) -> None:
+        if self._hooks.on_gap is not None:
+            self._hooks.on_gap(Gap(self.last_seen or "", first, missing))
 
-    def _remember(self, item: Item) -> None:
-        self._progress.add(item)
-        self._misled = False
+    def _record_processed(self, event: Item) -> None:
+        self._progress.add(event)
+        self._relay_misbehaved = False
 
 
-def _parts(items: list[Item]) -> Iterator[list[Item]]:
-    """Cut before each marker of a gap, so that all before it has been dealt with when it is told; the empty list too."""
-    begin = 0
-    for place, item in enumerate(items):
-        if item.event_type == GAP and place > begin:
-            yield items[begin:place]
-            begin = place
-    yield items[begin:]
+def _split_at_gap_markers(events: list[Item]) -> Iterator[list[Item]]:
+    """Split events before each gap marker, so that earlier events are processed before `on_gap` is called.
+
+    Always yields at least one list, which may be empty.
+    """
+    start = 0
+    for index, event in enumerate(events):
+        if event.event_type == GAP and index > start:
+            yield events[start:index]
+            start = index
+    yield events[start:]
 
 
 class Decompressor:
-    """Undoes one response's content coding as it comes: a stream never ends, so nothing may wait for its end.
+    """Incremental decoder for the Content-Encoding of a response that never ends.
 
-    What a server sends may be blocks of several compressors behind one header, each flushed: to zlib that is one stream
-    (RFC 1950).
+    The server may send flushed blocks from several compressors after one header. To zlib that is a single
+    stream (RFC 1950).
     """
 
     def __init__(self, coding: str) -> None:
-        """`coding` is the value of Content-Encoding, "" for none.
+        """Create a decoder for the Content-Encoding `coding`, which is "" for none.
 
         Raises:
-            BrokerMisbehaved: it is one that was not asked for.
+            BrokerMisbehaved: The encoding is not one that the consumer requested.
         """
         name = coding.strip().lower()
-        if name not in _BITS and name not in {"", "identity"}:
+        if name not in _ZLIB_WINDOW_BITS and name not in {"", "identity"}:
             raise BrokerMisbehaved(f"the stream is encoded as {name!r}, which was not asked for")
-        self._bits = _BITS.get(name)
-        self._stream = None if self._bits is None else zlib.decompressobj(self._bits)
-        self._began = False
+        self._window_bits = _ZLIB_WINDOW_BITS.get(name)
+        self._inflater = None if self._window_bits is None else zlib.decompressobj(self._window_bits)
+        self._has_input = False
 
     def pieces(self, data: bytes) -> Iterator[bytes]:
-        """What the next bytes inflate to, at most 256 KiB at a time, so that a little can't become too much.
+        """Yield the decompressed data in chunks of at most 256 KiB, which bounds the memory that a small input can use.
 
         Raises:
-            BrokerMisbehaved: they are not of the coding.
+            BrokerMisbehaved: The data does not match the encoding.
         """
-        if self._stream is None:
+        if self._inflater is None:
             yield data
             return
         while True:
-            piece = self._inflated(data)
-            data = self._stream.unused_data if self._stream.eof else self._stream.unconsumed_tail
-            if self._stream.eof and self._bits is not None:
-                self._stream = zlib.decompressobj(self._bits)
-            if piece:
-                yield piece
-            if not data and len(piece) < _PIECE:
+            chunk = self._inflate_chunk(data)
+            data = self._inflater.unused_data if self._inflater.eof else self._inflater.unconsumed_tail
+            if self._inflater.eof and self._window_bits is not None:
+                self._inflater = zlib.decompressobj(self._window_bits)
+            if chunk:
+                yield chunk
+            if not data and len(chunk) < _MAX_INFLATED_CHUNK_BYTES:
                 return
 
-    def _inflated(self, data: bytes) -> bytes:
-        assert self._stream is not None
-        began, self._began = self._began, self._began or bool(data)
+    def _inflate_chunk(self, data: bytes) -> bytes:
+        assert self._inflater is not None
+        had_input, self._has_input = self._has_input, self._has_input or bool(data)
         try:
-            return self._stream.decompress(data, _PIECE)
+            return self._inflater.decompress(data, _MAX_INFLATED_CHUNK_BYTES)
         except zlib.error as error:
-            if began or self._bits != zlib.MAX_WBITS:
-                raise BrokerMisbehaved(f"the stream is not what its encoding says: {error}") from error
+            if had_input or self._window_bits != zlib.MAX_WBITS:
+                raise BrokerMisbehaved(f"the stream does not match its Content-Encoding: {error}") from error
         # `deflate` without its zlib header is a common mistake (RFC 9110, 8.4.1.2).
-        self._bits = -zlib.MAX_WBITS
-        self._stream = zlib.decompressobj(self._bits)
-        return self._inflated(data)
+        self._window_bits = -zlib.MAX_WBITS
+        self._inflater = zlib.decompressobj(self._window_bits)
+        return self._inflate_chunk(data)

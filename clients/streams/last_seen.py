@@ -1,4 +1,4 @@
-"""Which item a consumer had last, kept in a file, so that another start goes on behind it."""
+"""A consumer's position in a stream, and the file that preserves it across restarts."""
 
 from __future__ import annotations
 
@@ -10,18 +10,21 @@ from pathlib import Path
 from triplewire.broker.errors import ClientError
 from triplewire.broker.runtime.files import write_atomically
 
-# Two ids, which may be as long as an item's headers and are escaped, a URL and their names: what is larger is no file of ours.
-_LARGEST_BYTES = 1024 * 1024
+# Enough for two escaped IDs of maximum header size and a URL. A larger file is not a state file.
+_MAX_STATE_FILE_BYTES = 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
 class LastSeen:
-    """The ids of the last item and of the one before it, None where it is not known.
+    """A consumer's position in a stream.
 
-    With both, a server is asked for what comes after the one before: that the last comes again first is the proof
-    that its history reaches back so far.  `relay` is the URL where it was had, where there are several: another relay
-    has the items of different publishers in another order.  `at` is when the last was published, in seconds since
-    1970, or earlier; None where it is not known.
+    Attributes:
+        last_id: ID of the last processed event.
+        previous_id: ID of the event before it, if known. The consumer resumes after this one, so that
+            receiving the last event again proves that the server's history has no gap.
+        relay_url: URL of the relay that sent the event, if there are several. Relays order the events of
+            different publishers differently.
+        published_at: Unix time at or before which the last event was published, if known.
     """
 
     last: str
@@ -31,24 +34,25 @@ class LastSeen:
 
 
 class LastSeenFile:
-    """A file with mode 600, replaced as a whole, so that nobody reads half of it.
+    """State file with a consumer's position. It has mode 600 and is replaced atomically.
 
-    It is not synced: a loss of power can take the last seconds, and the items of these come again.
-    All methods raise OSError.
+    The file is not synced: after a power loss, the events of the last seconds may be delivered again. All
+    methods can raise
+    `OSError`.
     """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self.path = Path(os.path.realpath(path))
 
     def read(self) -> LastSeen | None:
-        """What was kept, None where nothing was yet.
+        """Return the saved position, or None if the file does not exist.
 
         Raises:
-            ClientError: it is no file of ours.
+            ClientError: The file is not a consumer's state file.
         """
         try:
             with self.path.open("rb") as file:
-                text = file.read(_LARGEST_BYTES + 1)
+                text = file.read(_MAX_STATE_FILE_BYTES + 1)
         except FileNotFoundError:
             return None
         try:
@@ -59,18 +63,18 @@ class LastSeenFile:
             last = before = relay = at = 0
         if (
             not isinstance(last, str)
-            or not all(isinstance(each, str | None) for each in (before, relay))
+            or not all(isinstance(value, str | None) for value in (before, relay))
             or not isinstance(at, float | None)
         ):
-            raise ClientError(f"{self.path}: expected the last item's id as a consumer keeps it")
+            raise ClientError(f"{self.path}: expected a consumer's state file with the last event's ID")
         return LastSeen(last, before, relay, at)
 
-    def keep(self, seen: LastSeen) -> None:
-        """Put it in the place of what is there."""
-        document: dict[str, str | float | None] = {"last_seen": seen.last, "before": seen.before}
-        if seen.relay is not None:
-            document["relay"] = seen.relay
-        if seen.at is not None:
-            document["at"] = seen.at
+    def keep(self, position: LastSeen) -> None:
+        """Replace the saved position."""
+        document: dict[str, str | float | None] = {"last_seen": position.last, "before": position.before}
+        if position.relay is not None:
+            document["relay"] = position.relay
+        if position.at is not None:
+            document["at"] = position.at
         text = json.dumps(document)
         write_atomically(self.path, f"{text}\n".encode(), private=True, sync=False)

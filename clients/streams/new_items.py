@@ -1,4 +1,4 @@
-"""`new_item` makes an item to publish, with an id of its own and the present time."""
+"""Creation of events for publishing."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from triplewire.broker.wire.items import Item
 
 
-def new_item(  # noqa: PLR0913 - the item's own fields, all but three by keyword
+def new_item(  # noqa: PLR0913 - the event's fields, mostly keyword-only
     source_id: str,
     syntax: str,
     body: bytes,
@@ -18,12 +18,20 @@ def new_item(  # noqa: PLR0913 - the item's own fields, all but three by keyword
     event_type: str | None = None,
     headers: Iterable[tuple[str, str]] = (),
 ) -> Item:
-    """An event of `source_id` with a random ID and the present time.
+    """Create an event with a random ID and the current time.
+
+    Args:
+        source_id: ID of the event's producer.
+        syntax: Media type of the body, such as `text/turtle`.
+        body: Content of the event.
+        application_id: ID of the application that the event belongs to.
+        event_type: Application-defined type of the event.
+        headers: Extension headers, as pairs of name and value.
 
     Raises:
-        ItemError: a value is not allowed.
+        ItemError: A value is not allowed in the wire format.
     """
-    # Milliseconds and the offset of the local time, as the publishers of Ztreamy write it.
+    # Milliseconds and the local UTC offset, like Ztreamy's publishers.
     now = dt.datetime.now().astimezone().isoformat(timespec="milliseconds")
     return Item(
         str(uuid.uuid4()),

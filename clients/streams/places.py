@@ -1,12 +1,13 @@
-"""Where a stream can be followed: the URLs that a user gave, the relay that was followed last, and where these redirect.
+"""The servers from which a stream can be consumed, and the rules for following their redirects. No I/O.
 
-Each time the first URL is asked first, as a tracker knows which relay is best; where it does not answer, the relay that we
-had, which may be well; then the other URLs.  No I/O.
+Every attempt starts with the user's first URL, because a tracker knows the best relay. If it does not respond, the
+consumer tries the previous relay, which may still work, and then the user's other URLs.
 
-A token goes to the servers that the user named, and to those of `trusted_redirects`.  It goes on to another server only
-where a tracker that the user named says so: to send consumers to relays is what a tracker is for, it has been given the
-token by then, and relays want to know who follows.  Any other server that sends us elsewhere is not believed so much, and
-nobody can make us leave TLS (RFC 9110, 15.4; RFC 6750, 5.3).
+The token is sent to the servers that the user configured and to those in `trusted_redirects`. It is forwarded
+to another
+server only on a redirect from a configured tracker: redirecting is a tracker's purpose, the tracker already
+has the token,
+and relays need it. A redirect from https to http is never followed (RFC 9110, 15.4; RFC 6750, 5.3).
 """
 
 from __future__ import annotations
@@ -25,15 +26,15 @@ from .settings import StreamSettings
 
 REDIRECTS = frozenset({301, 302, 303, 307, 308})
 MOST_HOPS = 5
-_MOST_CHARS = 65_536  # an item's id in it can be as long as headers are
-_PORTS = {"http": 80, "https": 443}
-_NODE = "triplewire-node"
-# Of relays that failed one after the other; a tracker learns of them within seconds.
-_MOST_AVOIDED = 8
+_MOST_CHARS = 65_536  # The URL may contain an event ID of maximum header size.
+_DEFAULT_PORTS = {"http": 80, "https": 443}
+_NODE_HEADER = "triplewire-node"
+# A tracker learns about failed relays within seconds, so a short list is enough.
+_MAX_AVOIDED_RELAYS = 8
 
 
 class Origin(NamedTuple):
-    """A server (RFC 6454)."""
+    """The scheme, host and port that identify a server (RFC 6454)."""
 
     scheme: str
     host: str
@@ -41,15 +42,15 @@ class Origin(NamedTuple):
 
     @classmethod
     def of(cls, url: str) -> Origin:
-        """That of a URL.
+        """Return the origin of a URL.
 
         Raises:
-            ValueError: it is none of http or https, or not well-formed.
+            ValueError: The URL is malformed, or is not http or https.
         """
         parts = urlsplit(url)
-        if parts.scheme not in _PORTS or not parts.hostname:
-            raise ValueError(f"{url[:200]!r} is no http or https URL")
-        return cls(parts.scheme, parts.hostname, parts.port or _PORTS[parts.scheme])
+        if parts.scheme not in _DEFAULT_PORTS or not parts.hostname:
+            raise ValueError(f"{url[:200]!r} is not an http or https URL")
+        return cls(parts.scheme, parts.hostname, parts.port or _DEFAULT_PORTS[parts.scheme])
 
     def __str__(self) -> str:
         host = f"[{self.host}]" if ":" in self.host else self.host
@@ -57,61 +58,66 @@ class Origin(NamedTuple):
 
 
 class Trust:
-    """Whom tokens are sent to: the servers of the URLs that a user `named`, and others that it `trusted`.
+    """Rule for which servers may receive the consumer's token after a redirect.
 
     Raises:
-        ValueError: one of these is no http or https URL.
+        ValueError: One of the URLs is not http or https.
     """
 
-    def __init__(self, named: Iterable[str], trusted: Iterable[str] = ()) -> None:
-        self._named = frozenset(map(Origin.of, named))
-        self._known = self._named | frozenset(map(Origin.of, trusted))
+    def __init__(self, configured_urls: Iterable[str], trusted_urls: Iterable[str] = ()) -> None:
+        self._configured_origins = frozenset(map(Origin.of, configured_urls))
+        self._known = self._configured_origins | frozenset(map(Origin.of, trusted_urls))
 
-    def reaches(self, url: str, since: str) -> bool:
-        """Whether a token that may be sent to `since` may be sent on to `url`, where that server sends us."""
+    def reaches(self, url: str, redirecting_url: str) -> bool:
+        """Return whether the token may be sent to `url` after a redirect from `redirecting_url`."""
         if Origin.of(url) in self._known:
             return True
-        return is_at_tracker(since) and Origin.of(since) in self._named
+        return is_at_tracker(redirecting_url) and Origin.of(redirecting_url) in self._configured_origins
 
 
 class Trail:
-    """The way of one request, from one of a user's URLs over servers that send it on.
+    """The path of one request through redirects.
 
-    `url` is where to ask, `shares_token` whether the token may be sent there, `is_moved` whether it was sent on, `node` what
-    the last server that named a relay calls it, "" where none did.
+    Attributes:
+        url: URL to request next.
+        may_send_token: Whether the token may be sent to `url`.
+        was_redirected: Whether a redirect was received.
+        relay_id: Relay named by the most recent Triplewire-Node header, or "".
     """
 
-    def __init__(self, url: str, trust: Trust, *, shares_token: bool = True, node: str = "") -> None:
+    def __init__(
+        self, url: str, token_policy: Trust, *, may_send_token: bool = True, relay_id: str = ""
+    ) -> None:
         self.url = url
-        self.shares_token = shares_token
-        self.node = node
+        self.shares_token = may_send_token
+        self.node = relay_id
         self.is_moved = False
-        self._trust = trust
-        self._been = [url]
+        self._token_policy = token_policy
+        self._visited_urls = [url]
 
     @property
     def start(self) -> str:
-        """Where it began."""
-        return self._been[0]
+        """The URL that was requested first."""
+        return self._visited_urls[0]
 
-    def follow(self, reply: Reply, ours: Iterable[str]) -> None:
-        """Go where a reply of REDIRECTS sends us; the parameters called as `ours` were added here, and are taken off.
+    def follow(self, reply: Reply, added_parameters: Iterable[str]) -> None:
+        """Move to the target of a redirect, removing the query parameters that the consumer added itself.
 
         Raises:
-            BrokerRefused: there is no going there.
+            BrokerRefused: The redirect is invalid, unsafe, circular, or one too many.
         """
         self.is_moved = True
-        self.node = reply.headers.get(_NODE, "")[:200] or self.node
-        url = _without(self._target(reply), frozenset(ours))
-        if url in self._been:
-            self._refuse(reply, f"it sends us in a circle, to {url}")
-        if len(self._been) > MOST_HOPS:
-            self._refuse(reply, f"it was sent on more than {MOST_HOPS} times")
-        self.shares_token = self._trust.reaches(url, self.url if self.shares_token else "")
+        self.node = reply.headers.get(_NODE_HEADER, "")[:200] or self.node
+        url = _strip_parameters(self._validate_location(reply), frozenset(added_parameters))
+        if url in self._visited_urls:
+            self._reject_redirect(reply, f"circular redirect to {url}")
+        if len(self._visited_urls) > MOST_HOPS:
+            self._reject_redirect(reply, f"redirected more than {MOST_HOPS} times")
+        self.shares_token = self._token_policy.reaches(url, self.url if self.shares_token else "")
         self.url = url
-        self._been.append(url)
+        self._visited_urls.append(url)
 
-    def _target(self, reply: Reply) -> str:
+    def _validate_location(self, reply: Reply) -> str:
         location = reply.headers.get("location", "")
         if (
             not location
@@ -119,114 +125,119 @@ class Trail:
             or not location.isascii()
             or not location.isprintable()
         ):
-            self._refuse(reply, "it sends us on, and does not say where to")
+            self._reject_redirect(reply, "redirect without a valid Location header")
         try:
             url = urljoin(self.url, location)
             origin = Origin.of(url)
-            httpx.URL(url)  # what it can't take would be an error of ours later on
+            httpx.URL(url)  # Reject now what httpx would reject later.
         except (ValueError, httpx.InvalidURL):
-            self._refuse(reply, f"it sends us to {location:.200}")
+            self._reject_redirect(reply, f"redirect to the invalid URL {location:.200}")
         if "@" in urlsplit(url).netloc:
-            self._refuse(reply, "it sends us to a URL with a password in it")
+            self._reject_redirect(reply, "redirect to a URL with a password in it")
         if origin.scheme == "http" and Origin.of(self.url).scheme == "https":
-            self._refuse(reply, f"it sends us from https to {origin}")
+            self._reject_redirect(reply, f"redirect from https to {origin}")
         return url
 
-    def _refuse(self, reply: Reply, why: str) -> NoReturn:
-        raise BrokerRefused("bad_redirect", reply.status, f"{self.start}: {why}")
+    def _reject_redirect(self, reply: Reply, reason: str) -> NoReturn:
+        raise BrokerRefused("bad_redirect", reply.status, f"{self.start}: {reason}")
 
 
-def _without(url: str, names: frozenset[str]) -> str:
-    """The URL without its fragment, and without the parameters of these names."""
+def _strip_parameters(url: str, names: frozenset[str]) -> str:
+    """Return a URL without its fragment and without the query parameters in `names`."""
     parts = urlsplit(url)
     query = parts.query
-    given = parse_qsl(query, keep_blank_values=True)
-    if any(name in names for name, _ in given):
-        query = urlencode([pair for pair in given if pair[0] not in names])
+    parameters = parse_qsl(query, keep_blank_values=True)
+    if any(name in names for name, _ in parameters):
+        query = urlencode([pair for pair in parameters if pair[0] not in names])
     return urlunsplit((parts.scheme, parts.netloc, parts.path, query, ""))
 
 
 class Places:
-    """The places of one consumer; `relay` is the URL of the one that it follows or followed last, None before that."""
+    """The servers that one consumer can connect to. `relay_url` is the current or most recent one, or None."""
 
-    def __init__(self, urls: Sequence[str], settings: StreamSettings, relay: str | None = None) -> None:
-        """`relay` is where a process before this one was.
+    def __init__(self, urls: Sequence[str], settings: StreamSettings, relay_url: str | None = None) -> None:
+        """Start with the user's `urls`, and with the `relay_url` that a previous process used.
 
         Raises:
-            ValueError: one of settings.trusted_redirects is no server's URL.
+            ValueError: An entry of `settings.trusted_redirects` is not a server URL.
         """
         self._urls = tuple(dict.fromkeys(urls))
         self._region = settings.region
-        self._tracker_s = settings.tracker_s
-        self._trust = Trust(self._urls, settings.trusted_redirects)
+        self._tracker_timeout_s = settings.tracker_s
+        self._token_policy = Trust(self._urls, settings.trusted_redirects)
         self._last: Trail | None = None
-        self._avoided: dict[str, None] = {}
-        self.relay = relay
+        self._avoided_relays: dict[str, None] = {}
+        self.relay = relay_url
 
     @property
     def are_several(self) -> bool:
-        """Whether it can be followed at more than one place, as far as is known."""
+        """Whether the stream is known to be available from more than one server."""
         return len(self._urls) > 1 or self._last is not None or self.relay not in {None, self._urls[0]}
 
     @property
     def is_named(self) -> bool:
-        """Whether a tracker named the relay that is followed: it knows others."""
+        """Whether a tracker chose the current relay, and can therefore offer another one."""
         return self._last is not None and self._last.url == self.relay and bool(self._last.node)
 
     def trails(self) -> Iterator[Trail]:
-        """Where to try, in this order."""
+        """Yield a route for each server, in the order in which to try them."""
         first, *others = self._urls
-        yield Trail(first, self._trust)
-        last = self._last
-        if last is not None and last.url not in self._urls:
-            yield Trail(last.url, self._trust, shares_token=last.shares_token, node=last.node)
+        yield Trail(first, self._token_policy)
+        last_route = self._last
+        if last_route is not None and last_route.url not in self._urls:
+            yield Trail(
+                last_route.url,
+                self._token_policy,
+                may_send_token=last_route.shares_token,
+                relay_id=last_route.node,
+            )
         for url in others:
-            yield Trail(url, self._trust)
+            yield Trail(url, self._token_policy)
 
-    def is_last(self, trail: Trail) -> bool:
-        """Whether it is the last of the user's URLs that it began at."""
-        return trail.start == self._urls[-1]
+    def is_last(self, route: Trail) -> bool:
+        """Return whether a route started at the last of the user's URLs."""
+        return route.start == self._urls[-1]
 
-    def patience_s(self, trail: Trail) -> float | None:
-        """How long an answer is waited for; None where it may take its time.
+    def patience_s(self, route: Trail) -> float | None:
+        """Return the timeout for the response head on a route, or None for no special limit.
 
-        Trackers and their relays answer at once.  Of other servers there are some that don't, before there is an item.
+        Trackers and their relays respond immediately. Some other servers respond only when they have an event.
         """
-        is_tracked = is_at_tracker(trail.url) or trail.url not in self._urls
-        return self._tracker_s if is_tracked else None
+        is_tracker_or_relay = is_at_tracker(route.url) or route.url not in self._urls
+        return self._tracker_timeout_s if is_tracker_or_relay else None
 
-    def wishes(self, trail: Trail) -> tuple[tuple[str, str], ...]:
-        """What a tracker is told beside where we go on; nothing to other servers."""
-        if not is_at_tracker(trail.url):
+    def wishes(self, route: Trail) -> tuple[tuple[str, str], ...]:
+        """Return the `region` and `avoid` query parameters if the route leads to a tracker, and otherwise none."""
+        if not is_at_tracker(route.url):
             return ()
         region = (("region", self._region),) if self._region else ()
-        return (*region, *(("avoid", relay) for relay in self._avoided))
+        return (*region, *(("avoid", relay) for relay in self._avoided_relays))
 
-    def reached(self, trail: Trail) -> None:
-        """It is followed there."""
-        self.relay = trail.url
-        self._avoided.clear()
-        if trail.is_moved:
-            self._last = trail
+    def reached(self, route: Trail) -> None:
+        """Record that the consumer has connected over a route."""
+        self.relay = route.url
+        self._avoided_relays.clear()
+        if route.is_moved:
+            self._last = route
 
-    def failed(self, trail: Trail) -> None:
-        """It does not answer as it should: a tracker had better send us elsewhere."""
-        if trail.is_moved:
-            self._avoided[trail.node or _base(trail.url)] = None
-            if len(self._avoided) > _MOST_AVOIDED:
-                del self._avoided[next(iter(self._avoided))]
+    def failed(self, route: Trail) -> None:
+        """Record that a route failed, so that the tracker is asked to avoid its relay."""
+        if route.is_moved:
+            self._avoided_relays[route.node or _base(route.url)] = None
+            if len(self._avoided_relays) > _MAX_AVOIDED_RELAYS:
+                del self._avoided_relays[next(iter(self._avoided_relays))]
 
     def avoid_none(self) -> None:
-        """Nobody knows of a relay that is not avoided: what failed once may be well by now."""
-        self._avoided.clear()
+        """Allow all relays again. Called when no other relay is available, since a failed relay may have recovered."""
+        self._avoided_relays.clear()
 
     def lost(self) -> None:
-        """The relay that it is followed at has gone."""
+        """Record that the connection to the current relay was lost."""
         if self._last is not None and self._last.url == self.relay:
             self.failed(self._last)
 
 
 def _base(url: str) -> str:
-    """What trackers call a relay's streams: what stands before /NAME/compressed."""
+    """Return the part of a relay's URL before /NAME/compressed, by which trackers identify the relay."""
     parts = urlsplit(url)
     return urlunsplit((parts.scheme, parts.netloc, parts.path.rsplit("/", 2)[0], "", ""))

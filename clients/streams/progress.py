@@ -1,6 +1,7 @@
-"""How far a stream was followed: what was had, where a connection goes on, and whether items may be missing between.
+"""A consumer's progress through a stream: where to resume, and whether events may be missing after resuming.
 
-What is had is remembered by `SeenItems`, and the last of it kept in the state's file.  `following.py` has the rules.
+`SeenEvents` remembers the processed events, and the state file stores the last of them. `following.py`
+explains the rules.
 """
 
 from __future__ import annotations
@@ -23,150 +24,158 @@ from .places import Places
 from .remembered import Beginning, SeenItems, elapsed_s
 from .settings import StreamSettings
 
-# A server that has the item that we go on behind says how many seconds before it it begins.
-_COVERED = "triplewire-overlap"
-# Where a connection begins that goes on behind nothing: it can be lost before the first item.
-_POSITION = "triplewire-position"
-_SECONDS = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?")
-_ROUNDING_S = 0.001  # it is said to the millisecond
-_MOST_AWAY_S = 999_999_999  # more digits are none of the protocol
+# Seconds of overlap that the server covers. Present only if the server has the `last-seen` event.
+_OVERLAP_HEADER = "triplewire-overlap"
+# Start position of a connection without `last-seen`, in case the connection is lost before its first event.
+_POSITION_HEADER = "triplewire-position"
+_SECONDS_PATTERN = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?")
+_OVERLAP_ROUNDING_S = 0.001  # The header has millisecond precision.
+_MAX_AWAY_S = 999_999_999  # The protocol allows nine digits.
 
 
 class Progress:
-    """Of one consumer at `places`; `seen` is the last item of a process before this one, and `state` where it is kept.
+    """The position of one consumer in a stream, with the state needed to detect gaps.
 
-    `clock` gives seconds that do not go back, `wall_clock` seconds since 1970.
+    `position` is where a previous process stopped, and `state` the file to save it in. `clock` returns
+    monotonic time, and
+    `wall_clock` Unix time.
     """
 
     def __init__(  # noqa: PLR0913 - all but three are keywords
         self,
         settings: StreamSettings,
-        places: Places,
-        seen: LastSeen | None,
+        servers: Places,
+        position: LastSeen | None,
         *,
         state: LastSeenFile | None = None,
         clock: Callable[[], float] = elapsed_s,
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
         self._overlap_s = settings.overlap_s
-        self._places = places
-        self._state = state
+        self._places = servers
+        self._state_file = state
         self._wall_clock = wall_clock
-        self._seen = self._kept = seen
-        before = filter(None, (seen.before, seen.last)) if seen is not None else ()
-        self._had = SeenItems(settings.remembered_ids, clock, before, self._age_s())
-        self._came_at = math.inf  # what comes now, in seconds since 1970,
-        self._ahead_s = 0.0  # and by how much a publisher's clock was ahead of ours at least
-        self._asked: str | None = None  # the item that this connection goes on behind,
-        self._beginning: Beginning | None = None  # and what is known of that place
-        self._doubtful = False  # whether the first item of this connection tells of a gap,
-        self._uncovered: set[str] = set()  # or the first one of such an origin
+        self._position = self._kept = position
+        previous_ids = filter(None, (position.before, position.last)) if position is not None else ()
+        self._seen_events = SeenItems(settings.remembered_ids, clock, previous_ids, self._position_age_s())
+        self._received_at = math.inf  # Unix time of the current chunk
+        self._publisher_clock_skew_s = 0.0  # lower bound of how far a publisher's clock is ahead
+        self._asked: str | None = None  # `last-seen` of the current connection
+        self._resume_point: Beginning | None = None
+        self._first_event_may_follow_gap = False
+        self._origins_outside_overlap: set[str] = set()  # Their first event may also follow a gap.
 
     def __contains__(self, event_id: str) -> bool:
-        """Whether it was had, as far as is remembered."""
-        return event_id in self._had
+        """Return whether the event was processed and is still remembered."""
+        return event_id in self._seen_events
 
     @property
     def last_seen(self) -> str | None:
-        """The id of the last item that was had."""
-        return self._seen.last if self._seen is not None else None
+        """The ID of the last event that was processed."""
+        return self._position.last if self._position is not None else None
 
     def begins(self, url: str) -> Parameters:
-        """Where to begin at this URL: behind what was had, and earlier where the items may have another order."""
-        seen, places = self._seen, self._places
-        self._asked = self._beginning = None
-        if seen is None:
+        """Return the query parameters for resuming at `url`, with an overlap if the order of events may differ there."""
+        position, servers = self._position, self._places
+        self._asked = self._resume_point = None
+        if position is None:
             return ()
-        elsewhere = places.relay is not None and url != places.relay
-        beginning = self._had.beginning(self._overlap_s) if places.are_several else None
-        self._beginning = beginning
-        self._asked = beginning.event_id if beginning is not None else seen.before or seen.last
-        if beginning is None and not elsewhere:
+        is_other_relay = servers.relay is not None and url != servers.relay
+        resume_point = self._seen_events.beginning(self._overlap_s) if servers.are_several else None
+        self._resume_point = resume_point
+        self._asked = resume_point.event_id if resume_point is not None else position.before or position.last
+        if resume_point is None and not is_other_relay:
             return (("last-seen", self._asked),)
-        overlap_s = self._overlap_s if beginning is None else beginning.overlap_s
-        age_s = self._had.age_s(beginning)
-        # The relay that we had has let go of what it does not know: all that it keeps came later.
-        is_away = elsewhere and age_s <= _MOST_AWAY_S
+        overlap_s = self._overlap_s if resume_point is None else resume_point.overlap_s
+        age_s = self._seen_events.age_s(resume_point)
+        # The same relay has evicted an event that it does not know, so its whole history is newer and is needed.
+        should_send_away = is_other_relay and age_s <= _MAX_AWAY_S
         return (
             ("last-seen", self._asked),
             ("overlap", f"{overlap_s:.3f}".rstrip("0").rstrip(".")),
-            *([("away", str(math.ceil(age_s)))] if is_away else []),
+            *([("away", str(math.ceil(age_s)))] if should_send_away else []),
         )
 
     def opened(self, reply: Reply) -> None:
-        """A connection is open, which begins where was asked last."""
-        seen, beginning = self._seen, self._beginning
-        covered = reply.headers.get(_COVERED)
-        # Where the one that we went on behind is known, what came after it is there.
-        self._doubtful = seen is not None and self._asked != seen.last and covered is None
-        self._uncovered.clear()
-        if beginning is not None and covered is not None and _SECONDS.fullmatch(covered):
-            covered_s = float(covered) + _ROUNDING_S
-            if covered_s < beginning.overlap_s:
-                self._uncovered = self._had.silent(beginning.at - covered_s)
-        self._had.opened(self._had.age_s(beginning) if seen is not None else None)
-        position = reply.headers.get(_POSITION)
-        # Another relay that does not know it would begin with all that it keeps
-        if seen is None and position and not self._places.are_several:
-            self._seen = LastSeen(unquote(position))
+        """Record a new connection that was opened with the most recent `resume_parameters`."""
+        last_position, resume_point = self._position, self._resume_point
+        overlap_header = reply.headers.get(_OVERLAP_HEADER)
+        # If the server knows the `last-seen` event, it also has all later events.
+        self._first_event_may_follow_gap = (
+            last_position is not None and self._asked != last_position.last and overlap_header is None
+        )
+        self._origins_outside_overlap.clear()
+        if (
+            resume_point is not None
+            and overlap_header is not None
+            and _SECONDS_PATTERN.fullmatch(overlap_header)
+        ):
+            covered_s = float(overlap_header) + _OVERLAP_ROUNDING_S
+            if covered_s < resume_point.overlap_s:
+                self._origins_outside_overlap = self._seen_events.silent(resume_point.at - covered_s)
+        self._seen_events.opened(self._seen_events.age_s(resume_point) if last_position is not None else None)
+        position_header = reply.headers.get(_POSITION_HEADER)
+        # Another relay would not know this position, and would send its whole history.
+        if last_position is None and position_header and not self._places.are_several:
+            self._position = LastSeen(unquote(position_header))
 
     def came(self) -> None:
-        """Something comes: see `SeenItems.came`."""
-        self._had.came()
-        self._came_at = self._wall_clock()
+        """Record the arrival time of the events that are added next."""
+        self._seen_events.came()
+        self._received_at = self._wall_clock()
 
-    def shows_gap(self, item: Item, *, had: bool) -> bool:
-        """Whether items may be missing before this one; asked of each that comes and is no marker."""
-        doubtful, self._doubtful = self._doubtful, False
-        origin = _origin(item)
-        silent = origin in self._uncovered
-        self._uncovered.discard(origin)
-        return not had and (doubtful or silent)
+    def shows_gap(self, event: Item, *, had: bool) -> bool:
+        """Return whether events may be missing before `event`. Must be called for every event except gap markers."""
+        first_may_follow_gap, self._first_event_may_follow_gap = self._first_event_may_follow_gap, False
+        origin = _event_origin(event)
+        is_outside_overlap = origin in self._origins_outside_overlap
+        self._origins_outside_overlap.discard(origin)
+        return not had and (first_may_follow_gap or is_outside_overlap)
 
-    def add(self, item: Item) -> None:
-        """One more was had."""
-        if missing_of(item) is not None:
-            self._had.add_marker(item.event_id)  # another relay may have had them
+    def add(self, event: Item) -> None:
+        """Record an event as processed."""
+        if missing_of(event) is not None:
+            self._seen_events.add_marker(event.event_id)  # Not a position: another relay may have no gap.
             return
-        self._had.add(item.event_id, _origin(item), self._late_s(item))
-        if item.command is None and self.last_seen != item.event_id:
+        self._seen_events.add(event.event_id, _event_origin(event), self._delivery_delay_s(event))
+        if event.command is None and self.last_seen != event.event_id:
             relay = self._places.relay if self._places.are_several else None
-            self._seen = LastSeen(item.event_id, self.last_seen, relay)
+            self._position = LastSeen(event.event_id, self.last_seen, relay)
 
     def keep(self) -> None:
-        """Put it into the state's file, where that is not there already."""
-        seen = self._seen
-        if self._state is not None and seen is not None and seen != self._kept:
-            age_s = self._had.age_s() if seen.relay is not None else math.inf
-            at = round(self._wall_clock() - age_s, 3) if math.isfinite(age_s) else None
-            self._state.keep(replace(seen, at=at))
-            self._kept = seen
+        """Write the position to the state file if it has changed."""
+        position = self._position
+        if self._state_file is not None and position is not None and position != self._kept:
+            age_s = self._seen_events.age_s() if position.relay is not None else math.inf
+            timestamp = round(self._wall_clock() - age_s, 3) if math.isfinite(age_s) else None
+            self._state_file.keep(replace(position, at=timestamp))
+            self._kept = position
 
-    def _late_s(self, item: Item) -> float:
-        """How long before it came it was published, as it says; infinite: it does not say."""
-        published = published_at(item)
+    def _delivery_delay_s(self, event: Item) -> float:
+        """Return the time from an event's timestamp to its arrival, or infinity if it has no timestamp."""
+        published = published_at(event)
         if published is None:
             return math.inf
-        late_s = self._came_at - published
-        self._ahead_s = max(self._ahead_s, -late_s)
-        return late_s + self._ahead_s
+        delay_s = self._received_at - published
+        self._publisher_clock_skew_s = max(self._publisher_clock_skew_s, -delay_s)
+        return delay_s + self._publisher_clock_skew_s
 
-    def _age_s(self) -> float:
-        """How long ago a process before this one had what it had last; infinite: nobody knows."""
-        at = self._seen.at if self._seen is not None else None
-        age_s = self._wall_clock() - at if at is not None else math.inf
-        return age_s if age_s >= 0 else math.inf  # a clock was set
+    def _position_age_s(self) -> float:
+        """Return the age of the position that a previous process saved, or infinity if it is unknown."""
+        timestamp = self._position.at if self._position is not None else None
+        age_s = self._wall_clock() - timestamp if timestamp is not None else math.inf
+        return age_s if age_s >= 0 else math.inf  # Negative if the clock was set back.
 
 
-def published_at(item: Item) -> float | None:
-    """Its own time in seconds since 1970, which is by the clock of its publisher; None where it has none."""
+def published_at(event: Item) -> float | None:
+    """Return an event's Timestamp as Unix time by the publisher's clock, or None if it is missing or invalid."""
     try:
-        moment = datetime.fromisoformat(item.timestamp or "")
+        timestamp = datetime.fromisoformat(event.timestamp or "")
     except ValueError:
         return None
-    return moment.timestamp() if moment.tzinfo is not None else None
+    return timestamp.timestamp() if timestamp.tzinfo is not None else None
 
 
-def _origin(item: Item) -> str:
-    """Where it was published: of one origin all relays have the items in the same order."""
-    return item.aggregator_ids[0] if item.aggregator_ids else item.source_id
+def _event_origin(event: Item) -> str:
+    """Return the ID of the stream where an event was first published. All relays order one origin's events alike."""
+    return event.aggregator_ids[0] if event.aggregator_ids else event.source_id

@@ -1,8 +1,9 @@
-"""Publishers to a stream: `StreamPublisher` blocks, `AsyncStreamPublisher` is for asyncio.
+"""Stream publishers: the blocking `StreamPublisher`, and `AsyncStreamPublisher` for asyncio.
 
-A server answers when it has taken the items, before anybody has got them.  It takes a POST whole or not at all, and passes
-over an id that is in its history: so one whose answer was lost can be sent again.  For many small items without waiting for
-each answer there is `continuous.py`.
+The server responds when it has accepted the events, before consumers receive them. It accepts all events of a POST or
+none, and drops IDs that are already in its history, so a POST whose response was lost can be repeated.
+`continuous.py`
+sends many small events without waiting for each response.
 """
 
 from __future__ import annotations
@@ -22,12 +23,12 @@ from triplewire.clients.protocol.flows import Call, Flow, Flows
 from .addresses import published_url
 from .settings import StreamSettings
 
-EVENTS = "application/ztreamy-event"
-_ANSWERS = "application/json, */*;q=0.1"
+EVENT_MEDIA_TYPE = "application/ztreamy-event"
+_ACCEPT_HEADER = "application/json, */*;q=0.1"
 
 
 class PublishFlows(Flows):
-    """Makes the flows; `as_json` sends JSON instead of items, `compressed` as gzip."""
+    """Factory of the I/O-free flows that publish events. `as_json` selects JSON, and `compressed` gzip."""
 
     def __init__(
         self,
@@ -38,26 +39,26 @@ class PublishFlows(Flows):
         compressed: bool,
     ) -> None:
         super().__init__(settings, authorization)
-        self._most_items = settings.post_items
-        self._most_bytes = settings.post_bytes
+        self._max_post_events = settings.post_items
+        self._max_post_bytes = settings.post_bytes
         self._as_json = as_json
         self._compressed = compressed
 
-    def publish(self, url: str, items: Iterable[Item]) -> Flow[None]:
-        """Send them, in one POST or in several; returns when the last has been taken.
+    def publish(self, url: str, events: Iterable[Item]) -> Flow[None]:
+        """Publish events in one or more POST requests, and return when the last request has been accepted.
 
         Raises:
-            BrokerRefused: one of the POSTs was not taken, and no later one was sent.
-            ConnectionLost: it may have been taken, or not.
+            BrokerRefused: A request was rejected, and no later request was sent.
+            ConnectionLost: A request may or may not have been accepted.
         """
-        for batch in batches(items, self._most_items, self._most_bytes):
-            yield from self.exchange(self._call(url, batch), _ANSWERS)
+        for batch in batches(events, self._max_post_events, self._max_post_bytes):
+            yield from self.exchange(self._build_request(url, batch), _ACCEPT_HEADER)
 
-    def _call(self, url: str, items: Sequence[Item]) -> Call:
+    def _build_request(self, url: str, events: Sequence[Item]) -> Call:
         if self._as_json:
-            body, media_type = encode_array(items), "application/json"
+            body, media_type = encode_array(events), "application/json"
         else:
-            body, media_type = b"".join(map(encode_item, items)), EVENTS
+            body, media_type = b"".join(map(encode_item, events)), EVENT_MEDIA_TYPE
         headers = {"content-type": media_type}
         if self._compressed:
             body = gzip.compress(body, 6, mtime=0)
@@ -65,25 +66,31 @@ class PublishFlows(Flows):
         return Call("POST", url, (), headers, body, safe=True)
 
 
-def batches(items: Iterable[Item], most_items: int, most_bytes: int) -> Iterator[list[Item]]:
-    """The items in order, in batches of at most so many items, and of so many bytes where they are more than one."""
+def batches(events: Iterable[Item], max_events: int, max_bytes: int) -> Iterator[list[Item]]:
+    """Split events, in order, into batches of at most `max_events` and `max_bytes`. A larger event is its own batch."""
     batch: list[Item] = []
     size = 0
-    for item in items:
-        length = len(encode_item(item))
-        if batch and (len(batch) >= most_items or size + length > most_bytes):
+    for event in events:
+        length = len(encode_item(event))
+        if batch and (len(batch) >= max_events or size + length > max_bytes):
             yield batch
             batch, size = [], 0
-        batch.append(item)
+        batch.append(event)
         size += length
     if batch:
         yield batch
 
 
 class StreamPublisher(Closing):
-    """Publishes events to a stream.  Threads can share a publisher, which keeps its connections.
+    """Blocking publisher of events to a stream. It reuses connections, and threads may share it.
 
-    `url` is the stream's (`http://localhost:8001/events`); `compressed` sends gzip, `as_json` JSON.
+    Args:
+        url: URL of the stream, such as `http://localhost:8001/events`.
+        settings: Timeouts and limits.
+        authorization: Token, or source of tokens.
+        as_json: Whether to send JSON instead of the native format.
+        compressed: Whether to compress requests with gzip.
+        transport: httpx transport, for tests.
     """
 
     def __init__(  # noqa: PLR0913 - all but one are keywords
@@ -102,14 +109,14 @@ class StreamPublisher(Closing):
         self._driver = HttpDriver(settings, transport=transport)
 
     def publish(self, *items: Item) -> None:
-        """Publish events in order; returns when the server has accepted them.
+        """Publish events in order, and return when the server has accepted them.
 
-        Events of one POST (`post_items`, `post_bytes`) are accepted all or none.
+        The events of one POST (`post_items`, `post_bytes`) are accepted atomically.
 
         Raises:
-            BrokerRefused: the server's own error; earlier POSTs were accepted.
-            ConnectionLost: it can't be reached, or did not respond: the events may have been accepted.
-                Publishing them again is harmless while the server's history has their IDs.
+            BrokerRefused: The server rejected a request. Earlier requests were accepted.
+            ConnectionLost: The server is unreachable or did not respond, and may have accepted the events.
+                Publishing them again is harmless while their IDs are in the server's history.
         """
         self._driver.run(self._flows.publish(self._url, items))
 
@@ -119,7 +126,7 @@ class StreamPublisher(Closing):
 
 
 class AsyncStreamPublisher(AsyncClosing):
-    """`StreamPublisher` for asyncio."""
+    """The asyncio version of `StreamPublisher`. It takes the same arguments."""
 
     def __init__(  # noqa: PLR0913 - all but one are keywords
         self,
@@ -137,9 +144,9 @@ class AsyncStreamPublisher(AsyncClosing):
         self._driver = AsyncHttpDriver(settings, transport=transport)
 
     async def publish(self, *items: Item) -> None:
-        """As `StreamPublisher.publish`."""
+        """Publish events in order, and return when the server has accepted them. See `StreamPublisher.publish`."""
         await self._driver.run(self._flows.publish(self._url, items))
 
     async def close(self) -> None:
-        """As `StreamPublisher.close`."""
+        """Close the connections."""
         await self._driver.close()

@@ -1,22 +1,32 @@
-"""Which items a consumer had, and where it begins when it goes on at another relay of the stream.
+"""Memory of the events that a consumer has processed, and the choice of where to resume at another relay.
 
-Two relays have the items of one publisher in the same order, and those of different ones not.  So what is new can stand
-before the last item that was had, by as much as one relay has an item later than the other, and a relay that was cut off
-may have given items that no other has.  It is safe to begin behind an item that was had a while before the last one, and
-some seconds (`overlap_s`) before that: what was had is known here, by its id, and is not given again.  Where the relay
-that was left had nothing of one publisher's any more, while others' items came, it begins as much earlier: the next relay
-may have had that publisher's items all the time.
+Two relays have the events of one publisher in the same order, but interleave different publishers
+differently. At the new
+relay, an unseen event can therefore precede the last processed one, by as much as the relays differ in delay.
+A relay that
+was cut off may also have delivered events that no other relay has. The consumer therefore resumes at an event
+that arrived
+a while before the last one, requests `overlap_s` more seconds before that, and drops duplicates by ID. If one
+publisher's
+events stopped at the old relay while others continued, the overlap grows by that time, because the new relay may have
+received them all along.
 
-Nor must it begin before what is known here.  That reaches back to when the first connection was opened, or, where more
-items came than are remembered, to the oldest of these; a margin keeps away from there.  What came late, as a connection had
-been lost, others had as much earlier.  So a stream that is too fast for `remembered_ids` has a shorter overlap, and still
-nothing comes twice.
+The overlap must not reach back further than the remembered IDs. These go back to the first connection, or to
+the oldest ID
+that has not been evicted; a margin is subtracted. Events that arrived late because of a lost connection reached other
+relays earlier, which is also subtracted. So a stream that is too fast for `remembered_ids` gets a shorter
+overlap, and still
+no duplicates.
 
-**How old an item may be** is told, too, as a relay that does not know it can begin there, and not with all that it keeps.
-It must not be too little, or what came since is lost.  When an item came says nothing of it: who reads slowly, or goes on
-after a while, is given what the server has kept for minutes.  So it counts from when that was published which the connection
-goes on behind, or from when the first one was opened, and never from before what is known here.  Only where an item's own
-time says that it is younger, it is.
+**The maximum age of the resume event** is sent too (`away`), so that a relay that lacks the event can start
+at that time
+instead of sending its whole history. An age that is too small loses events. The arrival time is no bound,
+because a slow
+or returning consumer receives events that are minutes old. The age therefore counts from the publication of
+the event that
+the connection resumed after, or from the first connection, and never from before the remembered IDs. It is
+reduced only
+if the event's own timestamp is later.
 """
 
 from __future__ import annotations
@@ -28,31 +38,31 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-# What was had so long before the last item, other relays have by now.
+# An event that arrived this long before the last one has reached the other relays.
 SETTLED_S = 2.0
-# By how much two relays may differ in when they have an item.
+# Maximum difference between the times at which two relays receive an event.
 MARGIN_S = 1.0
-# Who publishes nothing for longer is taken to be silent; so far back servers begin at most (`overlap_s`).
-_SILENT_S = 60.0
-# In such steps it begins earlier for the sake of one of them: who asks for the same is given what was encoded once.
-_STEP_S = 10.0
-# By then a server has sent what it kept.
-_REPLAY_S = 60.0
-_CONNECTIONS = 32  # of which that is known: between two that give something there may be some that don't
-# Items name their origin, and what they name can be anything.
-_MOST_ORIGINS = 1024
-# Ids of items are as long as publishers like: on average no longer ones are remembered.
-_ID_CHARS = 256
-_MOST_MARKERS = 2048
+# An origin without events for longer counts as idle. This is also the maximum overlap that servers accept.
+_ORIGIN_IDLE_TIMEOUT_S = 60.0
+# The overlap grows in steps, so that consumers request the same range and the server encodes it once.
+_OVERLAP_STEP_S = 10.0
+# A server has finished replaying its history after this time.
+_MAX_REPLAY_DURATION_S = 60.0
+_MAX_TRACKED_CONNECTIONS = 32  # Several connections without events may lie between two with events.
+# Origins come from the events, so their number must be bounded.
+_MAX_TRACKED_ORIGINS = 1024
+# Publishers choose the length of IDs. If the average is longer than this, fewer IDs are remembered.
+_MAX_AVERAGE_ID_CHARS = 256
+_MAX_TRACKED_MARKERS = 2048
 
 
 def elapsed_s() -> float:
-    """Seconds that do not go back, and go on while the machine sleeps, where the system can tell."""
+    """Return monotonic time in seconds, including time spent suspended if the system supports that."""
     return time.clock_gettime(time.CLOCK_BOOTTIME) if sys.platform == "linux" else time.monotonic()
 
 
 class Beginning(NamedTuple):
-    """Where to begin: so many seconds before the item of this id, which came `at` this moment."""
+    """Position to resume at: `overlap_s` seconds before the event `event_id`, which arrived at `received_at`."""
 
     event_id: str
     overlap_s: float
@@ -60,117 +70,136 @@ class Beginning(NamedTuple):
 
 
 class SeenItems:
-    """The ids of the last `most` items that were had; `clock` tells seconds that do not go back."""
+    """The IDs and arrival times of the last `max_ids` processed events. `clock` returns monotonic time."""
 
     def __init__(
-        self, most: int, clock: Callable[[], float], before: Iterable[str] = (), age_s: float = math.inf
+        self,
+        max_ids: int,
+        clock: Callable[[], float],
+        previous_ids: Iterable[str] = (),
+        age_s: float = math.inf,
     ) -> None:
-        """`before` are ids that were had before this process began, `age_s` how long ago, if that is known."""
-        self._most = most
+        """Start with the `previous_ids` that an earlier process handled `age_s` seconds ago (infinite if unknown)."""
+        self._max_ids = max_ids
         self._clock = clock
-        self._before_at = clock() - age_s
-        # When each came, and when it was published at the earliest, as far as its own time says that
-        self._had: OrderedDict[str, tuple[float, float]] = OrderedDict(
-            (each, (self._before_at, -math.inf)) for each in before
+        self._previous_process_at = clock() - age_s
+        # Arrival time of each event, and its earliest possible publication time according to its timestamp.
+        self._times_by_event_id: OrderedDict[str, tuple[float, float]] = OrderedDict(
+            (event_id, (self._previous_process_at, -math.inf)) for event_id in previous_ids
         )
-        self._chars = sum(map(len, self._had))
-        self._markers: OrderedDict[str, None] = OrderedDict()
-        self._since: float | None = None  # from then on all is known that was had
-        self._last_at: float | None = None
-        self._last_published = -math.inf
-        self._came_at = self._behind_at = math.inf
-        self._unknown = -math.inf  # what came up to then was forgotten, or was before all
-        # The last connections: when each was opened, and how old what comes first of it can be.
-        self._connections: deque[tuple[float, float]] = deque(maxlen=_CONNECTIONS)
-        self._origins: OrderedDict[str, float] = OrderedDict()  # when something came of each; the newest last
+        self._total_id_chars = sum(map(len, self._times_by_event_id))
+        self._gap_marker_ids: OrderedDict[str, None] = OrderedDict()
+        self._since: float | None = None  # All events that arrived since then are remembered.
+        self._last_received_at: float | None = None
+        self._last_published_at = -math.inf
+        self._chunk_received_at = self._resumed_after_at = math.inf
+        self._unknown_until = (
+            -math.inf
+        )  # Events up to this time were evicted, or precede the first connection.
+        # For each recent connection: when it was opened, and the maximum age of its first event.
+        self._connections: deque[tuple[float, float]] = deque(maxlen=_MAX_TRACKED_CONNECTIONS)
+        self._origins: OrderedDict[str, float] = OrderedDict()  # most recent last
 
     def __contains__(self, event_id: str) -> bool:
-        return event_id in self._had or event_id in self._markers
+        return event_id in self._times_by_event_id or event_id in self._gap_marker_ids
 
     def opened(self, age_s: float | None = None) -> None:
-        """A connection is open, which goes on behind what was had so long ago, None: behind nothing."""
-        now = self._came_at = self._clock()
-        self._behind_at = now - (age_s or 0.0)
+        """Record a new connection that resumes after an event of age `age_s`, or starts afresh if that is None."""
+        now = self._chunk_received_at = self._clock()
+        self._resumed_after_at = now - (age_s or 0.0)
         if age_s is None:
-            self._unknown = now
-        if self._last_at is not None:
-            late_s = now - self._last_at + self._late_s(self._last_at)
+            self._unknown_until = now
+        if self._last_received_at is not None:
+            delay_s = now - self._last_received_at + self._replay_delay_s(self._last_received_at)
         else:
-            late_s = age_s if age_s is not None and math.isfinite(age_s) else 0.0
-        self._connections.append((now, late_s))
+            delay_s = age_s if age_s is not None and math.isfinite(age_s) else 0.0
+        self._connections.append((now, delay_s))
         if self._since is None:
-            self._since = now - late_s
+            self._since = now - delay_s
 
     def came(self) -> None:
-        """Something comes: what is added from now on came at this moment, whenever it has been dealt with."""
-        self._came_at = self._clock()
+        """Record the current time as the arrival time of the events that are added next."""
+        self._chunk_received_at = self._clock()
 
-    def add(self, event_id: str, origin: str = "", late_s: float = math.inf) -> None:
-        """One more was had, which was published at `origin`, at most so long before it came; infinite: nobody knows."""
-        now = self._last_at = self._came_at
-        self._last_published = now - late_s
-        if event_id not in self._had:
-            self._chars += len(event_id)
-        self._had[event_id] = (now, self._last_published)
+    def add(self, event_id: str, origin: str = "", delay_s: float = math.inf) -> None:
+        """Remember an event from `origin` that was published at most `delay_s` before it arrived (infinite if unknown)."""
+        now = self._last_received_at = self._chunk_received_at
+        self._last_published_at = now - delay_s
+        if event_id not in self._times_by_event_id:
+            self._total_id_chars += len(event_id)
+        self._times_by_event_id[event_id] = (now, self._last_published_at)
         self._origins[origin] = now
         self._origins.move_to_end(origin)
-        if len(self._origins) > _MOST_ORIGINS:
+        if len(self._origins) > _MAX_TRACKED_ORIGINS:
             self._origins.popitem(last=False)
-        while len(self._had) > self._most or self._chars > self._most * _ID_CHARS:
-            forgotten, (at, _) = self._had.popitem(last=False)
-            self._chars -= len(forgotten)
-            self._since = max(at, self._since if self._since is not None else now)
-            self._unknown = max(at, self._unknown)
+        while (
+            len(self._times_by_event_id) > self._max_ids
+            or self._total_id_chars > self._max_ids * _MAX_AVERAGE_ID_CHARS
+        ):
+            evicted_id, (received_at, _) = self._times_by_event_id.popitem(last=False)
+            self._total_id_chars -= len(evicted_id)
+            self._since = max(received_at, self._since if self._since is not None else now)
+            self._unknown_until = max(received_at, self._unknown_until)
 
     def add_marker(self, event_id: str) -> None:
-        """One more that is at one relay only, and no place to go on from."""
-        self._markers[event_id] = None
-        if len(self._markers) > _MOST_MARKERS:
-            self._markers.popitem(last=False)
+        """Remember a gap marker. It exists at only one relay, so it is never used as a resume point."""
+        self._gap_marker_ids[event_id] = None
+        if len(self._gap_marker_ids) > _MAX_TRACKED_MARKERS:
+            self._gap_marker_ids.popitem(last=False)
 
     def beginning(self, overlap_s: float) -> Beginning | None:
-        """Where to begin at another relay; None where no item was had since the first connection."""
-        if self._last_at is None or self._since is None or not self._had:
+        """Return the position to resume at on another relay, or None if no event has arrived yet."""
+        if self._last_received_at is None or self._since is None or not self._times_by_event_id:
             return None
-        known_s = self._last_at - self._since
-        settled = self._last_at - min(SETTLED_S, known_s / 4)
-        anchor = next(
-            (event_id for event_id, (at, _) in reversed(self._had.items()) if at <= settled),
-            next(iter(self._had)),
+        remembered_s = self._last_received_at - self._since
+        propagated_until = self._last_received_at - min(SETTLED_S, remembered_s / 4)
+        anchor_id = next(
+            (
+                event_id
+                for event_id, (received_at, _) in reversed(self._times_by_event_id.items())
+                if received_at <= propagated_until
+            ),
+            next(iter(self._times_by_event_id)),
         )
-        at, _ = self._had[anchor]
-        spare_s = at - self._late_s(at) - self._since - min(MARGIN_S, known_s / 2)
-        steps = math.ceil(max(at - self._heard_at(), 0.0) / _STEP_S)
-        wanted_s = max(overlap_s, min(overlap_s + steps * _STEP_S, _SILENT_S))
-        return Beginning(anchor, min(max(spare_s, 0.0), wanted_s), at)
+        received_at, _ = self._times_by_event_id[anchor_id]
+        max_overlap_s = (
+            received_at - self._replay_delay_s(received_at) - self._since - min(MARGIN_S, remembered_s / 2)
+        )
+        steps = math.ceil(max(received_at - self._oldest_origin_activity(), 0.0) / _OVERLAP_STEP_S)
+        desired_overlap_s = max(overlap_s, min(overlap_s + steps * _OVERLAP_STEP_S, _ORIGIN_IDLE_TIMEOUT_S))
+        return Beginning(anchor_id, min(max(max_overlap_s, 0.0), desired_overlap_s), received_at)
 
-    def age_s(self, beginning: Beginning | None = None) -> float:
-        """How long ago it was published at most where to begin, else what came last; infinite: nobody knows.
+    def age_s(self, resume_point: Beginning | None = None) -> float:
+        """Return the maximum age of the resume point's event, by default the last event, or infinity if it is unknown.
 
-        With the overlap it does not reach back to what is not known here.
+        The age plus the overlap never reaches back beyond the remembered events.
         """
-        at, published, overlap_s = self._last_at, self._last_published, 0.0
-        if beginning is not None:
-            at, published = self._had[beginning.event_id]
-            overlap_s = beginning.overlap_s
-        if at is None:
-            at = self._before_at
-        return self._clock() - max(published, min(at, max(self._behind_at, self._unknown + overlap_s)))
+        received_at, published_at, overlap_s = self._last_received_at, self._last_published_at, 0.0
+        if resume_point is not None:
+            received_at, published_at = self._times_by_event_id[resume_point.event_id]
+            overlap_s = resume_point.overlap_s
+        if received_at is None:
+            received_at = self._previous_process_at
+        return self._clock() - max(
+            published_at, min(received_at, max(self._resumed_after_at, self._unknown_until + overlap_s))
+        )
 
-    def _late_s(self, at: float) -> float:
-        """How much earlier than `at` others can have had what came then, as the server had kept it for us."""
-        for opened_at, late_s in reversed(self._connections):
-            if opened_at <= at:
-                return late_s if at - opened_at < _REPLAY_S else 0.0
+    def _replay_delay_s(self, received_at: float) -> float:
+        """Return how much earlier other relays may have had an event that was replayed to the consumer at `received_at`."""
+        for opened_at, delay_s in reversed(self._connections):
+            if opened_at <= received_at:
+                return delay_s if received_at - opened_at < _MAX_REPLAY_DURATION_S else 0.0
         return 0.0
 
     def silent(self, since: float) -> set[str]:
-        """The origins of which something came of late, and nothing since that moment."""
-        return {origin for origin, at in self._origins.items() if at < since}
+        """Return the recently active origins that have sent no event since the time `since`."""
+        return {origin for origin, received_at in self._origins.items() if received_at < since}
 
-    def _heard_at(self) -> float:
-        """When something came of the origin that is silent for longest, of those that are not silent for good."""
-        assert self._last_at is not None  # by the caller
-        while (at := next(iter(self._origins.values()), self._last_at)) < self._last_at - _SILENT_S:
+    def _oldest_origin_activity(self) -> float:
+        """Return the earliest last-event time among the active origins, and evict origins that have been idle too long."""
+        assert self._last_received_at is not None  # checked by the caller
+        while (
+            received_at := next(iter(self._origins.values()), self._last_received_at)
+        ) < self._last_received_at - _ORIGIN_IDLE_TIMEOUT_S:
             self._origins.popitem(last=False)
-        return at
+        return received_at

@@ -1,4 +1,4 @@
-"""What the clients of streams can be told besides what every client can."""
+"""Settings of the stream clients."""
 
 from __future__ import annotations
 
@@ -9,23 +9,34 @@ from triplewire.clients.settings import ClientSettings
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StreamSettings(ClientSettings):
-    """`ClientSettings` and those of streams; seconds and bytes as their names say."""
+    """`ClientSettings` with additional timeouts and limits for stream consumers and publishers.
 
-    # A stream says something at least every ten minutes, a `Test-Connection` where there is nothing else.
-    # A server that promises one sooner is waited for three times as long, five seconds at least, and never longer than:
-    silence_s: float = 900.0  # after so long without a byte a consumer connects again
-    # Of so many items a consumer knows that it had them.  A relay that has just joined a stream gives what the others keep
-    # for it, the last 30 s; a city's buses are 653 items a second.
+    Attributes:
+        silence_s: Idle time after which a consumer reconnects. A stream sends a heartbeat (`Test-Connection`) at least
+            every ten minutes. If the server announces a shorter interval, the timeout is three times that interval,
+            at least five seconds, and at most `silence_s`.
+        remembered_ids: Number of event IDs that a consumer remembers in order to drop duplicates. A relay that has just
+            joined a stream replays the last 30 s; a city's buses produce 653 events per second.
+        overlap_s: Seconds before its last event at which a consumer resumes on another relay. It is extended if one of
+            several publishers was idle. Servers accept up to 60.
+        region: The consumer's region, so that a tracker chooses a nearby relay.
+        tracker_s: Timeout for the response of a tracker, or of a relay that it chose.
+        trusted_redirects: Additional servers (`https://host:port`) that may receive the token after a redirect.
+        post_items: Maximum number of events in one POST.
+        post_bytes: Maximum size of the events in one POST. A single larger event is still sent.
+        post_s: Maximum duration of a continuous publisher's POST.
+        buffering_s: Time for which a continuous publisher collects events for one chunk.
+        waiting_items: Maximum number of queued events in a continuous publisher. Beyond it, `publish` waits.
+    """
+
+    silence_s: float = 900.0
     remembered_ids: int = 32_768
-    # Where it goes on at another relay of a stream, it begins so many seconds earlier, and more where one of several publishers
-    # had fallen silent; servers take up to 60.
     overlap_s: float = 10.0
-    region: str = ""  # ours: a tracker sends us to a relay that is near
-    tracker_s: float = 5.0  # how long a tracker, or a relay that it sent us to, is waited for
-    # Servers (https://host:port) beside those given that a token is sent on to, where another server sends us there.
+    region: str = ""
+    tracker_s: float = 5.0
     trusted_redirects: tuple[str, ...] = ()
-    post_items: int = 10_000  # one POST has no more items,
-    post_bytes: int = 8 * 1024 * 1024  # no more bytes of them but for its first,
-    post_s: float = 10.0  # and, where it is sent as the items come, takes no longer before it is answered
-    buffering_s: float = 0.05  # how long a continuous publisher gathers items for one chunk
-    waiting_items: int = 10_000  # as many can wait in a continuous publisher; then publishing waits
+    post_items: int = 10_000
+    post_bytes: int = 8 * 1024 * 1024
+    post_s: float = 10.0
+    buffering_s: float = 0.05
+    waiting_items: int = 10_000

@@ -1,1 +1,1 @@
-"""Streams of items over plain HTTP: taken from publishers, kept for a while, written to all who follow."""
+"""Event streams over HTTP: events are accepted from publishers, retained in a history, and sent to all consumers."""

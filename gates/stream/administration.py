@@ -1,4 +1,4 @@
-"""The streams on the HTTP port: the directory, and what administrators do with streams at run time."""
+"""Routes on the HTTP port for listing streams, and for creating and removing them at run time."""
 
 from __future__ import annotations
 
@@ -22,25 +22,27 @@ from .hub import Hub
 log = logging.getLogger("triplewire.gates.stream")
 
 _SECURE = "/secure"
-_MOST_BYTES = 64 * 1024
-_LISTED: dict[int | str, dict[str, Any]] = {
+_MAX_BODY_BYTES = 64 * 1024
+_DIRECTORY_RESPONSES: dict[int | str, dict[str, Any]] = {
     200: {"content": {LD_JSON: {"schema": {"type": "object"}}, "text/html": {"schema": {"type": "string"}}}}
 }
 
 
 class StreamAdministration:
-    """Lists, makes and ends streams for whom the broker's router has put an Access into the request's scope."""
+    """Handlers that list, create and remove streams. They expect the router's `Access` in the request's scope."""
 
-    def __init__(self, hub: Hub, directory: Directory, place: Callable[[str | None, str], str]) -> None:
-        """`place` tells where the stream port is, for one who calls this machine by that name and scheme."""
+    def __init__(
+        self, hub: Hub, directory: Directory, stream_port_url: Callable[[str | None, str], str]
+    ) -> None:
+        """Create the handlers. `stream_port_url` maps a request's host name and scheme to the stream port's URL."""
         self._hub = hub
         self._directory = directory
-        self._place = place
+        self._place = stream_port_url
 
     def router(self) -> APIRouter:
-        """The routes for the FastAPI application."""
+        """Return the routes for the FastAPI application."""
         router = APIRouter(tags=["streams"])
-        for path, method, serve in (
+        for path, method, handler in (
             (PATH, "GET", self.directory),
             (PATH, "POST", self.add),
             (f"{PATH}/{{name}}", "DELETE", self.remove),
@@ -49,18 +51,18 @@ class StreamAdministration:
             for prefix in ("", _SECURE):
                 router.add_api_route(
                     f"{prefix}{path}",
-                    answering(serve),
+                    answering(handler),
                     methods=[method],
-                    name=f"streams_{serve.__name__}",
-                    description=serve.__doc__,
+                    name=f"streams_{handler.__name__}",
+                    description=handler.__doc__,
                     response_model=None,
-                    responses=_LISTED if method == "GET" else None,
+                    responses=_DIRECTORY_RESPONSES if method == "GET" else None,
                     include_in_schema=not prefix and method != "HEAD",
                 )
         return router
 
     async def directory(self, request: Request) -> Response:
-        """The streams that there are: for browsers a page, for others JSON-LD (DCAT)."""
+        """List the streams, as an HTML page for browsers and otherwise as JSON-LD (DCAT)."""
         access = authorized(request.scope, Scope.SUBSCRIBE)
         body, media_type = self._directory.page(
             self._place(request.url.hostname, request.url.scheme), request.headers.get("accept", ""), access
@@ -76,33 +78,33 @@ class StreamAdministration:
         )
 
     async def add(self, request: Request) -> Response:
-        """Make a stream: `{"name": ..., ` and settings of [streams.NAME]`}`; it is there until the broker ends."""
+        """Create a stream that exists until the broker stops. The body has `name` and the settings of [streams.NAME]."""
         access = authorized(request.scope, Scope.ADMIN)
-        name, config = _stream(await _body(request))
+        name, config = _parse_stream_definition(await _read_body(request))
         self._hub.add(name, config)
-        log.info("= %r made the stream %s", access.client, name)
-        shown = {"name": name, "kept": "in memory only: it is not there after a restart"}
-        return answer(shown | asdict(config), 201)
+        log.info("%r created stream %s", access.client, name)
+        summary = {"name": name, "kept": "in memory only: it is not there after a restart"}
+        return answer(summary | asdict(config), 201)
 
     async def remove(self, request: Request) -> Response:
-        """End a stream, until the next start where it is one of the settings."""
+        """Remove a stream. A stream that is defined in the settings returns at the next start."""
         access = authorized(request.scope, Scope.ADMIN)
         name = request.path_params["name"]
         await self._hub.remove(name)
-        log.info("= %r ended the stream %.100s", access.client, name)
+        log.info("%r removed stream %.100s", access.client, name)
         return Response(status_code=204)
 
 
-async def _body(request: Request) -> str:
-    parts = bytearray()
-    async for part in request.stream():
-        parts += part
-        if len(parts) > _MOST_BYTES:
-            raise RequestTooLarge(f"a stream is described in {_MOST_BYTES} bytes")
-    return parts.decode("utf-8", "replace")
+async def _read_body(request: Request) -> str:
+    body = bytearray()
+    async for chunk in request.stream():
+        body += chunk
+        if len(body) > _MAX_BODY_BYTES:
+            raise RequestTooLarge(f"a stream's description may have at most {_MAX_BODY_BYTES} bytes")
+    return body.decode("utf-8", "replace")
 
 
-def _stream(text: str) -> tuple[str, StreamConfig]:
+def _parse_stream_definition(text: str) -> tuple[str, StreamConfig]:
     try:
         document = json_of(text)
     except ValueError as error:

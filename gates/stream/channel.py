@@ -1,21 +1,22 @@
-"""What the main process and its workers tell each other, over a pair of sockets that nobody else has.
+"""Messages between the main process and its stream workers, sent over a private socket pair.
 
 ::
 
-    main -> worker                                worker -> main
-      Begin       who you are                       Ready     I listen
-      Opened      a stream, with what it keeps      Ask       publish, authorize, quotas: answered by Answer
-      ItemsAdded  items, when they were taken       Took      writing a batch took so long
-      BatchSent   they leave now, as one batch      Stats     I am alive; every second
-      Closed      a stream has ended                Received  a client has sent so many bytes
-      Absent      nobody should follow these here   Gave      what was taken by an Ask is not open any more
-      Changed     tokens are to be judged again
-      Answer      to an Ask
-      Refuse      take nobody in any more: 503
-      Stop        end your responses, and then yourself
+    main -> worker                                     worker -> main
+      StartWorker      settings and addresses            WorkerReady     the port is open
+      StreamOpened     a stream and its history          CallRequest     publish, authorize, or check a quota
+      EventsAdded      newly accepted events             SendTimeReport  time spent writing a batch
+      BatchSent        send pending events as a batch    WorkerStats     counters; also the heartbeat
+      StreamClosed     a stream has ended                BytesReceived   bytes that a client sent
+      IsolatedStreams  streams to refuse consumers for   ReleaseQuota    a socket or subscription closed
+      AccessChanged    validate all tokens again
+      CallResponse     result of a CallRequest
+      RefuseClients    respond to new clients with 503
+      StopWorker       end all responses and exit
 
-A message is a pickle behind its length, as both ends are the same program and of one user.  An item goes to each worker
-once, and is pickled once for all of them.
+A message is a length prefix and a pickle, which is safe because both ends are the same program run by the
+same user. Each
+event is pickled once, and sent to each worker once.
 """
 
 from __future__ import annotations
@@ -34,12 +35,12 @@ from triplewire.gates.quotas import Opened as Countable
 
 from .entry import Entry
 
-_LENGTH = struct.Struct("!I")
+_LENGTH_PREFIX = struct.Struct("!I")
 
 
 @dataclass(frozen=True, slots=True)
 class Begin:
-    """The first message: settings, the addresses to listen on, whether anybody may do anything, and the trackers' URLs."""
+    """Message that starts a worker's server, with the settings, listening addresses and tracker URLs."""
 
     config: StreamGateConfig
     limits: LimitsConfig
@@ -49,7 +50,7 @@ class Begin:
 
 
 class Opened(NamedTuple):
-    """A stream: what it keeps, and the number of the last item that has left."""
+    """Message that gives a worker a copy of a stream and its history."""
 
     name: str
     config: StreamConfig
@@ -61,66 +62,66 @@ class Opened(NamedTuple):
 
 
 class ItemsAdded(NamedTuple):
-    """Items that were taken, in order; some may have been part of `Opened`."""
+    """Message with newly accepted events, in order. Some may already have been part of `StreamOpened`."""
 
     name: str
     entries: tuple[Entry, ...]
 
 
 class BatchSent(NamedTuple):
-    """Everything up to the number `last` that has not left leaves as one batch."""
+    """Message that tells a worker to send its pending events up to `last_number` as one batch."""
 
     name: str
     last: int
 
 
 class Closed(NamedTuple):
-    """The stream has ended."""
+    """Message that a stream has ended."""
 
     name: str
 
 
 class Absent(NamedTuple):
-    """See `Feed.absent`: these are, and no others."""
+    """Message with the complete set of streams that are cut off from their overlay (`Feed.is_isolated`)."""
 
     names: frozenset[str]
 
 
 class Changed(NamedTuple):
-    """Something was revoked, or permissions are others."""
+    """Message that a token was revoked or permissions have changed."""
 
 
 class Refuse(NamedTuple):
-    """Take nobody in any more; what waits still leaves."""
+    """Message that tells a worker to refuse new clients. Pending events are still sent."""
 
 
 class Stop(NamedTuple):
-    """End all responses, and go."""
+    """Message that tells a worker to end all responses and exit."""
 
 
 class Ready(NamedTuple):
-    """The port is open."""
+    """Message that a worker is listening on the stream port."""
 
 
 class Took(NamedTuple):
-    """See `Feed.took`."""
+    """Message with the time that a worker spent writing one batch to its consumers."""
 
     name: str
     seconds: float
 
 
 class Stats(NamedTuple):
-    """Who is there, and what was done since the start."""
+    """Message with a worker's current consumer counts and its totals since it started."""
 
     consumers: int
     shed: int
     skipped: int
     lanes: int = 0
-    following: tuple[tuple[str, int], ...] = ()  # how many follow each stream that somebody follows
+    following: tuple[tuple[str, int], ...] = ()  # only streams that have consumers
 
 
 class Received(NamedTuple):
-    """See `Quotas.received`."""
+    """Message that charges received bytes to a client's quota."""
 
     client: str
     address: str | None
@@ -128,7 +129,7 @@ class Received(NamedTuple):
 
 
 class Gave(NamedTuple):
-    """See `Quotas.give`: one that was taken by a `Take`."""
+    """Message that releases a quota slot acquired by `AcquireQuotaCall`."""
 
     what: Countable
     client: str
@@ -136,7 +137,7 @@ class Gave(NamedTuple):
 
 
 class Publish(NamedTuple):
-    """See `Feed.publish`; answered by its receipt."""
+    """A worker's request to publish events. The result is a `PublishReceipt`."""
 
     name: str
     items: tuple[Item, ...]
@@ -144,20 +145,20 @@ class Publish(NamedTuple):
 
 
 class Authorize(NamedTuple):
-    """See `Authority.access`; answered by that."""
+    """A worker's request to validate a token. The result is an `Access`."""
 
     token: str | None
 
 
 class Requested(NamedTuple):
-    """See `Quotas.request`; answered by None."""
+    """A worker's request to count one HTTP request against a quota. The result is None."""
 
     client: str
     address: str | None
 
 
 class Take(NamedTuple):
-    """See `Quotas.take`; answered by None."""
+    """A worker's request to count one socket or subscription against a quota. The result is None."""
 
     what: Countable
     client: str
@@ -165,7 +166,7 @@ class Take(NamedTuple):
 
 
 class Ask(NamedTuple):
-    """A question with its number."""
+    """Message with a worker's call to the main process, and the ID that matches it to its response."""
 
     number: int
     what: Question
@@ -175,7 +176,7 @@ Question: TypeAlias = Publish | Authorize | Requested | Take
 
 
 class Answer(NamedTuple):
-    """What was asked for, or why not."""
+    """Message with the result or the error of a worker's call."""
 
     number: int
     result: Any
@@ -183,7 +184,7 @@ class Answer(NamedTuple):
 
 
 class Wrong(NamedTuple):
-    """A BrokerError on its way; pickle would make it of its sentence alone."""
+    """A `BrokerError` with all of its attributes. Pickling the exception itself would keep only its message."""
 
     kind: type[BrokerError]
     description: str
@@ -191,11 +192,11 @@ class Wrong(NamedTuple):
 
     @classmethod
     def of(cls, error: BrokerError) -> Wrong:
-        """The error without its traceback."""
+        """Capture an error without its traceback."""
         return cls(type(error), error.description, dict(vars(error)))
 
     def error(self) -> BrokerError:
-        """The same error, to be raised here."""
+        """Recreate the original error, for raising it in this process."""
         error = self.kind.__new__(self.kind, self.description)
         error.args = (self.description,)
         vars(error).update(self.fields)
@@ -203,106 +204,109 @@ class Wrong(NamedTuple):
 
 
 def packed(message: object) -> bytes:
-    """The message as it is sent."""
+    """Serialize a message with its length prefix."""
     data = pickle.dumps(message, protocol=pickle.HIGHEST_PROTOCOL)
-    return _LENGTH.pack(len(data)) + data
+    return _LENGTH_PREFIX.pack(len(data)) + data
 
 
 class Channel(asyncio.Protocol):
-    """One end: `on_message` is called with each message, `on_lost` when the other end has gone."""
+    """One end of the connection between the main process and a worker.
+
+    It calls `on_message` for each message, and `on_lost` when the connection closes.
+    """
 
     def __init__(self, on_message: Callable[[Any], None], on_lost: Callable[[], None]) -> None:
         self._on_message = on_message
         self._on_lost = on_lost
         self._transport: asyncio.Transport | None = None
-        self._received = bytearray()  # what is no whole message yet
-        self.unread_since: float | None = None  # by the loop's clock: when the other end stopped reading
+        self._read_buffer = bytearray()
+        self.unread_since: float | None = None  # loop time at which the peer stopped reading
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """It is there."""
+        """Store the transport of the new connection."""
         self._transport = cast("asyncio.Transport", transport)
 
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - however it ended
-        """The other end has gone, or this one was closed."""
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the cause does not matter
+        """Report that the connection was closed by either end."""
         self._transport = None
         self._on_lost()
 
     def pause_writing(self) -> None:
-        """The other end is behind."""
+        """Record when the peer stopped reading."""
         self.unread_since = asyncio.get_running_loop().time()
 
     def resume_writing(self) -> None:
-        """It reads again."""
+        """Record that the peer is reading again."""
         self.unread_since = None
 
     def data_received(self, data: bytes) -> None:
-        """Some bytes: whole messages are handed on."""
-        received = self._received
-        received += data
-        while len(received) >= _LENGTH.size:
-            end = _LENGTH.size + _LENGTH.unpack_from(received)[0]
-            if len(received) < end:
+        """Buffer incoming bytes and dispatch each complete message."""
+        buffer = self._read_buffer
+        buffer += data
+        while len(buffer) >= _LENGTH_PREFIX.size:
+            end = _LENGTH_PREFIX.size + _LENGTH_PREFIX.unpack_from(buffer)[0]
+            if len(buffer) < end:
                 return
-            message = received[_LENGTH.size : end]
-            del received[:end]
-            self._on_message(pickle.loads(message))  # noqa: S301 - our own process wrote it
+            message = buffer[_LENGTH_PREFIX.size : end]
+            del buffer[:end]
+            self._on_message(pickle.loads(message))  # noqa: S301 - written by the broker's own process
 
     def send(self, message: object) -> None:
-        """Send it when the other end reads."""
+        """Queue a message for sending."""
         self.write(packed(message))
 
     def write(self, data: bytes) -> None:
-        """The same of a message that is packed."""
+        """Queue the bytes of a message that `pack_message` has serialized."""
         if self._transport is not None:
             self._transport.write(data)
 
     @property
     def unread_bytes(self) -> int:
-        """What the other end has not taken."""
+        """The number of bytes in the write buffer that the peer has not read."""
         return 0 if self._transport is None else self._transport.get_write_buffer_size()
 
     def close(self) -> None:
-        """Hang up when all is sent."""
+        """Close the connection after sending the buffered messages."""
         if self._transport is not None:
             self._transport.close()
 
 
 class Asking:
-    """Questions of a worker that wait for their answers."""
+    """A worker's calls to the main process that are waiting for their responses."""
 
     def __init__(self, channel: Channel) -> None:
         self._channel = channel
-        self._waiting: dict[int, asyncio.Future[Any]] = {}
-        self._number = 0
+        self._pending_calls: dict[int, asyncio.Future[Any]] = {}
+        self._last_call_id = 0
 
-    async def ask(self, what: Question) -> Any:
-        """The answer.
+    async def ask(self, request: Question) -> Any:
+        """Send a request to the main process and return its result.
 
         Raises:
-            BrokerError: the other end says why not, or it has gone.
+            BrokerError: The main process refused the request or has exited.
         """
-        self._number += 1
-        number = self._number
-        future = self._waiting[number] = asyncio.get_running_loop().create_future()
-        self._channel.send(Ask(number, what))
+        self._last_call_id += 1
+        call_id = self._last_call_id
+        future = self._pending_calls[call_id] = asyncio.get_running_loop().create_future()
+        self._channel.send(Ask(call_id, request))
         try:
             return await future
         finally:
-            self._waiting.pop(number, None)
+            self._pending_calls.pop(call_id, None)
 
-    def answered(self, answer: Answer) -> None:
-        """An answer has come."""
-        future = self._waiting.pop(answer.number, None)
+    def answered(self, response: Answer) -> None:
+        """Complete the pending call that a response belongs to."""
+        future = self._pending_calls.pop(response.number, None)
         if future is None or future.done():
             return
-        if answer.error is None:
-            future.set_result(answer.result)
+        if response.error is None:
+            future.set_result(response.result)
         else:
-            future.set_exception(answer.error.error())
+            future.set_exception(response.error.error())
 
     def lost(self) -> None:
-        """There will be no answers."""
-        for future in self._waiting.values():
+        """Fail all pending calls because the main process has exited."""
+        for future in self._pending_calls.values():
             if not future.done():
-                future.set_exception(EngineError("the broker's main process has gone"))
-        self._waiting.clear()
+                future.set_exception(EngineError("the broker's main process has exited"))
+        self._pending_calls.clear()

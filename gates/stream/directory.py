@@ -1,7 +1,8 @@
-"""What streams there are: a page for people, and for machines a DCAT catalogue in JSON-LD with terms of SSN/SOSA.
+"""The list of streams: an HTML page for people, and a DCAT catalog in JSON-LD with SSN/SOSA terms for programs.
 
-W3C DCAT 3, 6 for datasets and distributions; W3C SSN, 4 for what observes.  What can be seen of a stream, its rate and
-its sources, is that of the items it keeps: the sources of the newest of them.
+See W3C DCAT 3, section 6 for datasets and distributions, and W3C SSN, section 4 for sensors. A stream's rate
+and sources
+are computed from the newest events in its history.
 """
 
 from __future__ import annotations
@@ -21,11 +22,11 @@ from .feed import Feed
 
 PATH = "/streams"
 LD_JSON = "application/ld+json"
-_SOURCES = 100  # are told of each stream
-_LOOKED_AT = 2048  # items, for their sources
-_RECENT_S = 60.0
-_KEPT_S = 1.0  # what was found out about a stream is good for so long
-_CONTEXT = {
+_MAX_LISTED_SOURCES = 100  # per stream
+_MAX_SAMPLED_EVENTS = 2048  # to find a stream's sources
+_RATE_PERIOD_S = 60.0
+_SUMMARY_TTL_S = 1.0
+_JSON_LD_CONTEXT = {
     "dcat": "http://www.w3.org/ns/dcat#",
     "dct": "http://purl.org/dc/terms/",
     "sosa": "http://www.w3.org/ns/sosa/",
@@ -34,29 +35,29 @@ _CONTEXT = {
     "tw": "urn:triplewire:",
     "dcat:accessURL": {"@type": "@id"},
 }
-_ITEMS = "application/ztreamy-stream"
-_WAYS = (
-    ("stream", _ITEMS, "items as they come"),
-    ("compressed", _ITEMS, "the same, always compressed"),
-    ("stream", "application/x-ldjson", "a JSON object a line"),
+_NATIVE_MEDIA_TYPE = "application/ztreamy-stream"
+_HTTP_DISTRIBUTIONS = (
+    ("stream", _NATIVE_MEDIA_TYPE, "events as they arrive"),
+    ("compressed", _NATIVE_MEDIA_TYPE, "the same, always compressed"),
+    ("stream", "application/x-ldjson", "one JSON object per line"),
     ("stream", "text/event-stream", "events, for browsers"),
-    ("long-polling", _ITEMS, "what came since last-seen, or else the next"),
-    ("priority", _ITEMS, "without a window, for relays"),
+    ("long-polling", _NATIVE_MEDIA_TYPE, "events since last-seen, or else the next batch"),
+    ("priority", _NATIVE_MEDIA_TYPE, "without batching delay, for relays"),
 )
-_SOCKET_WAYS = (
-    ("stream", "application/x-ldjson", "text messages, each some JSON objects, one a line, over WebSocket"),
-    ("stream", _ITEMS, "items in binary messages, over WebSocket by the subprotocol ztreamy-stream"),
+_WEBSOCKET_DISTRIBUTIONS = (
+    ("stream", "application/x-ldjson", "WebSocket text messages with one JSON object per line"),
+    ("stream", _NATIVE_MEDIA_TYPE, "binary WebSocket messages, with the subprotocol ztreamy-stream"),
 )
-_STYLE = "body{font:1rem/1.5 system-ui;margin:2rem auto;max-width:60rem;padding:0 1rem}table{border-collapse:collapse}td,th{text-align:left;padding:.2rem 1rem .2rem 0}"
-# The page needs its style, and nothing else.
-_POLICY = (
+_PAGE_CSS = "body{font:1rem/1.5 system-ui;margin:2rem auto;max-width:60rem;padding:0 1rem}table{border-collapse:collapse}td,th{text-align:left;padding:.2rem 1rem .2rem 0}"
+# Allows the page's own style sheet and nothing else.
+_CONTENT_SECURITY_POLICY = (
     "default-src 'none'; base-uri 'none'; form-action 'none'; style-src 'sha256-"
-    f"{base64.b64encode(hashlib.sha256(_STYLE.encode()).digest()).decode()}'"
+    f"{base64.b64encode(hashlib.sha256(_PAGE_CSS.encode()).digest()).decode()}'"
 )
 
 
 class Directory:
-    """Lists the streams `feeds`, whichever there are when it is asked."""
+    """Renderer of the list of streams. It reads the live mapping `feeds` on every request."""
 
     def __init__(
         self,
@@ -64,53 +65,57 @@ class Directory:
         clock: Callable[[], float] = time.time,
         trackers: Sequence[str] = (),
     ) -> None:
-        """`trackers` are the URLs of those that arrange the streams with `overlay`."""
+        """Create the directory. `trackers` are the URLs of the trackers for streams with `overlay`."""
         self._feeds = feeds
         self._clock = clock
         self._trackers = trackers
         self._known: dict[str, tuple[float, dict[str, Any]]] = {}
 
-    def page(self, base: str, accept: str, access: Access) -> tuple[bytes, str]:
-        """The directory and its media type; of the streams that `access` may follow.
+    def page(self, base_url: str, accept: str, access: Access) -> tuple[bytes, str]:
+        """Return the body and media type of the list of the streams that `access` may read.
 
-        `base` is where the stream port is, as `http://localhost:8001`.
+        `base_url` is the URL of the stream port, such as `http://localhost:8001`.
         """
-        base = base.rstrip("/")
-        told = [
-            self._told(self._feeds[name]) for name in sorted(self._feeds) if access.rights.may_follow(name)
+        base_url = base_url.rstrip("/")
+        summaries = [
+            self._cached_summary(self._feeds[name])
+            for name in sorted(self._feeds)
+            if access.rights.may_follow(name)
         ]
         if _wants_html(accept):
-            return _html(base, told).encode(), "text/html; charset=utf-8"
+            return _html(base_url, summaries).encode(), "text/html; charset=utf-8"
         document = {
-            "@context": _CONTEXT,
-            "@id": f"{base}{PATH}",
+            "@context": _JSON_LD_CONTEXT,
+            "@id": f"{base_url}{PATH}",
             "@type": "dcat:Catalog",
             "dct:title": "Streams",
-            "dcat:dataset": [_dataset(base, each) | self._overlay(each["name"]) for each in told],
+            "dcat:dataset": [
+                _dataset(base_url, summary) | self._tracker_links(summary["name"]) for summary in summaries
+            ],
         }
         return json.dumps(document, ensure_ascii=False, indent=1).encode("utf-8", "replace"), LD_JSON
 
-    def _overlay(self, name: str) -> dict[str, Any]:
-        """Where the stream's overlay is shown, if it has one."""
+    def _tracker_links(self, name: str) -> dict[str, Any]:
+        """Return the JSON-LD property that links to a stream's overlay at each tracker, if the stream has one."""
         if not (self._trackers and self._feeds[name].config.overlay):
             return {}
         return {
             "tw:tracker": [{"@id": f"{url.rstrip('/')}/#{quote(name, safe='')}"} for url in self._trackers]
         }
 
-    def _told(self, feed: Feed) -> dict[str, Any]:
+    def _cached_summary(self, feed: Feed) -> dict[str, Any]:
         now = self._clock()
-        known = self._known.get(feed.name)
-        if known is None or not now - _KEPT_S < known[0] <= now:
-            known = self._known[feed.name] = (now, _observed(feed, now))
-            for gone in self._known.keys() - self._feeds.keys():
-                del self._known[gone]
-        return known[1]
+        cached = self._known.get(feed.name)
+        if cached is None or not now - _SUMMARY_TTL_S < cached[0] <= now:
+            cached = self._known[feed.name] = (now, _summarize_stream(feed, now))
+            for removed_name in self._known.keys() - self._feeds.keys():
+                del self._known[removed_name]
+        return cached[1]
 
 
-def _observed(feed: Feed, now: float) -> dict[str, Any]:
+def _summarize_stream(feed: Feed, now: float) -> dict[str, Any]:
     history = feed.history
-    entries = history.newest(_LOOKED_AT)
+    entries = history.newest(_MAX_SAMPLED_EVENTS)
     oldest = next(iter(history), None)
     sources = dict.fromkeys(entry.item.source_id for entry in reversed(entries) if entry.item.source_id)
     return {
@@ -119,9 +124,9 @@ def _observed(feed: Feed, now: float) -> dict[str, Any]:
         "kind": feed.config.kind,
         "source_id": feed.source_id,
         "of": feed.config.of,
-        "rate": round(history.count_since(now - _RECENT_S) / _RECENT_S, 3),
-        "sources": [*sources][:_SOURCES],
-        "more_sources": max(0, len(sources) - _SOURCES),
+        "rate": round(history.count_since(now - _RATE_PERIOD_S) / _RATE_PERIOD_S, 3),
+        "sources": [*sources][:_MAX_LISTED_SOURCES],
+        "more_sources": max(0, len(sources) - _MAX_LISTED_SOURCES),
         "kept": len(history),
         "since": oldest.taken_at if oldest is not None else None,
         "newest": entries[-1].taken_at if entries else None,
@@ -129,75 +134,78 @@ def _observed(feed: Feed, now: float) -> dict[str, Any]:
     }
 
 
-def _dataset(base: str, told: dict[str, Any]) -> dict[str, Any]:
-    place = f"{base}/{quote(told['name'])}"
+def _dataset(base_url: str, summary: dict[str, Any]) -> dict[str, Any]:
+    stream_url = f"{base_url}/{quote(summary['name'])}"
     dataset: dict[str, Any] = {
-        "@id": place,
+        "@id": stream_url,
         "@type": ["dcat:Dataset", "sosa:ObservationCollection"],
-        "dct:identifier": told["source_id"],
-        "dct:title": told["title"],
-        "dct:type": told["kind"],
-        "dct:source": [{"@id": f"{base}/{quote(other)}"} for other in told["of"]],
-        "tw:itemsPerSecond": told["rate"],
-        "tw:itemsKept": told["kept"],
-        "tw:window": {"tw:leastSeconds": told["window_s"][0], "tw:mostSeconds": told["window_s"][1]},
+        "dct:identifier": summary["source_id"],
+        "dct:title": summary["title"],
+        "dct:type": summary["kind"],
+        "dct:source": [{"@id": f"{base_url}/{quote(other)}"} for other in summary["of"]],
+        "tw:itemsPerSecond": summary["rate"],
+        "tw:itemsKept": summary["kept"],
+        "tw:window": {"tw:leastSeconds": summary["window_s"][0], "tw:mostSeconds": summary["window_s"][1]},
         "sosa:madeBySensor": [
-            {"@type": "sosa:Sensor", "dct:identifier": source} for source in told["sources"]
+            {"@type": "sosa:Sensor", "dct:identifier": source} for source in summary["sources"]
         ],
-        "tw:sensorsNotListed": told["more_sources"],
+        "tw:sensorsNotListed": summary["more_sources"],
         "dcat:distribution": [
-            *(_distribution(place, *way) for way in _WAYS),
+            *(_build_distribution(stream_url, *distribution) for distribution in _HTTP_DISTRIBUTIONS),
             # ws: for http:, and wss: for https:
-            *(_distribution(f"ws{place.removeprefix('http')}", *way) for way in _SOCKET_WAYS),
+            *(
+                _build_distribution(f"ws{stream_url.removeprefix('http')}", *distribution)
+                for distribution in _WEBSOCKET_DISTRIBUTIONS
+            ),
         ],
     }
-    if told["newest"] is not None:
+    if summary["newest"] is not None:
         dataset["dct:temporal"] = {
             "@type": "dct:PeriodOfTime",
-            "dcat:startDate": _time(told["since"]),
-            "dcat:endDate": _time(told["newest"]),
+            "dcat:startDate": _time(summary["since"]),
+            "dcat:endDate": _time(summary["newest"]),
         }
-    if told["kind"] == "publish":
-        dataset["tw:publish"] = {"@id": f"{place}/publish"}
+    if summary["kind"] == "publish":
+        dataset["tw:publish"] = {"@id": f"{stream_url}/publish"}
     return dataset
 
 
-def _distribution(place: str, access: str, media_type: str, title: str) -> dict[str, Any]:
+def _build_distribution(stream_url: str, endpoint: str, media_type: str, title: str) -> dict[str, Any]:
     return {
         "@type": "dcat:Distribution",
         "dct:title": title,
-        "dcat:accessURL": f"{place}/{access}",
+        "dcat:accessURL": f"{stream_url}/{endpoint}",
         "dcat:mediaType": media_type,
     }
 
 
-def _time(moment: float) -> str:
-    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(moment))
+def _time(timestamp: float) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(timestamp))
 
 
 def _wants_html(accept: str) -> bool:
-    """Browsers name text/html first; machines name their own type, or none."""
-    html, machine = accept.find("text/html"), accept.find("json")
-    return html >= 0 and (machine < 0 or html < machine)
+    """Return whether an Accept header names text/html before any JSON type, as browsers do."""
+    html_index, json_index = accept.find("text/html"), accept.find("json")
+    return html_index >= 0 and (json_index < 0 or html_index < json_index)
 
 
-def _html(base: str, told: list[dict[str, Any]]) -> str:
-    rows = "".join(_row(base, each) for each in told)
+def _html(base_url: str, summaries: list[dict[str, Any]]) -> str:
+    rows = "".join(_render_row(base_url, summary) for summary in summaries)
     return (
         "<!doctype html><html lang=en><meta charset=utf-8>"
-        f'<meta http-equiv=Content-Security-Policy content="{_POLICY}">'
-        f"<title>Streams</title><style>{_STYLE}</style>"
-        "<h1>Streams</h1><table><tr><th>stream<th>what it is<th>items a second<th>kept<th>newest<th>sources</tr>"
-        f"{rows}</table><p>Follow one by <code>curl -N {escape(base)}/NAME/stream</code>.</html>"
+        f'<meta http-equiv=Content-Security-Policy content="{_CONTENT_SECURITY_POLICY}">'
+        f"<title>Streams</title><style>{_PAGE_CSS}</style>"
+        "<h1>Streams</h1><table><tr><th>stream<th>kind<th>events per second<th>kept<th>newest<th>sources</tr>"
+        f"{rows}</table><p>Read a stream with <code>curl -N {escape(base_url)}/NAME/stream</code>.</html>"
     )
 
 
-def _row(base: str, told: dict[str, Any]) -> str:
-    sources = ", ".join(escape(source) for source in told["sources"][:5])
-    more = len(told["sources"]) - 5 + told["more_sources"]
-    newest = "" if told["newest"] is None else _time(told["newest"])
-    link = f"{escape(base)}/{quote(told['name'])}/long-polling?past-events-limit=25&amp;non-blocking=1"
+def _render_row(base_url: str, summary: dict[str, Any]) -> str:
+    sources = ", ".join(escape(source) for source in summary["sources"][:5])
+    unlisted_count = len(summary["sources"]) - 5 + summary["more_sources"]
+    newest = "" if summary["newest"] is None else _time(summary["newest"])
+    link = f"{escape(base_url)}/{quote(summary['name'])}/long-polling?past-events-limit=25&amp;non-blocking=1"
     return (
-        f"<tr><td><a href='{link}'>{escape(told['title'])}</a><td>{escape(told['kind'])}<td>{told['rate']}"
-        f"<td>{told['kept']}<td>{newest}<td>{sources}{f' and {more} more' if more > 0 else ''}</tr>"
+        f"<tr><td><a href='{link}'>{escape(summary['title'])}</a><td>{escape(summary['kind'])}<td>{summary['rate']}"
+        f"<td>{summary['kept']}<td>{newest}<td>{sources}{f' and {unlisted_count} more' if unlisted_count > 0 else ''}</tr>"
     )

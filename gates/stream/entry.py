@@ -1,7 +1,8 @@
-"""An item in its place in its stream, and those that leave together.
+"""Numbered events (`StreamEntry`), and the batches in which they are sent (`EntryBatch`).
 
-Numbers rise by one from 1, in the order in which items were taken; it is the same for all who read.  They never go on
-the wire in Ztreamy's format: they are what the broker's own parts tell positions by.
+A stream numbers its events from 1 in the order in which it accepts them, and all consumers see that order.
+The numbers
+are internal positions and never appear in Ztreamy's wire format.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from triplewire.broker.wire.items import Item, encode_item
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """The item with its number, and when it was taken, in seconds since 1970."""
+    """An event with its number in the stream and the Unix time at which the stream accepted it."""
 
     number: int
     item: Item
@@ -24,7 +25,7 @@ class Entry:
 
 @dataclass(frozen=True)
 class Batch:
-    """Entries of one stream in their order, encoded once for all who are sent them."""
+    """Consecutive entries of one stream, with their encodings cached for all consumers."""
 
     stream: str
     entries: tuple[Entry, ...]
@@ -34,31 +35,31 @@ class Batch:
 
     @property
     def first(self) -> int:
-        """The number of the first entry; a batch that is sent has one."""
+        """The number of the first entry. The batch must not be empty."""
         return self.entries[0].number
 
     @property
     def last(self) -> int:
-        """The number of the last entry."""
+        """The number of the last entry. The batch must not be empty."""
         return self.entries[-1].number
 
     @cached_property
     def plain(self) -> bytes:
-        """The items back to back, nothing between them (facts 0.3)."""
+        """The events in Ztreamy's native format, concatenated without separators."""
         return b"".join([encode_item(entry.item) for entry in self.entries])
 
     @cached_property
     def ldjson(self) -> bytes:
-        """One JSON object a line, each ended by CRLF (facts 1.7)."""
+        """The events as JSON objects, one per line, each ending with CRLF."""
         return encode_lines([entry.item for entry in self.entries])
 
     @cached_property
     def answers(self) -> dict[tuple[bool, bool], bytes]:
-        """Bodies of answers to long polls that were made of it, by whether they are JSON, and whether compressed."""
+        """The cached long-poll response bodies for this batch, keyed by (is JSON, is gzipped)."""
         return {}
 
     def after(self, number: int) -> Batch:
-        """What comes after `number`: itself, or the rest of it, which may be empty."""
+        """Return a batch of the entries after `number`. It may be empty, or be this same batch."""
         if not self.entries or self.first > number:
             return self
         return Batch(self.stream, tuple([entry for entry in self.entries if entry.number > number]))

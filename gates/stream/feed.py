@@ -1,12 +1,17 @@
-"""A `Feed` is one stream as those see it who serve its consumers: in this process, in another, or a part of one.
+"""`Feed`, the interface of a stream for the code that serves its consumers.
 
-**A reader joins without a gap or a duplicate** in one step of the event loop: it sends `history.replay` up to `sent`,
-and from then on what each batch has beyond that (`Fanout.follow`).  A reader that joins with neither a last-seen id nor
-a limit gets whole batches from the first on; only one that has seen an item that still waits in the window (as it came
-from /priority) gets a part of one, once.
+A feed is a stream in this process, a worker's copy of one, or a filtered view of one.
 
-Whoever implements a Feed adds an entry to its `history` when it is taken, not when it leaves in a batch, and leaves
-`sent` where the last batch ended.
+**A consumer joins without gaps or duplicates** within one iteration of the event loop. It is sent
+`history.replay` up to
+`last_sent_number`, and then the part of each batch beyond that (`Fanout.add_consumer`). A consumer without a
+`last-seen` ID
+or a limit receives only whole batches. A consumer that has already seen a pending event on /priority receives
+one partial
+batch.
+
+An implementation must add an entry to `history` when it is accepted, not when it is sent, and must keep
+`last_sent_number` at the end of the last batch.
 """
 
 from __future__ import annotations
@@ -27,7 +32,7 @@ T = TypeVar("T")
 
 
 class Receipt(NamedTuple):
-    """What became of what was published: how many items each, and the number of the last that was taken or 0."""
+    """Result of publishing: counts of accepted, duplicate and looped events, and the last assigned number or 0."""
 
     taken: int
     duplicates: int
@@ -36,54 +41,55 @@ class Receipt(NamedTuple):
 
 
 class Feed(Protocol):
-    """One stream.  All calls, and all that it calls, are on the event loop."""
+    """Interface of one stream. All methods and callbacks run on the event loop."""
 
     name: str  # as in URLs
     config: StreamConfig
-    source_id: str  # its own Source-Id, which its items bear as the last of their Aggregator-Ids
-    history: History  # what it keeps, with what waits in the window
+    source_id: str  # appended to the Aggregator-Ids of its events
+    history: History  # includes events that wait for the next batch
 
     @property
     def sent(self) -> int:
-        """The number of the last item that has left in a batch; 0 before the first."""
+        """The number of the last event that was sent in a batch, or 0."""
 
     @property
     def sign_of_life_s(self) -> float:
-        """Who follows is sent something at least this often, a sign of life where there is nothing else; 0: no promise."""
+        """The longest time between two events or heartbeats sent to a consumer, or 0 if there is no guarantee."""
 
     @property
     def absent(self) -> bool:
-        """Whether it has been out of reach of the others that have it for so long that nobody should follow it here."""
+        """Whether the stream has been cut off from its other relays for so long that consumers should go elsewhere."""
 
     @property
     def closed(self) -> bool:
-        """Whether it has ended: nothing comes any more, and nothing is taken."""
+        """Whether the stream has ended, and no longer accepts or sends events."""
 
     def listen(self, on_batch: Callable[[Batch], None]) -> Callable[[], None]:
-        """Call `on_batch` once a window, in order, with all that came; returns what ends that."""
+        """Call `on_batch` with each batch, in order. Return a function that removes the listener."""
 
     def listen_now(self, on_entries: Callable[[Batch], None]) -> Callable[[], None]:
-        """Call `on_entries` without a window, as soon as those that publish have been answered."""
+        """Call `on_entries` with new events, without batching delay. Return a function that removes the listener."""
 
     def when_closed(self, on_close: Callable[[], None]) -> Callable[[], None]:
-        """Call `on_close` once, after the last batch, when the stream ends; returns what takes that back."""
+        """Call `on_close` once after the stream's last batch. Return a function that removes the listener."""
 
-    def followed(self, change: int) -> None:
-        """So many more follow it, or fewer: consumers, long polls, and what in this process is fed by it."""
+    def followed(self, delta: int) -> None:
+        """Add `delta` to the number of the stream's consumers, which includes long polls and internal readers."""
 
     def took(self, seconds: float) -> None:
-        """Writing a batch to consumers took so long, in another process, say: the window adapts to the slowest."""
+        """Report how long writing a batch to consumers took. The batching window adapts to the slowest report."""
 
-    async def publish(self, items: Sequence[Item], publisher: str) -> Receipt:
-        """Take all of these or none; returns when they are taken, before anybody is sent them.
+    async def publish(self, events: Sequence[Item], publisher: str) -> Receipt:
+        """Accept all of the events or none, and return before they are sent to consumers.
 
         Raises:
-            BrokerError: `publisher` may not publish one of them, they can't be kept, or the stream is closed.
+            BrokerError: The publisher may not publish an event, the history cannot be written, or the stream
+                is closed.
         """
 
 
 class FeedWrapper:
-    """A `Feed` that passes everything on to `feed`; its subclasses change a part of that."""
+    """A `Feed` that delegates everything to another feed. Subclasses override parts of it."""
 
     def __init__(self, feed: Feed) -> None:
         self._feed = feed
@@ -94,65 +100,65 @@ class FeedWrapper:
 
     @property
     def sent(self) -> int:
-        """See `Feed`."""
+        """The number of the last event that the wrapped feed sent in a batch."""
         return self._feed.sent
 
     @property
     def sign_of_life_s(self) -> float:
-        """See `Feed`."""
+        """The heartbeat interval of the wrapped feed."""
         return self._feed.sign_of_life_s
 
     @property
     def absent(self) -> bool:
-        """See `Feed`."""
+        """Whether the wrapped feed is cut off from its other relays."""
         return self._feed.absent
 
     @property
     def closed(self) -> bool:
-        """See `Feed`."""
+        """Whether the wrapped feed has ended."""
         return self._feed.closed
 
     def listen(self, on_batch: Callable[[Batch], None]) -> Callable[[], None]:
-        """See `Feed`."""
+        """Register a listener for batches with the wrapped feed."""
         return self._feed.listen(on_batch)
 
     def listen_now(self, on_entries: Callable[[Batch], None]) -> Callable[[], None]:
-        """See `Feed`."""
+        """Register a listener for new events with the wrapped feed."""
         return self._feed.listen_now(on_entries)
 
     def when_closed(self, on_close: Callable[[], None]) -> Callable[[], None]:
-        """See `Feed`."""
+        """Register a callback for the end of the wrapped feed."""
         return self._feed.when_closed(on_close)
 
-    def followed(self, change: int) -> None:
-        """See `Feed`."""
-        self._feed.followed(change)
+    def followed(self, delta: int) -> None:
+        """Add `delta` to the wrapped feed's number of consumers."""
+        self._feed.followed(delta)
 
     def took(self, seconds: float) -> None:
-        """See `Feed`."""
+        """Report the time for writing a batch to the wrapped feed."""
         self._feed.took(seconds)
 
-    async def publish(self, items: Sequence[Item], publisher: str) -> Receipt:
-        """See `Feed`."""
-        return await self._feed.publish(items, publisher)
+    async def publish(self, events: Sequence[Item], publisher: str) -> Receipt:
+        """Publish events to the wrapped feed."""
+        return await self._feed.publish(events, publisher)
 
 
 class DerivedFeed(FeedWrapper):
-    """A stream that has its items from elsewhere: nobody may publish into it."""
+    """A read-only stream whose events come from a source such as a join, a filter, a relay or a subscription."""
 
-    async def publish(self, items: Sequence[Item], publisher: str) -> Receipt:  # noqa: ARG002 - as `Feed` has it
-        """Refuse.
+    async def publish(self, events: Sequence[Item], publisher: str) -> Receipt:  # noqa: ARG002 - signature of `Feed.publish`
+        """Reject the events, because clients cannot publish to a derived stream.
 
         Raises:
-            Forbidden: always.
+            Forbidden: Always.
         """
-        raise Forbidden(f"nobody publishes into {self.name}: it is a {self.config.kind}")
+        raise Forbidden(f"cannot publish to {self.name}: it is a {self.config.kind}")
 
 
 class Listeners(Generic[T]):
-    """Those that are called when something happens, in the order in which they came; one that fails harms no other.
+    """Callbacks that are called in the order of registration. An exception in one does not affect the others.
 
-    They may come and go at any time, while they are being told, too: who has gone is not told any more.
+    Listeners may be added or removed at any time, even during `notify`. A removed listener is not called again.
     """
 
     def __init__(self) -> None:
@@ -162,27 +168,27 @@ class Listeners(Generic[T]):
         return len(self._listeners)
 
     def add(self, listener: Callable[[T], None]) -> Callable[[], None]:
-        """Call `listener` from now on; returns what ends that, which may be called again."""
+        """Register a listener, and return an idempotent function that removes it."""
         key = object()
         self._listeners[key] = listener
 
-        def end() -> None:
+        def remove() -> None:
             self._listeners.pop(key, None)
 
-        return end
+        return remove
 
-    def tell(self, what: T) -> None:
-        """Call each; an error is logged."""
+    def tell(self, value: T) -> None:
+        """Call every listener with `value`, and log any exceptions."""
         for key, listener in tuple(self._listeners.items()):
             if key in self._listeners:
                 try:
-                    listener(what)
-                except Exception:  # noqa: BLE001 - whatever it is, the others must hear of it all the same
-                    _log.exception("a listener of a stream has failed")
+                    listener(value)
+                except Exception:  # noqa: BLE001 - the other listeners must still be called
+                    _log.exception("stream listener failed")
 
 
 class FeedListeners:
-    """The part of a `Feed` that takes listeners, for those that tell of batches themselves."""
+    """Mixin with the listener methods of `Feed`, for feeds that notify their listeners themselves."""
 
     def __init__(self) -> None:
         self._batch_listeners: Listeners[Batch] = Listeners()
@@ -190,13 +196,13 @@ class FeedListeners:
         self._close_listeners: Listeners[None] = Listeners()
 
     def listen(self, on_batch: Callable[[Batch], None]) -> Callable[[], None]:
-        """See `Feed`."""
+        """Call `on_batch` with each batch. Return a function that removes the listener."""
         return self._batch_listeners.add(on_batch)
 
     def listen_now(self, on_entries: Callable[[Batch], None]) -> Callable[[], None]:
-        """See `Feed`."""
+        """Call `on_entries` with new events, without batching delay. Return a function that removes the listener."""
         return self._now_listeners.add(on_entries)
 
     def when_closed(self, on_close: Callable[[], None]) -> Callable[[], None]:
-        """See `Feed`."""
+        """Call `on_close` when the stream ends. Return a function that removes the listener."""
         return self._close_listeners.add(lambda _: on_close())

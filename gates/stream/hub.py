@@ -1,7 +1,8 @@
-"""The streams of a broker: made by the settings, or at run time by an administrator, with what feeds them.
+"""The registry of a broker's streams, and the tasks that feed them and store their events.
 
-`feeds` is a live mapping: the servers of connections look streams up in it, and are told by `when_changed`.  A stream
-that was made at run time is kept in memory only: after a restart it is not there, as the settings do not have it.
+`StreamHub.feeds` is a live mapping in which the servers look up streams; `add_change_listener` reports
+changes to it. A stream
+that an administrator creates at run time exists only in memory, and is gone after a restart.
 """
 
 from __future__ import annotations
@@ -33,16 +34,16 @@ if TYPE_CHECKING:
 log = logging.getLogger("triplewire.gates.stream")
 
 _AGAIN_S = 1.0
-_LAST_S = 5.0  # for what is still to be passed on or stored at the end
-# What reaches into the broker's machine, or would have to outlive the process.
-_SETTINGS_ONLY = ("keep", "jsap", "python", "credentials", "ca")
-_STORE_FIGURES = ("stored", "store_failed", "store_missed", "store_behind")
+_DRAIN_TIMEOUT_S = 5.0  # for forwarding and storing the last events at shutdown
+# Not allowed at run time: these access the broker's machine, or would have to survive a restart.
+_STATIC_ONLY_SETTINGS = ("keep", "jsap", "python", "credentials", "ca")
+_STORE_METRICS = ("stored", "store_failed", "store_missed", "store_behind")
 
 
 @dataclass(slots=True)
-class _Held:
+class _ManagedStream:
     stream: Stream
-    feed: Feed  # as consumers and publishers see it
+    feed: Feed  # the view for consumers and publishers
     source: JoinedSource | SparqlSource | Relay | None = None
     stored: StoreSink | None = None
     overlay: OverlayFeed | None = None
@@ -52,121 +53,125 @@ class _Held:
 
 
 class Hub:
-    """Makes the streams of `config.streams`; on the running event loop."""
+    """Owner of all streams of a broker. It must be used on the running event loop."""
 
     def __init__(self, config: Config, scheduler: Scheduler, writes: Writes) -> None:
         self.feeds: dict[str, Feed] = {}
         self._config = config
         self._scheduler = scheduler
         self._writes = writes
-        self._carrier: Replicator | None = None
-        self._held: dict[str, _Held] = {}
-        self._changed: Listeners[None] = Listeners()
+        self._replicator: Replicator | None = None
+        self._held: dict[str, _ManagedStream] = {}
+        self._change_listeners: Listeners[None] = Listeners()
         self._closed = False
 
-    def open(self, carrier: Replicator | None = None) -> None:
-        """Make them, each after those that it is made of, and begin to feed them.
+    def open(self, replicator: Replicator | None = None) -> None:
+        """Create the configured streams in dependency order, and start their sources.
 
-        `carrier` takes to other processes what is published into streams with `overlay`.
+        `replicator` sends the events of streams with `overlay` to other relays.
 
         Raises:
-            ConfigError: a query, a filter or a URL in the settings can't be used.
-            StoreError: what a stream keeps can't be read.
+            ConfigError: A query, filter or URL in the settings is invalid.
+            StoreError: A stream's history cannot be read.
         """
-        self._carrier = carrier
-        ahead = {name: stream for name, stream in self._config.streams.items() if stream.kind != "none"}
-        while ahead:  # the settings were checked: there are no circles
-            for name, stream in tuple(ahead.items()):
+        self._replicator = replicator
+        remaining = {name: stream for name, stream in self._config.streams.items() if stream.kind != "none"}
+        while remaining:  # Terminates because validation rejects cycles.
+            for name, stream in tuple(remaining.items()):
                 if all(other in self._held for other in stream.of):
-                    self._make(name, stream)
-                    del ahead[name]
+                    self._create_stream(name, stream)
+                    del remaining[name]
 
-    def when_changed(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Call `changed` when a stream has come or gone; returns what ends that."""
-        return self._changed.add(lambda _: changed())
+    def when_changed(self, callback: Callable[[], None]) -> Callable[[], None]:
+        """Call `callback` when a stream is added or removed. Return a function that removes the listener."""
+        return self._change_listeners.add(lambda _: callback())
 
     def add(self, name: str, config: StreamConfig) -> None:
-        """A stream more, until the broker ends.
+        """Create a stream that exists until the broker stops.
 
         Raises:
-            RequestError: there is one of that name, or it can't be as it should be.
-            BrokerError: what it keeps can't be read.
+            RequestError: The name is in use, or the settings are invalid.
+            BrokerError: The stream's history cannot be read.
         """
         if self._closed:
             raise ShuttingDown("the broker is shutting down")
         if name in self._held:
             raise RequestError(f"there is a stream {name:.100} already", code="stream_exists")
         try:
-            self._check_added(name, config)
-            self._make(name, config)
+            self._check_runtime_stream(name, config)
+            self._create_stream(name, config)
         except ConfigError as error:
             raise MalformedRequest(str(error)) from error
-        self._changed.tell(None)
+        self._change_listeners.tell(None)
 
     async def remove(self, name: str) -> None:
-        """End a stream; what it kept in a file stays there.
+        """Close and remove a stream. Its history file, if any, is not deleted.
 
         Raises:
-            NotFound: there is none.
-            RequestError: others are made of it.
+            NotFound: The stream does not exist.
+            RequestError: Other streams are derived from it.
         """
-        held = self._held.get(name)
-        if held is None or held.is_ending:
+        managed = self._held.get(name)
+        if managed is None or managed.is_ending:
             raise NotFound(f"there is no stream {name:.100}")
-        users = sorted(
+        dependents = sorted(
             other
-            for other, each in self._held.items()
-            if name in each.stream.config.of and not each.is_ending
+            for other, candidate in self._held.items()
+            if name in candidate.stream.config.of and not candidate.is_ending
         )
-        if users:
-            raise RequestError(f"{', '.join(users)} is made of {name}", code="stream_in_use")
-        held.is_ending = True  # the name is not free yet: others may have something of it still
+        if dependents:
+            raise RequestError(f"{', '.join(dependents)} is made of {name}", code="stream_in_use")
+        managed.is_ending = True  # The name stays reserved while others may still use the stream.
         del self.feeds[name]
         try:
-            await _end(held)
+            await _end(managed)
         finally:
             self._held.pop(name, None)
-        self._changed.tell(None)
+        self._change_listeners.tell(None)
 
     async def leave(self) -> None:
-        """Go on without the others: what is published from now on is refused in streams with `overlay`."""
-        overlays = [held.overlay for held in self._held.values() if held.overlay is not None]
+        """Disconnect from the other relays. Streams with `overlay` reject events from then on."""
+        overlays = [managed.overlay for managed in self._held.values() if managed.overlay is not None]
         await asyncio.gather(*(overlay.close() for overlay in overlays))
 
     async def close(self) -> None:
-        """End all: what waits leaves, what is to be stored is stored, then consumers are told."""
+        """Close all streams: send the pending events, finish storing them, and end the consumers' responses."""
         self._closed = True
-        held, self._held = self._held, {}
-        for each in held.values():  # those that are made of others come behind them, and get the rest
-            if isinstance(each.source, JoinedSource) and each.feeding is not None:
-                await asyncio.wait([each.feeding], timeout=_LAST_S)
-            await _end(each)
+        streams, self._held = self._held, {}
+        for managed in streams.values():  # Derived streams come later, so they receive the last events.
+            if isinstance(managed.source, JoinedSource) and managed.feeding is not None:
+                await asyncio.wait([managed.feeding], timeout=_DRAIN_TIMEOUT_S)
+            await _end(managed)
         self.feeds.clear()
 
     def health(self) -> dict[str, Any]:
-        """What happens, in all and by stream."""
-        told = {name: _told(held) for name, held in self._held.items()}
+        """Return the metrics for /health, in total and for each stream."""
+        stream_health = {name: _stream_health(managed) for name, managed in self._held.items()}
         return {
-            **totals([held.stream for held in self._held.values()]),
-            **{name: sum(one.get(name, 0) for one in told.values()) for name in _STORE_FIGURES},
-            "not_kept": sum(bool(held.stream.history.trouble) for held in self._held.values()),
-            "of": told,
+            **totals([managed.stream for managed in self._held.values()]),
+            **{
+                name: sum(metrics.get(name, 0) for metrics in stream_health.values())
+                for name in _STORE_METRICS
+            },
+            "not_kept": sum(bool(managed.stream.history.trouble) for managed in self._held.values()),
+            "of": stream_health,
         }
 
     def trouble(self) -> str:
-        """The first stream that can't be kept, or that nothing comes into, and why; empty where there is none."""
-        for name, held in self._held.items():
-            source = held.source
-            # Where it comes from elsewhere, that may be away
-            reason = held.stream.history.trouble or getattr(source, "trouble", "")
+        """Describe the first stream whose history or source is failing, or return "" if all are healthy."""
+        for name, managed in self._held.items():
+            source = managed.source
+            # Only a source that reads from outside the hub can be unavailable.
+            source_error = "" if source is None or isinstance(source, JoinedSource) else source.trouble
+            reason = managed.stream.history.trouble or source_error
             if reason:
                 return f"{name}: {reason}"
         return ""
 
-    def _check_added(self, name: str, config: StreamConfig) -> None:
+    def _check_runtime_stream(self, name: str, config: StreamConfig) -> None:
         check_stream(name, config)
         check_among(name, config, self._config, self.feeds)
-        for setting in _SETTINGS_ONLY:
+        for setting in _STATIC_ONLY_SETTINGS:
             if getattr(config, setting):
                 raise ConfigError(f"streams.{name}.{setting} can be set in the settings only")
         if config.url and not self._config.security.enabled:
@@ -176,86 +181,88 @@ class Hub:
         if config.kind == "none" or len(self._held) >= self._config.stream.streams:
             raise ConfigError(f"streams.{name}: there are {len(self._held)} streams (stream.streams)")
 
-    def _make(self, name: str, config: StreamConfig) -> None:
-        begin = self._source(name, config)
+    def _create_stream(self, name: str, config: StreamConfig) -> None:
+        create_source = self._prepare_source(name, config)
         folder = folder_of(self._config, config)
         loop = asyncio.get_running_loop()
         stream = open_stream(name, config, loop, folder=folder, silence_s=silence_of(self._config, config))
-        held = _Held(stream, stream if config.kind == "publish" else DerivedFeed(stream))
-        into: Feed = stream
+        managed = _ManagedStream(stream, stream if config.kind == "publish" else DerivedFeed(stream))
+        target: Feed = stream
         if config.store_graph:
             nesting = self._config.limits.nesting
-            mark = None
+            checkpoint = None
             if folder is not None:
-                whose = f"{stream.source_id} {config.store_graph}"
-                mark = StoredMark(folder / f"{name}.stored", whose, stream.history.last)
+                owner = f"{stream.source_id} {config.store_graph}"
+                checkpoint = StoredMark(folder / f"{name}.stored", owner, stream.history.last)
             elif config.overlay and self._config.store.query_endpoint:
-                log.warning("! %s: after a restart items of others may be stored again, or never", name)
-            into = held.stored = StoreSink(stream, config.store_graph, self._writes, nesting, mark)
-            held.storing = asyncio.create_task(_kept_up(held.stored.run, name))
+                log.warning(
+                    "%s: after a restart, events of other relays may be stored twice or not at all", name
+                )
+            target = managed.stored = StoreSink(stream, config.store_graph, self._writes, nesting, checkpoint)
+            managed.storing = asyncio.create_task(_run_with_restart(managed.stored.run, name))
             if config.kind == "publish":
-                held.feed = held.stored
+                managed.feed = managed.stored
         if config.overlay:
-            assert self._carrier is not None  # checked: there are trackers
-            held.feed = held.overlay = replicated(
-                stream, held.feed, self._carrier, self._config.relay, folder
+            assert self._replicator is not None  # Validation ensures that there are trackers.
+            managed.feed = managed.overlay = replicated(
+                stream, managed.feed, self._replicator, self._config.relay, folder
             )
-            if held.stored is not None:
-                held.overlay.followed(1)  # by the store, as long as it is there
-        held.source = begin(into)
-        if held.source is not None:
-            held.feeding = asyncio.create_task(_kept_up(held.source.run, name))
-        self._held[name] = held
-        self.feeds[name] = held.feed
-        log.info("= the stream %s: %s", name, config.kind)
+            if managed.stored is not None:
+                managed.overlay.followed(1)  # The store counts as a permanent consumer.
+        managed.source = create_source(target)
+        if managed.source is not None:
+            managed.feeding = asyncio.create_task(_run_with_restart(managed.source.run, name))
+        self._held[name] = managed
+        self.feeds[name] = managed.feed
+        log.info("opened stream %s (%s)", name, config.kind)
 
-    def _source(
+    def _prepare_source(
         self, name: str, config: StreamConfig
     ) -> Callable[[Feed], JoinedSource | SparqlSource | Relay | None]:
-        """What will feed it; all that can be wrong with that is found before anything is made."""
+        """Validate a stream's source and return a factory for it, so that errors occur before the stream is created."""
         limits = self._config.limits
         if config.kind == "subscription":
             query = query_of(f"streams.{name}", config)
-            return lambda into: SparqlSource(into, query, self._scheduler, limits)
+            return lambda target: SparqlSource(target, query, self._scheduler, limits)
         if config.kind in {"join", "filter"}:
-            passing = passing_of(name, config, limits)
-            others = [self._held[other].feed for other in config.of]
-            return lambda into: JoinedSource(into, others, passing)
+            event_filter = passing_of(name, config, limits)
+            inputs = [self._held[other].feed for other in config.of]
+            return lambda target: JoinedSource(target, inputs, event_filter)
         if config.kind == "relay":
-            from triplewire.gates.stream.sources.relay import Relay, followed  # noqa: PLC0415 - it brings the clients along
+            from triplewire.gates.stream.sources.relay import Relay, followed  # noqa: PLC0415 - imports the client library
 
             followed(name, config)
-            return lambda into: Relay(into, self._config.paths)
+            return lambda target: Relay(target, self._config.paths)
         return lambda _: None
 
 
-async def _kept_up(run: Callable[[], Any], name: str) -> None:
-    """Whatever happens to what feeds a stream, or is fed by it: it is begun again."""
+async def _run_with_restart(run: Callable[[], Any], name: str) -> None:
+    """Run a stream's source or store task, and restart it after any exception."""
     while True:
         try:
             await run()
         except Exception:
-            log.exception("! what feeds the stream %s", name)
+            log.exception("a task of stream %s failed and will be restarted", name)
             await asyncio.sleep(_AGAIN_S)
         else:
             return
 
 
-async def _end(held: _Held) -> None:
-    held.stream.close()
-    if held.storing is not None:  # it ends by itself when it is done
-        await asyncio.wait([held.storing], timeout=_LAST_S)
-    if held.overlay is not None:
-        await held.overlay.close()
-    tasks = [task for task in (held.feeding, held.storing) if task is not None]
+async def _end(managed: _ManagedStream) -> None:
+    managed.stream.close()
+    if managed.storing is not None:  # It ends by itself after storing everything.
+        await asyncio.wait([managed.storing], timeout=_DRAIN_TIMEOUT_S)
+    if managed.overlay is not None:
+        await managed.overlay.close()
+    tasks = [task for task in (managed.feeding, managed.storing) if task is not None]
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def _told(held: _Held) -> dict[str, Any]:
-    stream, counts = held.stream, held.stream.counts
-    told: dict[str, Any] = {
+def _stream_health(managed: _ManagedStream) -> dict[str, Any]:
+    stream, counts = managed.stream, managed.stream.counts
+    health: dict[str, Any] = {
         "kind": stream.config.kind,
         "taken": counts.taken,
         "kept": len(stream.history),
@@ -263,21 +270,21 @@ def _told(held: _Held) -> dict[str, Any]:
         "window_s": round(stream.window.period_s, 4),
     }
     if stream.history.trouble:
-        told["not_kept"] = stream.history.trouble
-    if held.stored is not None:
-        told |= {
-            "stored": held.stored.stored,
-            "store_failed": held.stored.failed,
-            "store_missed": held.stored.missed,
-            "store_behind": held.stored.behind,
+        health["not_kept"] = stream.history.trouble
+    if managed.stored is not None:
+        health |= {
+            "stored": managed.stored.stored,
+            "store_failed": managed.stored.failed,
+            "store_missed": managed.stored.missed,
+            "store_behind": managed.stored.behind,
         }
-    if held.overlay is not None:
-        told |= {"followers": held.overlay.followers, **asdict(held.overlay.counts)}
-        told["not_carried"] = held.overlay.behind
-    if isinstance(held.source, JoinedSource):
-        told["missed"] = held.source.missed
-    elif held.source is not None:
-        told["trouble"] = held.source.trouble
-        if not isinstance(held.source, SparqlSource):
-            told |= {"tries": held.source.tries, "gaps": held.source.gaps}
-    return told
+    if managed.overlay is not None:
+        health |= {"followers": managed.overlay.followers, **asdict(managed.overlay.counts)}
+        health["not_carried"] = managed.overlay.behind
+    if isinstance(managed.source, JoinedSource):
+        health["missed"] = managed.source.missed
+    elif managed.source is not None:
+        health["trouble"] = managed.source.trouble
+        if not isinstance(managed.source, SparqlSource):
+            health |= {"tries": managed.source.tries, "gaps": managed.source.gaps}
+    return health

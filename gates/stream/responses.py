@@ -1,6 +1,7 @@
-"""What is written on the stream port: heads that leave at once, chunks, whole answers, errors in SEPA's form.
+"""Encoding of the stream port's HTTP responses: streaming heads, chunks, complete responses and errors.
 
-Nothing here waits, and all but `hang_up` only makes bytes.  What `Connection` and `Consumer` write is made once and shared.
+Nothing here blocks. Except for `half_close`, the functions only build bytes, which callers can share between
+connections.
 """
 
 from __future__ import annotations
@@ -21,26 +22,30 @@ from triplewire.gates.stream.fanout.forms import Form
 
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 LAST_CHUNK = b"0\r\n\r\n"
-# On all answers: pages of any origin may read them, and must not take them for scripts.
+# Pages of any origin may read the responses, and must not interpret them as scripts.
 _ALWAYS = b"Access-Control-Allow-Origin: *\r\nX-Content-Type-Options: nosniff\r\n"
 _EXPOSED = "Location, Retry-After, Content-Encoding, WWW-Authenticate, Triplewire-Position"
 _GZIP_LEVEL = 6
 
 
 def chunk(data: bytes) -> bytes:
-    """A chunk (RFC 9112, 7.1); never the last one."""
+    """Encode data as an HTTP chunk (RFC 9112, 7.1). Empty data gives b"", never the terminating chunk."""
     return b"%x\r\n%b\r\n" % (len(data), data) if data else b""
 
 
-def stream_head(form: Form, *, deflate: bool, framed: bool) -> bytes:
-    """The head of a response that goes on and on: no cache may keep it, and no proxy hold it back."""
-    return b"HTTP/1.1 200 OK\r\n" + _date() + _stream_fields(form.media_type, deflate, framed)
+def stream_head(wire_format: Form, *, deflate: bool, framed: bool) -> bytes:
+    """Build the head of an endless response, with headers that disable caching and proxy buffering."""
+    return (
+        b"HTTP/1.1 200 OK\r\n"
+        + _date_header()
+        + _encode_stream_headers(wire_format.media_type, deflate, framed)
+    )
 
 
 @lru_cache(maxsize=32)
-def _stream_fields(media_type: str, deflate: bool, framed: bool) -> bytes:
-    # HTTP/1.0 has no chunks: there the body ends with the connection (RFC 9112, 6.1)
-    fields = ["Transfer-Encoding: chunked" if framed else "Connection: close", f"Content-Type: {media_type}"]
+def _encode_stream_headers(media_type: str, deflate: bool, chunked: bool) -> bytes:
+    # HTTP/1.0 has no chunks, so the body ends with the connection (RFC 9112, 6.1).
+    fields = ["Transfer-Encoding: chunked" if chunked else "Connection: close", f"Content-Type: {media_type}"]
     if deflate:
         fields.append("Content-Encoding: deflate")
     fields += ["Cache-Control: no-store", "Vary: Accept, Accept-Encoding", "X-Accel-Buffering: no"]
@@ -48,7 +53,7 @@ def _stream_fields(media_type: str, deflate: bool, framed: bool) -> bytes:
 
 
 def with_field(head: bytes, name: str, value: str) -> bytes:
-    """A response's head with one more field."""
+    """Return an encoded response head with one more header."""
     return head.removesuffix(b"\r\n") + f"{name}: {value}\r\n\r\n".encode("latin-1", "replace")
 
 
@@ -61,7 +66,7 @@ def whole(  # noqa: PLR0913 - the parts of a response
     keep_alive: bool = True,
     head_only: bool = False,
 ) -> bytes:
-    """A response with its length; `head_only` answers a HEAD."""
+    """Build a complete response with Content-Length. `head_only` omits the body, for HEAD requests."""
     fields = [f"HTTP/1.1 {status} {HTTPStatus(status).phrase}"]
     if content_type is not None:
         fields.append(f"Content-Type: {content_type}")
@@ -70,22 +75,23 @@ def whole(  # noqa: PLR0913 - the parts of a response
         fields.append("Connection: close")
     fields.append(f"Content-Length: {len(body)}\r\n")
     head = "\r\n".join(fields).encode("latin-1", "replace")
-    return b"".join([head, _date(), _ALWAYS, b"\r\n", b"" if head_only else body])
+    return b"".join([head, _date_header(), _ALWAYS, b"\r\n", b"" if head_only else body])
 
 
 def failure(
     error: BrokerError, *, keep_alive: bool = True, head_only: bool = False, publishing: bool = False
 ) -> bytes:
-    """SEPA's flat error object.
+    """Build the response for an error, with SEPA's flat error object as its body.
 
-    Whatever means "not now" is a 503: after a 4xx, consumers never come back (facts 1.9).  Publishers do, and are told
-    the truth about their quotas.
+    Temporary errors become 503, because Ztreamy's consumers never reconnect after a 4xx. Publishers do retry,
+    so they get 429
+    for quotas.
 
-    To others a 5xx has no body: Ztreamy's consumers give any body to their reader of items, which understands nothing
-    after it, when they are back (facts 1.9).
+    A 5xx has a body only for publishers. Ztreamy's consumers feed any body to their event parser, which then fails on
+    everything that it receives after reconnecting.
     """
-    too_many = publishing and isinstance(error, TooManyRequests)
-    status = 503 if isinstance(error, Overloaded) and not too_many else error.status
+    is_publisher_quota = publishing and isinstance(error, TooManyRequests)
+    status = 503 if isinstance(error, Overloaded) and not is_publisher_quota else error.status
     headers = [*error_headers(error), ("Access-Control-Expose-Headers", _EXPOSED)]
     if status >= 500 and not publishing:
         return whole(status, headers=headers, keep_alive=keep_alive, head_only=head_only)
@@ -94,7 +100,7 @@ def failure(
 
 
 def preflight(allow: tuple[str, ...], *, keep_alive: bool = True) -> bytes:
-    """The answer to OPTIONS: what there is, and for a browser that any origin may."""
+    """Build the response to OPTIONS, which lists the allowed methods and permits requests from any origin."""
     headers = [
         ("Allow", ", ".join(allow)),
         ("Access-Control-Allow-Methods", ", ".join(allow)),
@@ -105,29 +111,30 @@ def preflight(allow: tuple[str, ...], *, keep_alive: bool = True) -> bytes:
 
 
 def gzipped(body: bytes) -> bytes:
-    """For long polls, whose answers stand alone."""
+    """Compress the complete body of a long-poll response."""
     return gzip.compress(body, _GZIP_LEVEL, mtime=0)
 
 
-def _date() -> bytes:
-    return _date_at(int(time.time()))
+def _date_header() -> bytes:
+    return _date_header_at(int(time.time()))
 
 
 @lru_cache(maxsize=1)
-def _date_at(second: int) -> bytes:
+def _date_header_at(second: int) -> bytes:
     return f"Date: {formatdate(second, usegmt=True)}\r\n".encode()
 
 
 def hang_up(transport: asyncio.Transport) -> None:
-    """Write no more on a connection, so that the other end can still read what was written.
+    """Close the sending side of a connection, so that the peer can still read what was written.
 
-    It is half-closed: a close at once could take the last words away with a reset, where something comes unread.  Over
-    TLS there is no such thing, and it is closed; a connection that the other end has reset is gone.
+    A full close with unread input would send a reset, which can discard the last response. TLS has no
+    half-close, so a TLS
+    connection is closed.
     """
     if not transport.can_write_eof():
         transport.close()
         return
     try:
         transport.write_eof()
-    except OSError:  # the reset has come, and the loop has not told it yet
+    except OSError:  # The peer has reset the connection, and the loop has not reported it yet.
         transport.abort()

@@ -1,69 +1,75 @@
-"""How long the items of a stream wait for each other: as short as the load allows, never longer than the most.
+"""The adaptive batching window: how long a stream's events wait so that they can be sent together.
 
-What leaves together costs each consumer one write, however many items it is.  So a stream with many consumers can't
-afford a batch an item, and one with few need not wait for anything.
+A batch costs one write per consumer, however many events it has. A stream with many consumers cannot afford a
+batch per
+event, while a stream with few consumers need not wait at all.
 
-*Where items come close behind each other, the first waits for the others* as long as the least period is.  A clock that
-ticks makes items wait, too, and puts fewer of them together: with a window of 0.5 s and 4 items a second at random it has
-1.7 batches a second, and this 1.4.  *Where waiting brought nothing, the next item leaves at once*: the last batch was of
-one item, so the stream is quiet; what follows within the period waits for its end, and decides anew.
+*If events arrive close together, the first one waits for the minimum period.* A fixed tick would also delay
+events, but
+combine fewer: with a window of 0.5 s and 4 random events per second it sends 1.7 batches per second, and this
+rule 1.4.
+*If the last batch had only one event, the next event is sent immediately*, because the stream is quiet.
+Events that follow
+within the period wait for its end.
 
-*The period is the least one, or twice the time that writing the last batch took*, if that is more: then a batch is out
-before the next is due, and half of the time is left for publishers and for consumers that come.  What a write took is
-forgotten by half each second, so that the period shrinks when the load goes, and no single report decides for long.
-With a least of 0 a stream that is not busy has no window at all; with a most of 0, too, it never has one.
+*The period is the minimum, or twice the time for writing the last batch* if that is longer, up to the
+maximum. A batch is then
+written before the next is due, and half of the time remains for publishers and new consumers. The measured
+time decays by
+half each second, so the period shrinks with the load and no single measurement dominates for long. With a
+minimum of 0, an
+idle stream has no delay. With a maximum of 0 too, no stream has.
 
-A batch that is large enough leaves before its time: waiting longer would make it cost more, not less.  That bounds what
-waits.
+A batch that reaches its size limit is sent early, since waiting longer would raise its cost. This bounds the
+pending events.
 
-No clock here: moments are given, in seconds by any clock that does not go back.
+This module reads no clock. Callers pass monotonic times in seconds.
 """
 
 from __future__ import annotations
 
 import math
 
-# A period is so many times as long as the writing of a batch.
 REST = 2.0
-# What is known of the load is worth half of it after so long.
+# The measured send time decays by half in this time.
 HALF_LIFE_S = 1.0
-# A batch of so much leaves at once.  At 500 consumers it is half a gigabyte on the wire.
+# A batch of this size is sent immediately. With 500 consumers it is half a gigabyte on the wire.
 FULL_BYTES = 1024 * 1024
 FULL_ITEMS = 4096
 
 
 class Window:
-    """When what waits is due.  A most below the least counts as the least."""
+    """Policy for when a stream sends its next batch. A maximum period below the minimum is raised to the minimum."""
 
-    def __init__(self, least_s: float, most_s: float) -> None:
-        self._least_s = least_s
-        self._most_s = max(least_s, most_s)
-        self._sent = -math.inf
-        self._is_quiet = True  # the last batch was of one item
-        self.period_s = least_s  # how far apart two batches are at the moment
-        self._took_s = 0.0  # as last looked at, when a batch was sent
-        self._reported_s = 0.0  # the slowest since
+    def __init__(self, min_period_s: float, max_period_s: float) -> None:
+        self._min_period_s = min_period_s
+        self._max_period_s = max(min_period_s, max_period_s)
+        self._last_sent_at = -math.inf
+        self._is_quiet = True  # The last batch had one event.
+        self.period_s = min_period_s  # current time between two batches
+        self._decayed_send_time_s = 0.0  # as of the last batch
+        self._latest_send_time_s = 0.0  # slowest report since the last batch
 
     def due(self, now: float) -> float:
-        """The moment at which a batch may leave whose first item came now; in the past where that need not wait."""
-        due = self._sent + self.period_s
-        return due if self._is_quiet else max(due, now + self._least_s)
+        """Return when to send a batch whose first event arrives at `now`. A past time means immediately."""
+        due_at = self._last_sent_at + self.period_s
+        return due_at if self._is_quiet else max(due_at, now + self._min_period_s)
 
     def took(self, seconds: float) -> None:
-        """Writing a batch to all consumers took so long; the slowest counts, where several processes write it."""
-        self._reported_s = max(self._reported_s, seconds)
-        self._set_period()
+        """Record how long writing a batch took. If several processes report a time, the longest counts."""
+        self._latest_send_time_s = max(self._latest_send_time_s, seconds)
+        self._update_period()
 
-    def sent(self, now: float, items: int) -> None:
-        """A batch of so many items leaves at this moment."""
-        if self._sent > -math.inf:
-            faded = self._took_s * 0.5 ** ((now - self._sent) / HALF_LIFE_S)
-            self._took_s = max(faded, self._reported_s)
-            self._reported_s = 0.0
-        self._sent = now
-        self._is_quiet = items == 1
-        self._set_period()
+    def sent(self, now: float, event_count: int) -> None:
+        """Record that a batch of `event_count` events is sent at `now`."""
+        if self._last_sent_at > -math.inf:
+            decayed_s = self._decayed_send_time_s * 0.5 ** ((now - self._last_sent_at) / HALF_LIFE_S)
+            self._decayed_send_time_s = max(decayed_s, self._latest_send_time_s)
+            self._latest_send_time_s = 0.0
+        self._last_sent_at = now
+        self._is_quiet = event_count == 1
+        self._update_period()
 
-    def _set_period(self) -> None:
-        busy_s = REST * max(self._took_s, self._reported_s)
-        self.period_s = min(max(self._least_s, busy_s), self._most_s)
+    def _update_period(self) -> None:
+        busy_s = REST * max(self._decayed_send_time_s, self._latest_send_time_s)
+        self.period_s = min(max(self._min_period_s, busy_s), self._max_period_s)

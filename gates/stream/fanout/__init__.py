@@ -1,1 +1,1 @@
-"""From a batch of items to the bytes that all consumers of one kind get."""
+"""Fan-out: encoding each batch of events once, and writing the same bytes to all consumers of that format."""

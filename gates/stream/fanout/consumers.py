@@ -1,9 +1,12 @@
-"""Connections that follow a stream, and those of them who get the same bytes.
+"""Consumer connections, and sets of consumers that receive the same bytes.
 
-There can be tens of thousands, so a consumer is a few words of memory beside its transport: no task, no timer, no
-buffer, no parser.  A batch is one bytes object that all sockets are given.  What a socket does not take is its
-transport's, which says so (`pause_writing`): from then on this consumer is one of the slow, who are written to by their
-transports, and whose unread bytes are looked at before each batch, until it has read everything.
+There can be tens of thousands of consumers, so each is only a few words of memory besides its transport: no
+task, timer,
+buffer or parser. A batch is one bytes object that is written to every socket. If a socket does not accept all
+of it, its
+transport buffers the rest and calls `pause_writing`. The consumer then counts as slow until that buffer is
+empty: it is
+written to through its transport, and its buffer size is checked before each batch.
 """
 
 from __future__ import annotations
@@ -19,17 +22,17 @@ from websockets.protocol import Side, State
 
 from triplewire.gates.stream.responses import LAST_CHUNK, hang_up
 
-MESSAGE_BYTES = 1024  # of what a consumer on a WebSocket may say
-# More than this within so long is an attack: each few bytes of it are a frame to be read.
-_SAID_BYTES = 16 * 1024
-_SAID_S = 60.0
-_CLOSE_S = 5.0  # that it has for its goodbye
-_QUIET = logging.getLogger("triplewire.gates.stream.websocket")
-_QUIET.setLevel(logging.CRITICAL)  # what a client breaks is not our error
-_REASONS = {
-    CloseCode.GOING_AWAY: "the stream ends; come back with last-seen",
-    CloseCode.POLICY_VIOLATION: "the token is not good for this stream any more",
-    CloseCode.TRY_AGAIN_LATER: "the items were not read fast enough (stream.unread)",
+MAX_CLIENT_MESSAGE_BYTES = 1024  # from a WebSocket consumer
+# More input than this per period is treated as an attack, because every few bytes can be a frame to parse.
+_MAX_INPUT_BYTES = 16 * 1024
+_INPUT_PERIOD_S = 60.0
+_CLOSE_S = 5.0  # for the client's close frame
+_SILENCED_LOGGER = logging.getLogger("triplewire.gates.stream.websocket")
+_SILENCED_LOGGER.setLevel(logging.CRITICAL)  # A client's protocol violation is not a server error.
+_CLOSE_REASONS = {
+    CloseCode.GOING_AWAY: "the stream has ended; reconnect with last-seen",
+    CloseCode.POLICY_VIOLATION: "the token is no longer valid for this stream",
+    CloseCode.TRY_AGAIN_LATER: "the events were not read fast enough (stream.unread)",
 }
 
 
@@ -58,78 +61,85 @@ class ConsumerOwner(Protocol):
 
 
 class Consumer(asyncio.Protocol):
-    """One that follows.  It is live in an `audience`, or catching up: then `position` is what it has got whole."""
+    """Connection of a client that reads a stream as an endless HTTP response.
+
+    A consumer is either live, in an `audience`, or catching up. While it catches up, `position` is the number
+    of the last
+    event that it was sent.
+    """
 
     __slots__ = ("audience", "descriptor", "lane", "paused", "position", "transport")
 
-    def __init__(self, transport: asyncio.Transport, lane: ConsumerOwner, position: int) -> None:
+    def __init__(self, transport: asyncio.Transport, output: ConsumerOwner, position: int) -> None:
         self.transport = transport
-        self.descriptor = _descriptor(transport)
-        self.lane = lane
+        self.descriptor = _socket_descriptor(transport)
+        self.lane = output
         self.position = position
         self.audience: Audience | None = None
         self.paused = transport.get_write_buffer_size() > 0
 
     def pause_writing(self) -> None:
-        """There are bytes that it has not read."""
+        """Mark the consumer as slow, because its transport has buffered data."""
         self.paused = True
         if self.audience is not None:
             self.audience.moved(self)
 
     def resume_writing(self) -> None:
-        """It has read all."""
+        """Mark the consumer as fast again, or continue its catch-up, because its buffer is empty."""
         self.paused = False
         if self.audience is not None:
             self.audience.moved(self)
         else:
             self.lane.catch_up(self)
 
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - however it ended
-        """It has gone: noticed at once, whether something is sent or not."""
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the cause does not matter
+        """Remove the consumer as soon as it disconnects, even if nothing is being sent."""
         self.lane.remove(self)
 
     def data_received(self, data: bytes) -> None:
-        """It has nothing to say any more; whatever it does say is not kept."""
+        """Discard any further input from the client."""
 
     def end(self) -> None:
-        """End its response, as its token is not good any more: it comes back, if it may, with what it saw last."""
+        """End the response because the token is no longer valid. The client can reconnect with `last-seen`."""
         self.lane.end_one(self, CloseCode.POLICY_VIOLATION)
 
-    def say_goodbye(self, code: CloseCode) -> None:  # noqa: ARG002 - HTTP has no word for why
-        """The end of its response, as it should be."""
+    def say_goodbye(self, code: CloseCode) -> None:  # noqa: ARG002 - HTTP cannot transmit the code
+        """Terminate the response body properly and close the connection."""
         if self.lane.framed:
             self.transport.write(LAST_CHUNK)
         self.transport.close()
 
     def dismiss(self) -> None:
-        """It is too slow, and is cut."""
+        """Abort the connection because the client reads too slowly."""
         self.transport.abort()
 
 
 class Audience:
-    """Consumers who get the same bytes: those who have read all, by their sockets, and the slow.
+    """Set of consumers that receive the same bytes.
 
-    Where a transport has nothing waiting, the socket can be written to past it, which saves a third of our part of the
-    cost: with tens of thousands of consumers each object that is not touched counts.  A loop tells its protocol that the
-    connection is lost before it closes the socket, so a descriptor in here is never another connection's.
+    If a transport's buffer is empty, the audience bypasses it and writes directly to the socket. That saves a
+    third of the
+    broker's own cost, which matters with tens of thousands of consumers. The event loop calls
+    `connection_lost` before it
+    closes a socket, so a descriptor in this set never belongs to another connection.
     """
 
     __slots__ = ("direct", "ready", "slow")
 
     def __init__(self) -> None:
         self.direct: dict[int, Consumer] = {}
-        self.ready: dict[Consumer, asyncio.Transport] = {}  # those without a socket of their own: TLS
+        self.ready: dict[Consumer, asyncio.Transport] = {}  # must be written through the transport
         self.slow: dict[Consumer, asyncio.Transport] = {}
 
     def __len__(self) -> int:
         return len(self.direct) + len(self.ready) + len(self.slow)
 
     def all(self) -> list[Consumer]:
-        """Everyone."""
+        """Return all consumers in the audience."""
         return [*self.direct.values(), *self.ready, *self.slow]
 
     def add(self, consumer: Consumer) -> None:
-        """It is live from the next bytes on."""
+        """Add a consumer, which receives everything from the next write on."""
         consumer.audience = self
         if consumer.paused:
             self.slow[consumer] = consumer.transport
@@ -139,47 +149,47 @@ class Audience:
             self.ready[consumer] = consumer.transport
 
     def remove(self, consumer: Consumer) -> None:
-        """It is not sent any more."""
+        """Remove a consumer from the audience."""
         consumer.audience = None
         if self.direct.get(consumer.descriptor) is consumer:
             del self.direct[consumer.descriptor]
         self.ready.pop(consumer, None)
         self.slow.pop(consumer, None)
 
-    def take(self, others: Self) -> None:
-        """Have the others' consumers as well; they are left without."""
-        for consumer in others.all():
+    def take(self, other: Self) -> None:
+        """Move all consumers of `other` into this audience."""
+        for consumer in other.all():
             consumer.audience = self
-        for mine, theirs in ((self.ready, others.ready), (self.slow, others.slow)):
-            mine.update(theirs)
-            theirs.clear()
-        self.direct.update(others.direct)
-        others.direct.clear()
+        for destination, source in ((self.ready, other.ready), (self.slow, other.slow)):
+            destination.update(source)
+            source.clear()
+        self.direct.update(other.direct)
+        other.direct.clear()
 
     def moved(self, consumer: Consumer) -> None:
-        """It has bytes unread now, or has read all."""
+        """Move a consumer between the fast and the slow consumers after its `paused` flag has changed."""
         self.remove(consumer)
         self.add(consumer)
 
-    def write(self, data: bytes, unread_bytes: int) -> list[Consumer]:
-        """Give everyone the same object, but those who have more unread: they are what is returned."""
-        # Whoever turns out to be slow changes sides meanwhile, and must not be given the bytes on both.
+    def write(self, data: bytes, max_unread_bytes: int) -> list[Consumer]:
+        """Write `data` to all consumers. Skip and return those with more than `max_unread_bytes` buffered."""
+        # A write can move a consumer to the slow ones, and it must not get the data twice.
         slow = tuple(self.slow.items())
         for transport in tuple(self.ready.values()):
             transport.write(data)
-        for descriptor, size in self._written(data):
-            _finish(self.direct[descriptor].transport, data, size)
-        behind = []
+        for descriptor, size in self._write_to_sockets(data):
+            _complete_partial_write(self.direct[descriptor].transport, data, size)
+        lagging = []
         for consumer, transport in slow:
-            if transport.get_write_buffer_size() > unread_bytes:
-                behind.append(consumer)
+            if transport.get_write_buffer_size() > max_unread_bytes:
+                lagging.append(consumer)
             else:
                 transport.write(data)
-        return behind
+        return lagging
 
-    def _written(self, data: bytes) -> list[tuple[int, int]]:
-        """Write to all sockets; those that did not take all of it, and how much they did: -1 of one that is broken."""
-        write, whole, short = os.write, len(data), []
+    def _write_to_sockets(self, data: bytes) -> list[tuple[int, int]]:
+        """Write directly to the sockets. Return (descriptor, bytes written, or -1 on error) for incomplete writes."""
+        write, data_size, incomplete_writes = os.write, len(data), []
         for descriptor in self.direct:
             try:
                 size = write(descriptor, data)
@@ -187,93 +197,98 @@ class Audience:
                 size = 0
             except OSError:
                 size = -1
-            if size != whole:
-                short.append((descriptor, size))
-        return short
+            if size != data_size:
+                incomplete_writes.append((descriptor, size))
+        return incomplete_writes
 
 
-def _finish(transport: asyncio.Transport, data: bytes, size: int) -> None:
+def _complete_partial_write(transport: asyncio.Transport, data: bytes, size: int) -> None:
     if size < 0:
         transport.abort()
     else:
         transport.write(data[size:])
 
 
-def _descriptor(transport: asyncio.Transport) -> int:
-    """The socket's, where what is written there is what is sent; -1 over TLS."""
-    opened = transport.get_extra_info("socket")
-    if opened is None or transport.get_extra_info("ssl_object") is not None:
+def _socket_descriptor(transport: asyncio.Transport) -> int:
+    """Return the descriptor of a transport's socket, or -1 if it cannot be written to directly, as with TLS."""
+    sock = transport.get_extra_info("socket")
+    if sock is None or transport.get_extra_info("ssl_object") is not None:
         return -1
-    return int(opened.fileno())
+    return int(sock.fileno())
 
 
 class SocketConsumer(Consumer):
-    """A consumer on a WebSocket.  It is sent what all of its lane are; what it says itself, the websockets library reads.
+    """Connection of a client that reads a stream over WebSocket.
 
-    It has nothing to say but pings and its goodbye: until the first of these it costs what a chunked consumer does.
-    Each end is told by its code: 1001 where the stream or the broker ends, 1008 where the token does, 1013 where it was
-    too slow.  It is in an `audience` until either side has said goodbye.
+    Outgoing frames are shared with the other consumers. The client may send only pings and a close frame. The
+    websockets
+    parser for them is created on demand, so until then the consumer is as cheap as an HTTP consumer.
+
+    The close code is 1001 if the stream or broker ends, 1008 if the token ends, and 1013 if the client is too
+    slow. The
+    consumer stays in its audience until either side sends a close frame.
     """
 
-    __slots__ = ("_said", "_since", "_talk")
+    __slots__ = ("_input_bytes", "_input_period_start", "_protocol")
 
-    def __init__(self, transport: asyncio.Transport, lane: ConsumerOwner, position: int) -> None:
-        super().__init__(transport, lane, position)
-        self._talk: WebSocketProtocol | None = None
-        self._said = 0
-        self._since = 0.0
+    def __init__(self, transport: asyncio.Transport, output: ConsumerOwner, position: int) -> None:
+        super().__init__(transport, output, position)
+        self._protocol: WebSocketProtocol | None = None
+        self._input_bytes = 0
+        self._input_period_start = 0.0
 
     def data_received(self, data: bytes) -> None:
-        """A ping, its goodbye, or what it had better not have said."""
-        talk = self._talking()
-        if self._says_too_much(len(data)):
-            if talk.state is State.OPEN:
-                talk.fail(CloseCode.POLICY_VIOLATION, "a consumer has little to say")
+        """Handle pings and close frames. Fail the connection on data frames or too much input."""
+        protocol = self._get_protocol()
+        if self._exceeds_input_limit(len(data)):
+            if protocol.state is State.OPEN:
+                protocol.fail(CloseCode.POLICY_VIOLATION, "the consumer sent too much data")
         else:
-            talk.receive_data(data)
-        for event in talk.events_received():
-            if isinstance(event, Frame) and event.opcode in DATA_OPCODES and talk.state is State.OPEN:
-                talk.fail(
-                    CloseCode.UNSUPPORTED_DATA, "this is only for reading; publish by POST to /NAME/publish"
+            protocol.receive_data(data)
+        for event in protocol.events_received():
+            if isinstance(event, Frame) and event.opcode in DATA_OPCODES and protocol.state is State.OPEN:
+                protocol.fail(
+                    CloseCode.UNSUPPORTED_DATA,
+                    "this connection is read-only; publish by POST to /NAME/publish",
                 )
-        self._say(talk)
+        self._send_pending_frames(protocol)
 
     def say_goodbye(self, code: CloseCode) -> None:
-        """A close frame with this code; the client answers it, or is cut."""
-        talk = self._talking()
-        if talk.state is State.OPEN:
-            talk.send_close(code, _REASONS.get(code, ""))
-        self._say(talk)
+        """Send a close frame with `code`. The connection is aborted if the client does not respond in time."""
+        protocol = self._get_protocol()
+        if protocol.state is State.OPEN:
+            protocol.send_close(code, _CLOSE_REASONS.get(code, ""))
+        self._send_pending_frames(protocol)
 
     def dismiss(self) -> None:
-        """It is too slow."""
+        """Close the connection with code 1013 because the client reads too slowly."""
         self.lane.end_one(self, CloseCode.TRY_AGAIN_LATER)
 
-    def _talking(self) -> WebSocketProtocol:
-        if self._talk is None:
-            self._talk = WebSocketProtocol(
-                Side.SERVER, state=State.OPEN, max_size=MESSAGE_BYTES, logger=_QUIET
+    def _get_protocol(self) -> WebSocketProtocol:
+        if self._protocol is None:
+            self._protocol = WebSocketProtocol(
+                Side.SERVER, state=State.OPEN, max_size=MAX_CLIENT_MESSAGE_BYTES, logger=_SILENCED_LOGGER
             )
-        return self._talk
+        return self._protocol
 
-    def _says_too_much(self, size: int) -> bool:
+    def _exceeds_input_limit(self, size: int) -> bool:
         now = asyncio.get_running_loop().time()
-        if now - self._since > _SAID_S:
-            self._since, self._said = now, 0
-        self._said += size
-        return self._said > _SAID_BYTES
+        if now - self._input_period_start > _INPUT_PERIOD_S:
+            self._input_period_start, self._input_bytes = now, 0
+        self._input_bytes += size
+        return self._input_bytes > _MAX_INPUT_BYTES
 
-    def _say(self, talk: WebSocketProtocol) -> None:
-        writes = talk.data_to_send()
+    def _send_pending_frames(self, protocol: WebSocketProtocol) -> None:
+        writes = protocol.data_to_send()
         if not writes:
             return
-        if talk.state is State.OPEN:
-            # Pongs only; whoever does not read them can't have them pile up
+        if protocol.state is State.OPEN:
+            # These are pongs. Drop them if the client does not read, so that they cannot pile up.
             if self.transport.get_write_buffer_size() <= self.lane.unread_bytes:
                 self.transport.write(b"".join(writes))
             return
-        self.lane.retire(self)  # nothing may stand behind a close frame
+        self.lane.retire(self)  # No data may follow a close frame.
         self.transport.write(b"".join(writes))
-        if b"" in writes:  # the library's sign that nothing follows
+        if b"" in writes:  # websockets' signal for EOF
             hang_up(self.transport)
         asyncio.get_running_loop().call_later(_CLOSE_S, self.transport.abort)

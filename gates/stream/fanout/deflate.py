@@ -1,18 +1,19 @@
-"""Compression that is shared: one compressor for all who have converged, others for newcomers, none for each consumer.
+"""Shared compression: one compressor for most consumers and a few for recent arrivals, instead of one per consumer.
 
-A consumer's bytes are one zlib stream (RFC 1950): two bytes of header, then blocks (RFC 1951), each batch's ended by a
-sync flush, so that it can be read at once.  Blocks may come from any compressor, as long as they point back only at
-what this consumer has been sent (facts 0.4).  A compressor that is new points at nothing.  So:
+A consumer receives one zlib stream (RFC 1950): a two-byte header and then deflate blocks (RFC 1951). Each
+batch ends with a
+sync flush so that it can be decoded immediately. The blocks may come from different compressors, as long as their
+back-references point only to data that this consumer received. A new compressor has no back-references. Therefore:
 
-- Newcomers of one window share a `Group`, whose compressor begins with the next batch.  Whatever they were sent before,
-  from a history or from another group, its blocks never point there.
-- A deflate block points back at most 32,768 bytes.  A group that has been sent so much since it began has the same past
-  as the eldest group, as far as any block can tell: its members are moved there, and its compressor ends.  Nothing is
-  reset, and nothing on the wire tells.
-- Each group costs one deflate of each batch, so there are at most MOST_GROUPS.  Beyond, newcomers are taken into the
-  youngest, which begins anew: its members lose some of their ratio, and nobody else does.
+- Consumers that join between two batches share a `CompressionGroup`, whose compressor starts with the next
+  batch. Its blocks never refer to what they received earlier, from the history or from another group.
+- A back-reference reaches at most 32,768 bytes. Once a group has received that much, its window equals that
+  of the oldest group. Its members then move to the oldest group and its compressor is dropped. This is
+  invisible on the wire.
+- Each group compresses every batch, so there are at most `MAX_GROUPS`. Beyond that, new consumers join the
+  youngest group, whose compressor restarts. Only the members of that group lose some compression.
 
-The eldest group is the main one.  When all its members have left, the next eldest is.
+The oldest group is the main group. When it becomes empty, the next oldest takes its place.
 """
 
 from __future__ import annotations
@@ -21,98 +22,101 @@ import zlib
 from collections.abc import Callable
 from typing import Generic, Protocol, Self, TypeVar
 
-# CM 8, CINFO 7: deflate with a window of 32 KiB (RFC 1950, 2.2).  The end, a checksum, never comes.
+# CM 8, CINFO 7: deflate with a 32 KiB window (RFC 1950, 2.2). The stream never ends, so no checksum is sent.
 HEADER = b"\x78\x9c"
 WINDOW_BYTES = 32_768
 MOST_GROUPS = 8
 
 
 class Members(Protocol):
-    """Those who get a group's blocks."""
+    """Interface of the set of consumers that receive a compression group's output."""
 
     def __len__(self) -> int: ...
 
-    def take(self, others: Self, /) -> None:
-        """Have the others' members, too; they are left without."""
+    def take(self, other: Self, /) -> None:
+        """Move all members of `other` into this set."""
 
 
-_M = TypeVar("_M", bound=Members)
+_MembersT = TypeVar("_MembersT", bound=Members)
 
 
-class Group(Generic[_M]):
-    """Members who have been sent the same `seen` plain bytes since their compressor began."""
+class CompressionGroup(Generic[_MembersT]):
+    """Consumers that share one compressor. `input_bytes` is the amount it has compressed since it started."""
 
     __slots__ = ("_compressor", "members", "seen")
 
-    def __init__(self, members: _M, level: int) -> None:
+    def __init__(self, members: _MembersT, level: int) -> None:
         self.members = members
         self.begin(level)
 
     def begin(self, level: int) -> None:
-        """Forget what was compressed: the next block points at nothing."""
-        self._compressor = _raw(level)
+        """Start a new compressor, so that the next block has no back-references."""
+        self._compressor = _new_raw_compressor(level)
         self.seen = 0
 
-    def block(self, plain: bytes) -> bytes:
-        """The batch as blocks of this group's stream, which end at a whole byte."""
-        self.seen += len(plain)
-        return self._compressor.compress(plain) + self._compressor.flush(zlib.Z_SYNC_FLUSH)
+    def block(self, data: bytes) -> bytes:
+        """Compress a batch into deflate blocks that end on a byte boundary."""
+        self.seen += len(data)
+        return self._compressor.compress(data) + self._compressor.flush(zlib.Z_SYNC_FLUSH)
 
 
-class Groups(Generic[_M]):
-    """All who follow one form of one stream compressed; `level` is zlib's, `members` makes an empty set of them."""
+class Groups(Generic[_MembersT]):
+    """All compression groups for one format of one stream.
 
-    def __init__(self, level: int, members: Callable[[], _M]) -> None:
+    `level` is the zlib level, and `members_factory` creates an empty set of consumers.
+    """
+
+    def __init__(self, level: int, members_factory: Callable[[], _MembersT]) -> None:
         self._level = level
-        self._members = members
-        self._groups: list[Group[_M]] = []  # the eldest first
+        self._members = members_factory
+        self._groups: list[CompressionGroup[_MembersT]] = []  # oldest first
         self.merged = 0
         self.restarted = 0
 
     def __len__(self) -> int:
-        """How many compressors there are."""
+        """Return the number of compressors."""
         return len(self._groups)
 
-    def newcomers(self) -> _M:
-        """Where to put those who come now; they get the batches from the next one on."""
+    def newcomers(self) -> _MembersT:
+        """Return the set that a new consumer should join in order to receive the next batch."""
         if self._groups and not self._groups[-1].seen:
             return self._groups[-1].members
-        self._sweep()
+        self._drop_empty_groups()
         if len(self._groups) < MOST_GROUPS:
-            self._groups.append(Group(self._members(), self._level))
+            self._groups.append(CompressionGroup(self._members(), self._level))
         else:
             self._groups[-1].begin(self._level)
             self.restarted += 1
         return self._groups[-1].members
 
-    def members(self) -> list[_M]:
-        """Of all groups."""
+    def members(self) -> list[_MembersT]:
+        """Return the set of consumers of each group."""
         return [group.members for group in self._groups]
 
-    def blocks(self, plain: bytes) -> list[tuple[_M, bytes]]:
-        """The next batch, compressed once for each group that has members.
+    def blocks(self, data: bytes) -> list[tuple[_MembersT, bytes]]:
+        """Compress a batch once for each non-empty group, and return pairs of members and compressed data.
 
-        Members are moved only by the next call, so what is returned is right until then.
+        Members move between groups only in the next call, so the result stays valid until then.
         """
-        self._converge()
-        return [(group.members, group.block(plain)) for group in self._groups]
+        self._merge_converged_groups()
+        return [(group.members, group.block(data)) for group in self._groups]
 
-    def _converge(self) -> None:
-        self._sweep()
+    def _merge_converged_groups(self) -> None:
+        self._drop_empty_groups()
         while len(self._groups) > 1 and self._groups[1].seen >= WINDOW_BYTES:
-            # The eldest of the younger ones has seen the most, and the main group all of that.
+            # The second group has the most input of the younger groups, and the main group has all of that input.
             self._groups[0].members.take(self._groups.pop(1).members)
             self.merged += 1
 
-    def _sweep(self) -> None:
+    def _drop_empty_groups(self) -> None:
         self._groups = [group for group in self._groups if len(group.members)]
 
 
-def alone(plain: bytes, level: int) -> bytes:
-    """Blocks that point at nothing but themselves, and may stand anywhere in a stream: a history, for all who ask for it."""
-    compressor = _raw(level)
-    return compressor.compress(plain) + compressor.flush(zlib.Z_SYNC_FLUSH)
+def alone(data: bytes, level: int) -> bytes:
+    """Compress data into self-contained deflate blocks, which can be inserted into any consumer's stream."""
+    compressor = _new_raw_compressor(level)
+    return compressor.compress(data) + compressor.flush(zlib.Z_SYNC_FLUSH)
 
 
-def _raw(level: int) -> zlib._Compress:
+def _new_raw_compressor(level: int) -> zlib._Compress:
     return zlib.compressobj(level, zlib.DEFLATED, -zlib.MAX_WBITS)

@@ -1,8 +1,9 @@
-"""The forms that the items of a stream are written in: Ztreamy's own, lines of JSON, server-sent events, WebSocket frames.
+"""Wire formats of a stream: Ztreamy's native format, line-delimited JSON, server-sent events, and WebSocket frames.
 
-Over WebSocket (RFC 6455) a batch is framed once for all who follow.  A server's frames are not masked and nothing in
-them is the connection's own, so the same bytes go to everyone.  That is also why permessage-deflate is not offered: its
-compressor is each connection's, and would cost each what `/compressed` costs all together.
+A batch is framed for WebSocket (RFC 6455) once for all consumers. Server frames are not masked and contain
+nothing specific
+to a connection. For the same reason permessage-deflate is not offered: it needs a compressor per connection, and each
+would cost as much as `/compressed` costs for all consumers together.
 """
 
 from __future__ import annotations
@@ -17,15 +18,17 @@ from triplewire.broker.wire.item_json import encode_lines, encode_object
 from triplewire.broker.wire.items import TEST_CONNECTION, Item, encode_item
 from triplewire.gates.stream.entry import Batch, Entry
 
-# Client libraries refuse messages over 1 MiB unless they are told otherwise; an item that is larger can't be helped.
+# Client libraries reject messages over 1 MiB by default. A single larger event is still sent as one message.
 MESSAGE_BYTES = 256 * 1024
 
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """A media type, and how a batch is written in it.
+    """A media type and the function that encodes a batch in it.
 
-    `alone`: it is compressed only where the path says so.  `websocket`: what is written are frames.
+    Attributes:
+        ignores_accept_encoding: Whether the format is compressed only at the `/compressed` endpoint.
+        is_websocket: Whether `encode` returns WebSocket frames.
     """
 
     media_type: str
@@ -34,65 +37,72 @@ class Form:
     websocket: bool = False
 
 
-def _events(batch: Batch) -> bytes:
-    return b"".join([_event(entry.item) for entry in batch.entries])
+def _encode_sse_batch(batch: Batch) -> bytes:
+    return b"".join([_encode_sse_event(entry.item) for entry in batch.entries])
 
 
-def _event(item: Item) -> bytes:
-    """One event: its id is the item's, which a browser sends back as Last-Event-ID; a sign of life is a comment."""
-    if item.command == TEST_CONNECTION:
+def _encode_sse_event(event: Item) -> bytes:
+    """Encode a server-sent event whose `id` a browser returns as Last-Event-ID. A heartbeat becomes a comment."""
+    if event.command == TEST_CONNECTION:
         return b":\n\n"
-    return b"id: %b\ndata: %b\n\n" % (item.event_id.encode(), encode_object(item))
+    return b"id: %b\ndata: %b\n\n" % (event.event_id.encode(), encode_object(event))
 
 
 ZTREAMY: Final = Form("application/ztreamy-stream", lambda batch: batch.plain)
 LDJSON: Final = Form("application/x-ldjson", lambda batch: batch.ldjson)
-EVENTS: Final = Form("text/event-stream", _events, alone=True)  # browsers ask for deflate whenever they ask
+EVENTS: Final = Form("text/event-stream", _encode_sse_batch, alone=True)  # Browsers always accept deflate.
 
 
 def frame(opcode: Opcode, data: bytes = b"") -> bytes:
-    """One whole message, or a control frame."""
+    """Encode an unfragmented WebSocket message or a control frame."""
     return Frame(opcode, data).serialize(mask=False)
 
 
-# A pong that nobody asked for: the heartbeat that needs no answer (RFC 6455, 5.5.3).  A ping would have tens of thousands
-# of clients answer at the same moment; that one has gone, the kernel notices by what it does not acknowledge.
-_SIGN_OF_LIFE: Final = frame(Opcode.PONG)
+# An unsolicited pong is a heartbeat that needs no response (RFC 6455, 5.5.3). A ping would make tens of thousands
+# of clients respond at once. The kernel detects dead peers by their missing acknowledgments.
+_HEARTBEAT_FRAME: Final = frame(Opcode.PONG)
 
 
 def _text(batch: Batch) -> bytes:
-    return _framed(batch, Opcode.TEXT, lambda some: some.ldjson, lambda entry: encode_lines([entry.item]))
+    return _encode_messages(
+        batch, Opcode.TEXT, lambda data_batch: data_batch.ldjson, lambda entry: encode_lines([entry.item])
+    )
 
 
-def _binary(batch: Batch) -> bytes:
-    return _framed(batch, Opcode.BINARY, lambda some: some.plain, lambda entry: encode_item(entry.item))
+def _encode_binary_messages(batch: Batch) -> bytes:
+    return _encode_messages(
+        batch, Opcode.BINARY, lambda data_batch: data_batch.plain, lambda entry: encode_item(entry.item)
+    )
 
 
-def _framed(
-    batch: Batch, opcode: Opcode, whole: Callable[[Batch], bytes], one: Callable[[Entry], bytes]
+def _encode_messages(
+    batch: Batch,
+    opcode: Opcode,
+    encode_batch: Callable[[Batch], bytes],
+    encode_entry: Callable[[Entry], bytes],
 ) -> bytes:
-    """The batch as one message, or as few; a sign of life in it is a control frame, which a page does not see."""
+    """Encode a batch as few WebSocket messages. A heartbeat becomes a control frame, which web pages do not see."""
     entries = tuple(entry for entry in batch.entries if entry.item.command != TEST_CONNECTION)
-    alive = _SIGN_OF_LIFE if len(entries) < len(batch) else b""
+    heartbeat_frame = _HEARTBEAT_FRAME if len(entries) < len(batch) else b""
     if not entries:
-        return alive
-    data = whole(batch if not alive else Batch(batch.stream, entries))
-    parts = [data] if len(data) <= MESSAGE_BYTES else _parts(map(one, entries))
-    return b"".join([*(frame(opcode, part) for part in parts), alive])
+        return heartbeat_frame
+    data = encode_batch(batch if not heartbeat_frame else Batch(batch.stream, entries))
+    messages = [data] if len(data) <= MESSAGE_BYTES else _parts(map(encode_entry, entries))
+    return b"".join([*(frame(opcode, message) for message in messages), heartbeat_frame])
 
 
-def _parts(pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """Pieces put together, as long as that is not too much for one message."""
-    part: list[bytes] = []
+def _parts(encoded_events: Iterator[bytes]) -> Iterator[bytes]:
+    """Concatenate encoded events into messages of at most `MAX_MESSAGE_BYTES`."""
+    message: list[bytes] = []
     size = 0
-    for piece in pieces:
-        if part and size + len(piece) > MESSAGE_BYTES:
-            yield b"".join(part)
-            part, size = [], 0
-        part.append(piece)
-        size += len(piece)
-    yield b"".join(part)
+    for encoded_event in encoded_events:
+        if message and size + len(encoded_event) > MESSAGE_BYTES:
+            yield b"".join(message)
+            message, size = [], 0
+        message.append(encoded_event)
+        size += len(encoded_event)
+    yield b"".join(message)
 
 
 TEXT: Final = Form(LDJSON.media_type, _text, alone=True, websocket=True)
-BINARY: Final = Form(ZTREAMY.media_type, _binary, alone=True, websocket=True)
+BINARY: Final = Form(ZTREAMY.media_type, _encode_binary_messages, alone=True, websocket=True)

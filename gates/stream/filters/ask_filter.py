@@ -1,12 +1,16 @@
-"""`ask=`: a SPARQL ASK on the graph of one item, from anybody who may follow, and evaluated on the event loop.
+"""The `ask=` filter: a consumer's SPARQL ASK query, evaluated on the event loop against each event's graph.
 
-Nothing can stop a query once Oxigraph has it, so only those are taken of which it is known beforehand what they cost at
-most: groups of triple patterns, OPTIONAL, UNION, MINUS, FILTER with EXISTS and with functions that do not make texts
-longer, and paths that repeat single predicates.  Left out is what makes values out of values (BIND, VALUES, sub-SELECT, REPLACE...:
-forty CONCATs of a text with itself fill any memory), and what reaches beyond the item (SERVICE, GRAPH).
+Oxigraph cannot interrupt a query, so only queries with a known maximum cost are allowed: triple patterns,
+OPTIONAL, UNION,
+MINUS, FILTER with EXISTS and with functions that do not lengthen strings, and paths that repeat single
+predicates. Rejected
+are features that compute new values (BIND, VALUES, sub-SELECT, REPLACE, ...; forty nested CONCATs exhaust any
+memory) and
+features that read data outside the event (SERVICE, GRAPH).
 
-What is left tries each pattern with each triple, at most: n triples and k patterns are n**k steps of about 0.3 us each.
-An item for which that is more than MOST_STEPS does not pass.  Steps of paths and what * and + repeat count as patterns.
+An allowed query with k patterns takes at most n**k steps of about 0.3 us on n triples. An event for which
+that exceeds
+`MAX_EVALUATION_STEPS` does not pass. Each path step, and each `*` or `+`, counts as a pattern.
 """
 
 from __future__ import annotations
@@ -43,34 +47,34 @@ _REFUSED_PATTERNS = {
 
 
 @dataclass(frozen=True, slots=True)
-class Ask:
-    """The query, and of how many patterns it is."""
+class AskFilter:
+    """A validated ASK query and the number of its triple patterns."""
 
     text: str
     patterns: int
 
     def passes(self, parsed: ParsedItem) -> bool:
-        """Whether the item's graph answers it by true; of an item without RDF, or with too much of it, false."""
+        """Return whether the query is true for the event's graph. Events with no or too many triples do not pass."""
         size = len(parsed.quads)
         if not size or size**self.patterns > MOST_STEPS:
             return False
         try:
             return bool(parsed.store.query(self.text))
-        except (ValueError, RuntimeError, OSError):  # as of a regular expression that is too large
+        except (ValueError, RuntimeError, OSError):  # For example, a regular expression is too large.
             return False
 
 
-def ask_of(text: str, limits: LimitsConfig) -> Ask:
-    """An ASK as a filter.
+def ask_of(text: str, limits: LimitsConfig) -> AskFilter:
+    """Validate a SPARQL ASK query and build a filter from it.
 
     Raises:
-        RequestError: it is no ASK, has something that is left out here, or is too complex.
+        RequestError: The query is not an ASK, uses a feature that is not allowed, or is too complex.
     """
     check_query(text, limits)
     defaults = Prologue.shared()
     try:
         parsed = parse_query(text, defaults)
-        patterns = _count_patterns(parsed.root, parsed.features)
+        pattern_count = _count_patterns(parsed.root, parsed.features)
         check_syntax(text, defaults, update=False)
         translated = translate_query(text, defaults).text()
         Store().query(translated)
@@ -78,7 +82,7 @@ def ask_of(text: str, limits: LimitsConfig) -> Ask:
         raise MalformedRequest(f"ask is not SPARQL: {error.description}") from error
     except (ValueError, RuntimeError) as error:
         raise MalformedRequest(f"ask can't be evaluated: {error!s:.300}") from error
-    return Ask(translated, max(1, patterns))
+    return AskFilter(translated, max(1, pattern_count))
 
 
 def _count_patterns(query: tree.Select, features: set[tree.Feature]) -> int:
@@ -126,5 +130,5 @@ def _is_single_step(path: tree.Path) -> bool:
     return isinstance(path, tree.Link | tree.Negated)
 
 
-def _not_allowed(what: str) -> MalformedRequest:
-    return MalformedRequest(f"ask: {what} is not allowed here: what it costs could not be bounded")
+def _not_allowed(feature: str) -> MalformedRequest:
+    return MalformedRequest(f"ask: {feature} is not allowed here: its cost cannot be bounded")

@@ -18,59 +18,62 @@ log = logging.getLogger("triplewire.gates.stream")
 
 
 class EventFilter:
-    """Which items pass: a filter as in URLs, and a function of the user's own, which may remember what it saw."""
+    """Filter of a derived stream: conditions in URL syntax, and an optional Python plug-in that may keep state."""
 
-    def __init__(self, chosen: Filter, own: Callable[[Item], object] | None) -> None:
-        self.failures = 0  # of the function
-        self._filter = chosen
-        self._own = own
+    def __init__(self, url_filter: Filter, plugin: Callable[[Item], object] | None) -> None:
+        self.failures = 0
+        self._filter = url_filter
+        self._own = plugin
 
-    def passes(self, item: Item) -> bool:
-        """Whether it does; one that makes the function raise does not.  Markers of gaps do: some of it may have passed."""
-        if item.event_type == GAP:
+    def passes(self, event: Item) -> bool:
+        """Return whether an event passes the filter. If the plug-in raises an exception, the event does not pass.
+
+        Gap markers always pass, because some of the missing events might have passed.
+        """
+        if event.event_type == GAP:
             return True
-        if self._filter and not self._filter.passes(ParsedItem(item)):
+        if self._filter and not self._filter.passes(ParsedItem(event)):
             return False
         if self._own is None:
             return True
         try:
-            return bool(self._own(item))
+            return bool(self._own(event))
         except Exception:
             self.failures += 1
-            log.exception("! a filter of the user's own")
+            log.exception("filter plug-in failed")
             return False
 
 
 def passing_of(name: str, config: StreamConfig, limits: LimitsConfig) -> EventFilter:
-    """What the settings of a stream say.
+    """Build a stream's filter from its settings.
 
     Raises:
-        ConfigError: they are not as they should be, or the user's own filter can't be had.
+        ConfigError: A condition is invalid, or the plug-in cannot be loaded.
     """
-    path = f"streams.{name}"
+    setting = f"streams.{name}"
     pairs = []
     for line in config.only:
         kind, separator, value = line.partition("=")
         if not separator:
-            raise ConfigError(f"{path}.only: expected kind=value, not {line!r}")
+            raise ConfigError(f"{setting}.only: expected kind=value, not {line!r}")
         pairs.append((kind.strip(), value.strip()))
     try:
-        chosen = filter_of(pairs, limits)
+        url_filter = filter_of(pairs, limits)
     except BrokerError as error:
-        raise ConfigError(f"{path}.only: {error.description}") from error
-    if len(set(pairs)) > chosen.key.count("=") or (pairs and not chosen):
-        raise ConfigError(f"{path}.only: {config.only!r} has what is no filter")
-    return EventFilter(chosen, _own(config.python, f"{path}.python"))
+        raise ConfigError(f"{setting}.only: {error.description}") from error
+    if len(set(pairs)) > url_filter.key.count("=") or (pairs and not url_filter):
+        raise ConfigError(f"{setting}.only: {config.only!r} has an unknown or empty filter")
+    return EventFilter(url_filter, _own(config.python, f"{setting}.python"))
 
 
-def _own(place: str, path: str) -> Callable[[Item], object] | None:
-    if not place:
+def _own(reference: str, setting: str) -> Callable[[Item], object] | None:
+    if not reference:
         return None
-    module, _, name = place.partition(":")
+    module, _, name = reference.partition(":")
     try:
-        made = getattr(importlib.import_module(module), name)()
-    except Exception as error:  # whatever the user's module does
-        raise ConfigError(f"{path} = {place!r}: {error!s:.300}") from error
-    if not callable(made):
-        raise ConfigError(f"{path} = {place!r}: what it makes can't be called")
-    return cast("Callable[[Item], object]", made)
+        plugin = getattr(importlib.import_module(module), name)()
+    except Exception as error:  # The user's module may raise anything.
+        raise ConfigError(f"{setting} = {reference!r}: {error!s:.300}") from error
+    if not callable(plugin):
+        raise ConfigError(f"{setting} = {reference!r}: the factory did not return a callable")
+    return cast("Callable[[Item], object]", plugin)

@@ -1,13 +1,13 @@
-"""Filters: which items of a stream pass, by parameters of a URL or in the settings.
+"""Event filters that are given as URL parameters or in the settings.
 
 ::
 
     source=ID          Source-Id               application=ID     Application-Id         event-type=T    Event-Type
-    vocabulary=IRI     an IRI in the body begins with it
-    triple=PATTERN     see `TriplePattern`     ask=SPARQL         see ask_filter.py
+    vocabulary=IRI     an IRI in the body starts with this prefix
+    triple=PATTERN     see `TripleFilter`      ask=SPARQL         see ask_filter.py
 
-A parameter that is repeated means any of its values; different ones must all be met.  An item whose body is not RDF, or
-not well-formed, passes none of the last three.
+Values of a repeated parameter are alternatives, and different parameters must all match. An event without valid RDF
+passes none of the last three filters.
 """
 
 from __future__ import annotations
@@ -29,32 +29,32 @@ from .ask_filter import ask_of
 from .parsed_event import ParsedItem
 
 NAMES = ("source", "application", "event-type", "vocabulary", "triple", "ask")
-_HEADERS = {
+_HEADER_GETTERS = {
     "source": attrgetter("source_id"),
     "application": attrgetter("application_id"),
     "event-type": attrgetter("event_type"),
 }
-_MOST_VALUES = 32
-_MOST_CHARS = 4096
-Condition: TypeAlias = "Callable[[ParsedItem], bool]"
-Place: TypeAlias = "NamedNode | Literal | str"  # a text is a variable; "" is any
+_MAX_FILTER_VALUES = 32
+_MAX_VALUE_CHARS = 4096
+EventCondition: TypeAlias = "Callable[[ParsedItem], bool]"
+Place: TypeAlias = "NamedNode | Literal | str"  # A string is a variable; "" is the wildcard.
 
 _PLACES = 3
-_PLACE = re.compile(
+_PATTERN_TERM = re.compile(
     r"""\s*(\*|\?\w+|a(?=\s)|<[^<>"{}|^`\x00-\x20]*>|"(?:[^"\\\r\n]|\\.)*"(?:@[A-Za-z]+(?:-[A-Za-z0-9]+)*|\^\^<[^<>\s]*>)?)\s*"""
 )
-_TYPE = NamedNode("http://www.w3.org/1999/02/22-rdf-syntax-ns#type")
+_RDF_TYPE = NamedNode("http://www.w3.org/1999/02/22-rdf-syntax-ns#type")
 
 
 @dataclass(frozen=True, slots=True)
 class Filter:
-    """Conditions that must all be met; equal filters have the same `key`, "" is the one that lets all pass."""
+    """Conditions that an event must all meet. Equal filters have equal keys, and the empty filter has the key ""."""
 
     key: str
-    conditions: tuple[Condition, ...]
+    conditions: tuple[EventCondition, ...]
 
     def passes(self, parsed: ParsedItem) -> bool:
-        """Whether the item meets all."""
+        """Return whether the event meets all conditions."""
         return all(condition(parsed) for condition in self.conditions)
 
     def __bool__(self) -> bool:
@@ -62,26 +62,28 @@ class Filter:
 
 
 def filter_of(parameters: Iterable[tuple[str, str]], limits: LimitsConfig) -> Filter:
-    """The filter in a URL's parameters; those that mean something else are passed over.
+    """Build a filter from a URL's query parameters, ignoring parameters that are not filters.
 
     Raises:
-        RequestError: a value is not one of its kind, or there are too many.
+        RequestError: A value is invalid, or there are too many values.
     """
-    given = sorted({(name, value) for name, value in parameters if name in NAMES and value})
-    if len(given) > _MOST_VALUES or any(len(value) > _MOST_CHARS for _, value in given):
-        raise MalformedRequest(f"a filter has at most {_MOST_VALUES} values of {_MOST_CHARS} characters each")
-    by_kind: dict[str, list[str]] = {}
-    for name, value in given:
-        by_kind.setdefault(name, []).append(value)
-    kinds = sorted(by_kind, key=NAMES.index)  # what costs little first
-    return Filter(urlencode(given), tuple(_condition(kind, by_kind[kind], limits) for kind in kinds))
+    pairs = sorted({(name, value) for name, value in parameters if name in NAMES and value})
+    if len(pairs) > _MAX_FILTER_VALUES or any(len(value) > _MAX_VALUE_CHARS for _, value in pairs):
+        raise MalformedRequest(
+            f"a filter has at most {_MAX_FILTER_VALUES} values of {_MAX_VALUE_CHARS} characters each"
+        )
+    values_by_kind: dict[str, list[str]] = {}
+    for name, value in pairs:
+        values_by_kind.setdefault(name, []).append(value)
+    kinds = sorted(values_by_kind, key=NAMES.index)  # cheap conditions first
+    return Filter(urlencode(pairs), tuple(_condition(kind, values_by_kind[kind], limits) for kind in kinds))
 
 
-def _condition(kind: str, values: list[str], limits: LimitsConfig) -> Condition:
-    """What an item meets that has any of the values."""
-    if kind in _HEADERS:
-        header, wanted = _HEADERS[kind], frozenset(values)
-        return lambda parsed: header(parsed.item) in wanted
+def _condition(kind: str, values: list[str], limits: LimitsConfig) -> EventCondition:
+    """Build the condition that an event matches at least one of the values of one kind of filter."""
+    if kind in _HEADER_GETTERS:
+        get_header, accepted_values = _HEADER_GETTERS[kind], frozenset(values)
+        return lambda parsed: get_header(parsed.item) in accepted_values
     if kind == "vocabulary":
         prefixes = tuple(values)
         return lambda parsed: any(iri.startswith(prefixes) for iri in parsed.iris)
@@ -90,62 +92,63 @@ def _condition(kind: str, values: list[str], limits: LimitsConfig) -> Condition:
 
 
 @dataclass(frozen=True, slots=True)
-class TriplePattern:
-    """`triple=`: a pattern that one triple of the item must match, as `* <http://www.w3.org/ns/sosa/hasSimpleResult> ?v`.
+class TripleFilter:
+    """The `triple=` filter: a pattern that at least one triple of the event must match.
 
-    Three terms as in N-Triples (or `a` in the middle), `*` for any, `?x` for any as well, the same wherever it stands
-    twice.
+    The pattern is three terms in N-Triples syntax, as in `* <http://www.w3.org/ns/sosa/hasSimpleResult> ?v`.
+    `a` stands for
+    rdf:type, `*` matches any term, and a repeated `?x` must match the same term.
     """
 
     places: tuple[Place, Place, Place]
 
     def passes(self, parsed: ParsedItem) -> bool:
-        """Whether a triple of the item matches."""
+        """Return whether any triple of the event matches the pattern."""
         return any(self._matches(quad.triple) for quad in parsed.quads)
 
     def _matches(self, triple: Triple) -> bool:
-        bound: dict[str, NamedNode | BlankNode | Literal | Triple] = {}
-        for place, term in zip(self.places, triple, strict=True):
-            if not isinstance(place, str):
-                if place != term:
+        bindings: dict[str, NamedNode | BlankNode | Literal | Triple] = {}
+        for pattern_term, term in zip(self.places, triple, strict=True):
+            if not isinstance(pattern_term, str):
+                if pattern_term != term:
                     return False
-            elif place and bound.setdefault(place, term) != term:
+            elif pattern_term and bindings.setdefault(pattern_term, term) != term:
                 return False
         return True
 
 
-def triple_of(text: str) -> TriplePattern:
-    """A pattern.
+def triple_of(text: str) -> TripleFilter:
+    """Parse the value of a `triple=` parameter.
 
     Raises:
-        MalformedRequest: it is none.
+        MalformedRequest: The text is not a triple pattern.
     """
-    found: list[Place] = []
+    terms: list[Place] = []
     position = 0
     while position < len(text):
-        match = _PLACE.match(text, position)
+        match = _PATTERN_TERM.match(text, position)
         if match is None:
             break
-        found.append(_place(match[1], text))
+        terms.append(_place(match[1], text))
         position = match.end()
-    if position < len(text) or len(found) != _PLACES:
+    if position < len(text) or len(terms) != _PLACES:
         raise MalformedRequest(
             f'triple must be three of <IRI>, "literal", ?variable, * with spaces between them: {text:.200}'
         )
-    return TriplePattern((found[0], found[1], found[2]))
+    return TripleFilter((terms[0], terms[1], terms[2]))
 
 
-def _place(text: str, whole: str) -> Place:
+def _place(text: str, pattern: str) -> Place:
     if text == "*":
         return ""
     if text.startswith("?"):
         return text
     if text == "a":
-        return _TYPE
+        return _RDF_TYPE
     try:
         (quad,) = pyoxigraph.parse(f"<x:s> <x:p> {text} .", format=RdfFormat.N_TRIPLES)
     except (ValueError, SyntaxError) as error:
-        raise MalformedRequest(f"triple: {text:.100} is no term, in {whole:.200}") from error
+        raise MalformedRequest(f"triple: {text:.100} is not an RDF term, in {pattern:.200}") from error
     term = quad.object
     assert isinstance(term, NamedNode | Literal)
     return term

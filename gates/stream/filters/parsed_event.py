@@ -24,41 +24,41 @@ RDF_SYNTAXES: Mapping[str, RdfFormat] = types.MappingProxyType(
         "application/n-quads": RdfFormat.N_QUADS,
     }
 )
-# A filter is asked on the event loop: reading more than this would be felt by all others.
+# Filters run on the event loop, so parsing a larger body would delay all other clients.
 MOST_BYTES = 256 * 1024
 
 
 def rdf_format(syntax: str) -> RdfFormat | None:
-    """What reads a body of that Syntax, which may have parameters; None where it is not RDF."""
+    """Return the RDF format for a Syntax header, ignoring its parameters, or None if the syntax is not RDF."""
     return RDF_SYNTAXES.get(syntax.partition(";")[0].strip().lower())
 
 
 class ParsedItem:
-    """An item as filters look at it: what its body says in RDF is read once, whoever asks, and only if somebody does."""
+    """An event whose RDF body is parsed on first use, at most once for all filters."""
 
-    def __init__(self, item: Item) -> None:
-        self.item = item
+    def __init__(self, event: Item) -> None:
+        self.item = event
 
     @cached_property
     def quads(self) -> tuple[Quad, ...]:
-        """What its body says; nothing where that is not RDF, is not well-formed, or is over MOST_BYTES."""
+        """The quads in the body. Empty if the body is not valid RDF or exceeds `MAX_PARSED_BODY_BYTES`."""
         return tuple(_parsed(self.item))
 
     @cached_property
     def iris(self) -> frozenset[str]:
-        """The IRIs in it, those of datatypes as well."""
+        """The IRIs in the body, including datatype IRIs."""
         return frozenset(iri for quad in self.quads for iri in iris_of(quad))
 
     @cached_property
     def store(self) -> Store:
-        """It as a default graph, for queries."""
+        """A store with the body's triples in its default graph, for ASK filters."""
         store = Store()
         store.extend(Quad(*quad.triple) for quad in self.quads)
         return store
 
 
-def _parsed(item: Item) -> tuple[Quad, ...]:
-    format_ = rdf_format(item.syntax)
-    if format_ is None or len(item.body) > MOST_BYTES:
+def _parsed(event: Item) -> tuple[Quad, ...]:
+    format_ = rdf_format(event.syntax)
+    if format_ is None or len(event.body) > MOST_BYTES:
         return ()
-    return quads_in(item.body, format_)
+    return quads_in(event.body, format_)

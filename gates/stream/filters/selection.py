@@ -1,14 +1,18 @@
-"""What passes of a stream, as a stream: a Feed of a Feed, one for all consumers that ask for the same.
+"""Filtered views of a stream. All consumers with the same filter share one `FilteredFeed`.
 
-A selection is made when the first consumer comes, from what the stream keeps, and let go a while after the last has
-left, as those that lost their connection come back.  Its entries have the numbers that they have in the stream, with
-gaps.  An item is looked at once: its RDF is parsed for all filters together, and what passes is encoded once for all
-consumers, the stream's own among them.  Markers of gaps pass, as what is missing might have; and where nothing has passed for
-long, there is a sign of life, so that who follows knows that the stream is there.
+A filtered feed is created for its first consumer and backfilled from the stream's history. It is evicted a
+while after its
+last consumer has left, since consumers often reconnect. Its entries keep their numbers from the stream, so
+the numbers have
+gaps. An event's RDF is parsed once for all filters, and the event is encoded once for all consumers. Gap
+markers always pass,
+because the missing events might have passed. If nothing passes for a long time, consumers receive a heartbeat.
 
-A filter is asked on the event loop, and about what the stream keeps in short steps.  One that takes more than a fifth of the
-time is ended, and refused for a while; to read an item's RDF counts for the filter that needs it first.  Nor may the making
-of selections take more than that.
+Filters run on the event loop, and the backfill runs in short steps. A filter that uses more than a fifth of
+the time is
+closed and refused for a while; parsing an event is charged to the first filter that needs it. Creating
+filtered feeds is
+limited to the same share.
 """
 
 from __future__ import annotations
@@ -34,189 +38,191 @@ from .parsed_event import ParsedItem
 
 log = logging.getLogger("triplewire.gates.stream")
 
-# How long a selection without consumers is kept, and one that took too long is refused.
+# Time for which an unused filtered feed is retained, and for which a slow filter is refused.
 LINGER_S = 60.0
-_SHARE = 0.2  # of the time
-_ALLOWANCE_S = 1.0  # at once
-_LOOK_BACK_S = 0.5  # spent on what the stream keeps, the newest first, when a selection is made
-_STEP_S = 0.02  # of that at once, as long as nobody else has the event loop
-_JUST_NOW_S = 1.0  # who has asked for a selection listens by then
+_MAX_TIME_SHARE = 0.2
+_MAX_BURST_S = 1.0
+_MAX_BACKFILL_S = 0.5  # in total for a new filtered feed, newest events first
+_STEP_S = 0.02  # without yielding to the event loop
+_MIN_IDLE_BEFORE_EVICTION_S = 1.0  # A new consumer has started listening by then.
 
 
-class _Allowance:
-    """How much of the event loop's time something may take: a share, and so much at once; `with` measures it."""
+class _TimeBudget:
+    """Token bucket for event-loop time. The time spent inside a `with` block is charged to it."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._left_s = _ALLOWANCE_S
+        self._remaining_s = _MAX_BURST_S
         self._at = clock()
 
     def overspent(self) -> bool:
-        """Whether it has taken more."""
-        self._earn()
-        return self._left_s < 0
+        """Return whether more time was used than the budget allows."""
+        self._refill()
+        return self._remaining_s < 0
 
     def __enter__(self) -> None:
-        self._earn()
+        self._refill()
 
     def __exit__(self, *_: object) -> None:
         now = self._clock()
-        self._left_s -= now - self._at
+        self._remaining_s -= now - self._at
         self._at = now
 
-    def _earn(self) -> None:
+    def _refill(self) -> None:
         now = self._clock()
-        self._left_s = min(_ALLOWANCE_S, self._left_s + (now - self._at) * _SHARE)
+        self._remaining_s = min(_MAX_BURST_S, self._remaining_s + (now - self._at) * _MAX_TIME_SHARE)
         self._at = now
 
 
-class _Passed(History):
-    """What has passed of what the stream keeps in `whole`, with the same numbers.
+class _FilteredHistory(History):
+    """History of the events that passed a filter, with their numbers from `full_history`.
 
-    What did not pass has its place all the same: a client may have seen last a sign of life of the stream that names it.
+    Events that did not pass can still be used as `last-seen`, because a heartbeat's ID may refer to one.
     """
 
-    def __init__(self, name: str, config: StreamConfig, whole: History) -> None:
-        super().__init__(name, config, whole.clock)
-        self._whole = whole
-        self.looked_from = 0  # what the stream keeps from before that number was not looked at
+    def __init__(self, name: str, config: StreamConfig, full_history: History) -> None:
+        super().__init__(name, config, full_history.clock)
+        self._full_history = full_history
+        self.looked_from = 0  # The backfill stopped before older events.
 
     def seen(self, event_id: str) -> Entry | None:
-        """See `History`."""
-        entry = super().seen(event_id) or self._whole.seen(event_id)
+        """Return the entry for a `last-seen` ID, even if it did not pass, unless the backfill stopped before it."""
+        entry = super().seen(event_id) or self._full_history.seen(event_id)
         return None if entry is None or entry.number < self.looked_from else entry
 
     def covered_s(self, event_id: str, overlap_s: float) -> float | None:
-        """See `History`: what did not pass is none that is missing."""
-        covered_s = None if self.looked_from else self._whole.covered_s(event_id, overlap_s)
+        """Return the overlap that the full history covers, since events that did not pass are not missing."""
+        covered_s = None if self.looked_from else self._full_history.covered_s(event_id, overlap_s)
         return super().covered_s(event_id, overlap_s) if covered_s is None else covered_s
 
 
-class Selection(FeedWrapper):
-    """What passes one filter, with the numbers that it has in the stream; what is published goes into the stream."""
+class FilteredFeed(FeedWrapper):
+    """View of a stream with only the events that pass one filter. Publishing goes to the underlying stream."""
 
-    def __init__(self, feed: Feed, chosen: Filter, clock: Callable[[], float]) -> None:
-        """`clock` tells seconds that do not go back."""
+    def __init__(self, feed: Feed, event_filter: Filter, clock: Callable[[], float]) -> None:
+        """Create the view with an empty history, for `backfill` to fill. `clock` returns monotonic time."""
         super().__init__(feed)
-        self.filter = chosen
+        self.filter = event_filter
         self.idle_since = clock()
-        self.history = self._passed = _Passed(feed.name, feed.config, feed.history)
+        self.history = self._filtered_history = _FilteredHistory(feed.name, feed.config, feed.history)
         self._clock = clock
-        self._asking = _Allowance(clock)
-        self._seen = feed.history.last  # the number of the last entry that was looked at
-        self._waiting: set[int] = set()  # the numbers of those that passed and have not left
-        self._batches: Listeners[Batch] = Listeners()
+        self._asking = _TimeBudget(clock)
+        self._last_checked_number = feed.history.last
+        self._pending_numbers: set[int] = set()  # passed, but not yet sent in a batch
+        self._batch_listeners: Listeners[Batch] = Listeners()
         self._entries: Listeners[Batch] = Listeners()
-        self._ends: Listeners[None] = Listeners()
-        self._ended = False
-        self._came_at = self._left_at = clock()  # when something was told last at once, and in a batch
-        self._kept = [*feed.history]  # what is still to be looked at of it, the newest last
-        self._found: deque[Entry] = deque()  # what of that, and of what came since, passed
-        self._look_back_s = _LOOK_BACK_S
-        self._is_whole = False
+        self._close_listeners: Listeners[None] = Listeners()
+        self._is_closed = False
+        self._last_event_at = self._last_batch_at = clock()
+        self._kept = [*feed.history]  # newest last
+        self._backfill_matches: deque[Entry] = deque()  # includes events that arrive during the backfill
+        self._backfill_remaining_s = _MAX_BACKFILL_S
+        self._is_backfilled = False
 
     @property
     def sign_of_life_s(self) -> float:
-        """Twice the stream's: what comes of that last may not pass, just before one is due here."""
+        """Twice the stream's heartbeat interval, since an event that does not pass can delay the stream's heartbeat."""
         return 2 * self._feed.sign_of_life_s
 
     @property
     def closed(self) -> bool:
-        """Whether it, or the stream, has ended."""
-        return self._ended or self._feed.closed
+        """Whether this view or the underlying stream has ended."""
+        return self._is_closed or self._feed.closed
 
     @property
     def used(self) -> bool:
-        """Whether somebody listens."""
-        return bool(len(self._batches) or len(self._entries))
+        """Whether any batch or event listener is registered."""
+        return bool(len(self._batch_listeners) or len(self._entries))
 
     def listen(self, on_batch: Callable[[Batch], None]) -> Callable[[], None]:
-        """See `Feed`."""
-        return self._added(self._batches, on_batch)
+        """Call `on_batch` with each batch of matching events. Return a function that removes the listener."""
+        return self._add_listener(self._batch_listeners, on_batch)
 
     def listen_now(self, on_entries: Callable[[Batch], None]) -> Callable[[], None]:
-        """See `Feed`."""
-        return self._added(self._entries, on_entries)
+        """Call `on_entries` with new matching events immediately. Return a function that removes the listener."""
+        return self._add_listener(self._entries, on_entries)
 
     def when_closed(self, on_close: Callable[[], None]) -> Callable[[], None]:
-        """See `Feed`."""
-        return self._ends.add(lambda _: on_close())
+        """Call `on_close` when this view ends. Return a function that removes the listener."""
+        return self._close_listeners.add(lambda _: on_close())
 
     def came(self, entries: Sequence[tuple[Entry, ParsedItem]]) -> None:
-        """These were taken by the stream."""
-        passed = self._look(entries)
-        if passed and not self._is_whole:
-            self._found.extend(passed)
+        """Apply the filter to events that the stream has just accepted."""
+        passed = self._filter_entries(entries)
+        if passed and not self._is_backfilled:
+            self._backfill_matches.extend(passed)
         elif passed:
-            self._came_at = self._clock()
-            self._passed.add(passed)
-            self._waiting.update(entry.number for entry in passed)
+            self._last_event_at = self._clock()
+            self._filtered_history.add(passed)
+            self._pending_numbers.update(entry.number for entry in passed)
             if len(self._entries):
                 self._entries.tell(Batch(self.name, tuple(passed)))
 
     def leave(self, batch: Batch) -> None:
-        """These leave the stream together."""
-        waiting = self._waiting
-        passed = tuple(entry for entry in batch.entries if entry.number in waiting)
-        waiting.difference_update(entry.number for entry in passed)
+        """Send the matching events of one of the stream's batches, or a heartbeat if one is due."""
+        pending_numbers = self._pending_numbers
+        passed = tuple(entry for entry in batch.entries if entry.number in pending_numbers)
+        pending_numbers.difference_update(entry.number for entry in passed)
         if passed:
-            self._left_at = self._clock()
-            if len(self._batches):
-                self._batches.tell(batch if len(passed) == len(batch) else Batch(self.name, passed))
-        elif self.used and not waiting:
+            self._last_batch_at = self._clock()
+            if len(self._batch_listeners):
+                self._batch_listeners.tell(batch if len(passed) == len(batch) else Batch(self.name, passed))
+        elif self.used and not pending_numbers:
             self._break_silence(batch.last)
 
-    def look_back(self, longest_s: float) -> bool:
-        """Look for about so long at what the stream keeps; whether that is done, and somebody may listen."""
-        if self._is_whole:
+    def look_back(self, max_duration_s: float) -> bool:
+        """Filter the stream's history for about `max_duration_s`, and return whether the backfill is finished."""
+        if self._is_backfilled:
             return True
-        self.idle_since = began = self._clock()
-        until = began + min(longest_s, self._look_back_s)
+        self.idle_since = started_at = self._clock()
+        deadline = started_at + min(max_duration_s, self._backfill_remaining_s)
         while self._kept:
             entry = self._kept.pop()
             if entry.item.event_type == GAP or self.filter.passes(ParsedItem(entry.item)):
-                self._found.appendleft(entry)
-            if self._clock() > until:
+                self._backfill_matches.appendleft(entry)
+            if self._clock() > deadline:
                 break
-        self._look_back_s -= self._clock() - began
-        if self._kept and self._look_back_s > 0:
+        self._backfill_remaining_s -= self._clock() - started_at
+        if self._kept and self._backfill_remaining_s > 0:
             return False
-        self._is_whole = True
+        self._is_backfilled = True
         if self._kept:
-            log.info("= a filter of %s was asked about a part of what is kept only", self.name)
-            self._passed.looked_from = self._kept[-1].number + 1
+            log.info("a filter on %s ran out of time and covers only part of the history", self.name)
+            self._filtered_history.looked_from = self._kept[-1].number + 1
             self._kept.clear()
-        self._passed.add(self._found)
-        self._waiting.update(entry.number for entry in self._found if entry.number > self._feed.sent)
-        self._found.clear()
+        self._filtered_history.add(self._backfill_matches)
+        self._pending_numbers.update(
+            entry.number for entry in self._backfill_matches if entry.number > self._feed.sent
+        )
+        self._backfill_matches.clear()
         return True
 
     def overspent(self) -> bool:
-        """Whether the filter has taken more of the time than it may."""
+        """Return whether the filter has used more than its share of the event loop's time."""
         return self._asking.overspent()
 
     def end(self) -> None:
-        """Nothing comes any more."""
-        if not self._ended:
-            self._ended = True
-            self._ends.tell(None)
+        """End the view and notify the close listeners."""
+        if not self._is_closed:
+            self._is_closed = True
+            self._close_listeners.tell(None)
 
     def _break_silence(self, number: int) -> None:
-        """Give a sign of life where one is due, of that number: behind all that has passed, before all that will."""
-        silence_s, now = self._feed.sign_of_life_s, self._clock()
-        if silence_s and now - min(self._came_at, self._left_at) >= silence_s:
-            self._came_at = self._left_at = now
-            sign = sign_of_life(self._passed, number)
-            self._passed.add([sign])
-            for listeners in (self._entries, self._batches):
-                listeners.tell(Batch(self.name, (sign,)))
+        """Send a heartbeat if one is due. `number` places it after all past matches and before all future ones."""
+        interval_s, now = self._feed.sign_of_life_s, self._clock()
+        if interval_s and now - min(self._last_event_at, self._last_batch_at) >= interval_s:
+            self._last_event_at = self._last_batch_at = now
+            heartbeat = sign_of_life(self._filtered_history, number)
+            self._filtered_history.add([heartbeat])
+            for listeners in (self._entries, self._batch_listeners):
+                listeners.tell(Batch(self.name, (heartbeat,)))
 
-    def _look(self, entries: Sequence[tuple[Entry, ParsedItem]]) -> list[Entry]:
+    def _filter_entries(self, entries: Sequence[tuple[Entry, ParsedItem]]) -> list[Entry]:
         with self._asking:
             passed = [
                 entry
                 for entry, parsed in entries
-                if entry.number > self._seen
+                if entry.number > self._last_checked_number
                 and (
                     entry.item.command == TEST_CONNECTION
                     or entry.item.event_type == GAP
@@ -224,149 +230,157 @@ class Selection(FeedWrapper):
                 )
             ]
         if entries:
-            self._seen = max(self._seen, entries[-1][0].number)
+            self._last_checked_number = max(self._last_checked_number, entries[-1][0].number)
         return passed
 
-    def _added(self, listeners: Listeners[Batch], listener: Callable[[Batch], None]) -> Callable[[], None]:
-        forget = listeners.add(listener)
+    def _add_listener(
+        self, listeners: Listeners[Batch], listener: Callable[[Batch], None]
+    ) -> Callable[[], None]:
+        unregister = listeners.add(listener)
 
-        def end() -> None:
-            forget()
+        def remove() -> None:
+            unregister()
             self.idle_since = self._clock()
 
-        return end
+        return remove
 
 
-class _Selected:
-    """The selections of one stream, which is listened to once for all of them."""
+class _FilteredFeedGroup:
+    """All filtered feeds of one stream. The group listens to the stream once for all of them."""
 
     def __init__(self, feed: Feed, clock: Callable[[], float]) -> None:
         self.feed = feed
-        self.selections: dict[str, Selection] = {}
-        self.refused: dict[str, float] = {}  # until when
+        self.selections: dict[str, FilteredFeed] = {}
+        self.refused: dict[str, float] = {}  # by filter key
         self._clock = clock
-        self._seen = feed.history.last
-        self._unlisten = [
-            feed.listen_now(self._came),
+        self._last_checked_number = feed.history.last
+        self._listener_removers = [
+            feed.listen_now(self._on_events_accepted),
             feed.listen(self._left),
             feed.when_closed(self._closed),
         ]
 
-    def of(self, chosen: Filter) -> Selection | None:
-        """The selection; None where it is not there yet."""
+    def of(self, event_filter: Filter) -> FilteredFeed | None:
+        """Return the existing feed for a filter, or None. Raise `Overloaded` if the filter was recently too slow."""
         now = self._clock()
         self.refused = {key: until for key, until in self.refused.items() if until > now}
-        if chosen.key in self.refused:
+        if event_filter.key in self.refused:
             raise Overloaded("the filter takes too long", code="filter_too_slow")
-        return self.selections.get(chosen.key)
+        return self.selections.get(event_filter.key)
 
     def sweep(self, idle_s: float) -> None:
-        """Let go of those that nobody has listened to for so long."""
-        before = self._clock() - idle_s
-        for key, selection in tuple(self.selections.items()):
-            if not selection.used and selection.idle_since <= before:
+        """Remove the filtered feeds that have had no listeners for `idle_s` seconds."""
+        cutoff = self._clock() - idle_s
+        for key, filtered_feed in tuple(self.selections.items()):
+            if not filtered_feed.used and filtered_feed.idle_since <= cutoff:
                 del self.selections[key]
 
     def close(self) -> None:
-        """Listen no longer."""
-        for unlisten in self._unlisten:
-            unlisten()
+        """Stop listening to the stream."""
+        for remove_listener in self._listener_removers:
+            remove_listener()
 
-    def _came(self, batch: Batch) -> None:
-        parsed = [(entry, ParsedItem(entry.item)) for entry in batch.entries if entry.number > self._seen]
+    def _on_events_accepted(self, batch: Batch) -> None:
+        parsed = [
+            (entry, ParsedItem(entry.item))
+            for entry in batch.entries
+            if entry.number > self._last_checked_number
+        ]
         if not parsed:
             return
-        self._seen = parsed[-1][0].number
-        for key, selection in tuple(self.selections.items()):
-            selection.came(parsed)
-            if selection.overspent():
-                log.warning("! a filter of %s takes too long and is ended: %.200s", self.feed.name, key)
+        self._last_checked_number = parsed[-1][0].number
+        for key, filtered_feed in tuple(self.selections.items()):
+            filtered_feed.came(parsed)
+            if filtered_feed.overspent():
+                log.warning("closing a filter on %s that takes too long: %.200s", self.feed.name, key)
                 del self.selections[key]
                 self.refused[key] = self._clock() + LINGER_S
-                selection.end()
+                filtered_feed.end()
 
     def _left(self, batch: Batch) -> None:
-        self._came(batch)  # a sign of life comes with a batch only
-        for selection in tuple(self.selections.values()):
-            selection.leave(batch)
+        self._on_events_accepted(batch)  # Heartbeats may arrive only with a batch.
+        for filtered_feed in tuple(self.selections.values()):
+            filtered_feed.leave(batch)
         self.sweep(LINGER_S)
 
     def _closed(self) -> None:
-        for selection in tuple(self.selections.values()):
-            selection.end()
+        for filtered_feed in tuple(self.selections.values()):
+            filtered_feed.end()
 
 
 class Selections:
-    """What consumers ask for by parameters; at most stream.selections at the same time."""
+    """The filtered feeds that consumers have requested, at most `stream.selections` at a time."""
 
     def __init__(
         self, config: StreamGateConfig, limits: LimitsConfig, clock: Callable[[], float] = time.monotonic
     ) -> None:
-        self._most = config.selections
+        self._max_feeds = config.selections
         self._limits = limits
         self._clock = clock
-        self._making = _Allowance(clock)
-        self._turn = asyncio.Lock()
-        self._streams: dict[Feed, _Selected] = {}
+        self._creation_budget = _TimeBudget(clock)
+        self._backfill_lock = asyncio.Lock()
+        self._groups_by_stream: dict[Feed, _FilteredFeedGroup] = {}
 
     def __len__(self) -> int:
-        return sum(len(selected.selections) for selected in self._streams.values())
+        return sum(len(group.selections) for group in self._groups_by_stream.values())
 
     def of(self, feed: Feed, parameters: Iterable[tuple[str, str]]) -> Feed:
-        """What passes the filter in a URL's parameters; the stream itself where there is none.
+        """Return the feed for the filter in a URL's parameters, or `feed` itself if there is no filter.
 
         Raises:
-            RequestError: a parameter is not as it should be.
-            Overloaded: there are stream.selections already, or this one took too long lately.
+            RequestError: A parameter is invalid.
+            Overloaded: The limit `stream.selections` is reached, or this filter was recently too slow.
         """
-        found = self._begun(feed, parameters)
-        if found is None:
+        filtered_feed = self._begun(feed, parameters)
+        if filtered_feed is None:
             return feed
-        self._look_back(found, math.inf)
-        return found
+        self._backfill(filtered_feed, math.inf)
+        return filtered_feed
 
     async def prepare(self, feed: Feed, parameters: Iterable[tuple[str, str]]) -> None:
-        """Let `of` answer at once: what the stream keeps is looked at in steps, one selection's at a time.
+        """Create and backfill a filtered feed in short steps, so that `get_feed` does not block the event loop.
 
         Raises:
-            BrokerError: see `of`.
+            BrokerError: See `get_feed`.
         """
-        found = self._begun(feed, parameters)
-        while found is not None:
-            async with self._turn:
-                if self._look_back(found, _STEP_S):
+        filtered_feed = self._begun(feed, parameters)
+        while filtered_feed is not None:
+            async with self._backfill_lock:
+                if self._backfill(filtered_feed, _STEP_S):
                     return
                 await asyncio.sleep(0)
 
-    def _look_back(self, selection: Selection, longest_s: float) -> bool:
-        with self._making:
-            return selection.look_back(longest_s)
+    def _backfill(self, filtered_feed: FilteredFeed, max_duration_s: float) -> bool:
+        with self._creation_budget:
+            return filtered_feed.look_back(max_duration_s)
 
-    def _begun(self, feed: Feed, parameters: Iterable[tuple[str, str]]) -> Selection | None:
-        chosen = filter_of(parameters, self._limits)
-        if not chosen:
+    def _begun(self, feed: Feed, parameters: Iterable[tuple[str, str]]) -> FilteredFeed | None:
+        event_filter = filter_of(parameters, self._limits)
+        if not event_filter:
             return None
-        self._drop_closed()
-        selected = self._streams.get(feed)
-        if selected is None:
-            selected = self._streams[feed] = _Selected(feed, self._clock)
-        found = selected.of(chosen)
-        if found is None:
-            self._make_room()
-            with self._making:
-                found = selected.selections[chosen.key] = Selection(feed, chosen, self._clock)
-        return found
+        self._drop_closed_streams()
+        group = self._groups_by_stream.get(feed)
+        if group is None:
+            group = self._groups_by_stream[feed] = _FilteredFeedGroup(feed, self._clock)
+        filtered_feed = group.of(event_filter)
+        if filtered_feed is None:
+            self._ensure_capacity()
+            with self._creation_budget:
+                filtered_feed = group.selections[event_filter.key] = FilteredFeed(
+                    feed, event_filter, self._clock
+                )
+        return filtered_feed
 
-    def _make_room(self) -> None:
-        if self._making.overspent():
-            raise Overloaded("too many different filters are asked for at the moment")
-        if len(self) < self._most:
+    def _ensure_capacity(self) -> None:
+        if self._creation_budget.overspent():
+            raise Overloaded("too many different filters are being requested")
+        if len(self) < self._max_feeds:
             return
-        for selected in self._streams.values():
-            selected.sweep(_JUST_NOW_S)
-        if len(self) >= self._most:
+        for group in self._groups_by_stream.values():
+            group.sweep(_MIN_IDLE_BEFORE_EVICTION_S)
+        if len(self) >= self._max_feeds:
             raise Overloaded(f"there are {len(self)} different filters (stream.selections)")
 
-    def _drop_closed(self) -> None:
-        for feed in [feed for feed in self._streams if feed.closed]:
-            self._streams.pop(feed).close()
+    def _drop_closed_streams(self) -> None:
+        for feed in [feed for feed in self._groups_by_stream if feed.closed]:
+            self._groups_by_stream.pop(feed).close()

@@ -1,1 +1,1 @@
-"""What a stream keeps for those that come back, in memory or in a file."""
+"""The recent events of a stream, retained in memory or in a file for consumers that reconnect."""

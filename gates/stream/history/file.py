@@ -1,16 +1,19 @@
-"""What a stream keeps over a restart: one file of records, appended to, and rewritten when it has grown too large.
+"""The file that persists a stream's history: an append-only log that is rewritten when it grows too large.
 
 ::
 
-    "TWSh"  length u32  crc32(payload) u32  number u64  taken at f64  crc32(header) u32     little endian
-    payload of `length` bytes: an item as on the wire
+    "TWSh"  length u32  crc32(payload) u32  number u64  accepted at f64  crc32(header) u32     little endian
+    payload of `length` bytes: an event in the native wire format
 
-The first record is the head: its payload is the stream's Source-Id, and its number the last that was given to an item
-when the file was written, so that numbers go on rising although nothing may be kept.
+The first record is the head. Its payload is the stream's Source-Id, and its number is the last event number
+at the time the
+file was written, so that numbering continues even if no events are retained.
 
-What was appended survives the death of the process; a loss of power can take what came after the last `sync`.  A record
-that was not written to its end is cut off when the file is opened, with what lies behind it; where that looks like more
-than one torn record, the file is set aside beside the new one, and a line in the log says so.
+Appended records survive a crash of the process. A power loss can lose the records after the last `sync`.
+Opening the file
+truncates it at the first incomplete record. If more than one torn record seems to be lost, a copy of the
+damaged file is
+saved next to it and an error is logged.
 """
 
 from __future__ import annotations
@@ -37,13 +40,13 @@ _MAGIC = b"TWSh"
 _FIELDS = struct.Struct("<4sIIQd")
 _CHECK = struct.Struct("<I")
 HEADER_BYTES = _FIELDS.size + _CHECK.size
-_COPY_BYTES = 1024 * 1024
-# Whoever published an item was held to the limits of that time; here only the record's own length bounds it.
-_ANY = ItemLimits(header_bytes=2**31, headers=2**31, body_bytes=2**31)
+_COPY_CHUNK_BYTES = 1024 * 1024
+# Each event was checked against the limits in force when it was published. Here only its record's length bounds it.
+_NO_LIMITS = ItemLimits(header_bytes=2**31, headers=2**31, body_bytes=2**31)
 
 
 class Kept(NamedTuple):
-    """What a file has: whose stream it is, its entries, and the last number that was given."""
+    """Contents of a history file: the stream's Source-Id, its entries, and the last assigned event number."""
 
     source_id: str
     entries: list[Entry]
@@ -51,64 +54,64 @@ class Kept(NamedTuple):
 
 
 class HistoryFile:
-    """A file that is open for appending.  One thread appends, another may sync and rewrite at the same time."""
+    """An open history file. One thread may append while another thread syncs or rewrites."""
 
     def __init__(self, path: Path, fd: int, size: int) -> None:
         self.path = path
         self.size = size
         self._fd = fd
-        # Held while the file changes: for an append, and the last step of a rewriting
+        # Held during an append and during the last step of a rewrite.
         self._lock = threading.Lock()
-        self._ragged = False
+        self._has_partial_record = False
 
     @classmethod
     def open(cls, path: Path, source_id: str) -> tuple[HistoryFile, Kept]:
-        """The file, made for `source_id` where there is none, and what it has.
+        """Open a history file, creating it for `source_id` if necessary, and return it with its contents.
 
         Raises:
-            StoreError: it can't be read or written.
+            StoreError: The file cannot be read or written.
         """
         try:
             if not path.exists():
-                _write_new(path, source_id)
-            kept, size = _read(path)
-            if kept is None or size != path.stat().st_size:
+                _create_file(path, source_id)
+            contents, size = _read(path)
+            if contents is None or size != path.stat().st_size:
                 _cut(path, size)
-            if kept is None:
-                _write_new(path, source_id)
-                kept, size = Kept(source_id, [], 0), path.stat().st_size
-            return cls(path, os.open(path, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC), size), kept
+            if contents is None:
+                _create_file(path, source_id)
+                contents, size = Kept(source_id, [], 0), path.stat().st_size
+            return cls(path, os.open(path, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC), size), contents
         except OSError as error:
             raise _failed(path, error) from error
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Write these at the end.
+        """Append entries to the file.
 
         Raises:
-            StoreError: there is no room, or the disk failed; nothing of them is there.
+            StoreError: The disk is full or has failed. None of the entries were written.
         """
-        data = b"".join(map(_record_of, entries))
+        data = b"".join(map(_encode_entry, entries))
         with self._lock:
             try:
-                if self._ragged:
-                    self._truncate()
-                self._ragged = True
+                if self._has_partial_record:
+                    self._truncate_partial_record()
+                self._has_partial_record = True
                 _write(self._fd, data)
             except OSError as error:
                 self._try_truncate()
                 raise _failed(self.path, error) from error
-            self._ragged = False
+            self._has_partial_record = False
             self.size += len(data)
 
     def sync(self) -> None:
-        """Make safe from a loss of power what was appended.
+        """Flush the appended records to disk, so that they survive a power loss.
 
         Raises:
-            StoreError: the disk failed.
+            StoreError: The disk has failed.
         """
         try:
             with self._lock:
-                fd = os.dup(self._fd)  # a sync takes long, and appending goes on
+                fd = os.dup(self._fd)  # Appends must continue during the slow sync.
             try:
                 os.fsync(fd)
             finally:
@@ -116,29 +119,29 @@ class HistoryFile:
         except OSError as error:
             raise _failed(self.path, error) from error
 
-    def rewrite(self, kept: Kept, offset: int) -> None:
-        """Put `kept`, which is all that counts of the first `offset` bytes, in their place; the rest stays behind it.
+    def rewrite(self, contents: Kept, offset: int) -> None:
+        """Replace the first `offset` bytes of the file by `contents`, preserving the records appended since.
 
         Raises:
-            StoreError: the disk is full or failed; the file is as it was.
+            StoreError: The disk is full or has failed. The file is unchanged.
         """
         # `atomic_writer` does not fit: the rename must hold the lock against appends, and the slow syncs must not.
         draft = self.path.with_name(f"{self.path.name}.draft")
         try:
             with draft.open("wb") as file:
-                _write_records(file, *kept)
+                _write_records(file, *contents)
                 file.flush()
                 os.fsync(file.fileno())
             with self._lock:
                 fd = os.open(draft, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC)
                 try:
-                    self._copy_rest(fd, offset)
+                    self._copy_tail(fd, offset)
                     draft.replace(self.path)
                 except BaseException:
                     os.close(fd)
                     raise
                 os.close(self._fd)
-                self._fd, self.size, self._ragged = fd, os.fstat(fd).st_size, False
+                self._fd, self.size, self._has_partial_record = fd, os.fstat(fd).st_size, False
             os.fsync(fd)
             sync_folder(self.path.parent)
         except OSError as error:
@@ -146,88 +149,94 @@ class HistoryFile:
             raise _failed(self.path, error) from error
 
     def close(self) -> None:
-        """Let go of the file."""
+        """Close the file."""
         with self._lock:
             os.close(self._fd)
 
-    def _copy_rest(self, fd: int, offset: int) -> None:
+    def _copy_tail(self, fd: int, offset: int) -> None:
         while offset < self.size:
-            piece = os.pread(self._fd, min(_COPY_BYTES, self.size - offset), offset)
-            if not piece:
+            chunk = os.pread(self._fd, min(_COPY_CHUNK_BYTES, self.size - offset), offset)
+            if not chunk:
                 raise OSError(0, "the file is shorter than it was")
-            _write(fd, piece)
-            offset += len(piece)
+            _write(fd, chunk)
+            offset += len(chunk)
 
-    def _truncate(self) -> None:
+    def _truncate_partial_record(self) -> None:
         os.ftruncate(self._fd, self.size)
-        self._ragged = False
+        self._has_partial_record = False
 
     def _try_truncate(self) -> None:
-        """Where this fails, too, the next append tries again before it writes."""
+        """Remove a partially written record. If that fails too, the next append retries before it writes."""
         try:
-            self._truncate()
+            self._truncate_partial_record()
         except OSError:
-            _log.warning("%s: half a record can't be taken away yet", self.path)
+            _log.warning("%s: cannot remove a partially written record yet", self.path)
 
 
-def _record(number: int, taken_at: float, payload: bytes) -> bytes:
-    fields = _FIELDS.pack(_MAGIC, len(payload), zlib.crc32(payload), number, taken_at)
+def _encode_record(number: int, accepted_at: float, payload: bytes) -> bytes:
+    fields = _FIELDS.pack(_MAGIC, len(payload), zlib.crc32(payload), number, accepted_at)
     return b"".join((fields, _CHECK.pack(zlib.crc32(fields)), payload))
 
 
-def _record_of(entry: Entry) -> bytes:
-    return _record(entry.number, entry.taken_at, encode_item(entry.item))
+def _encode_entry(entry: Entry) -> bytes:
+    return _encode_record(entry.number, entry.taken_at, encode_item(entry.item))
 
 
 def _records(file: BinaryIO, size: int) -> Iterator[tuple[int, float, bytes, int]]:
-    """Number, time, payload and end of each record, up to the first that is not whole."""
+    """Yield the number, time, payload and end offset of each record, stopping at the first invalid record."""
     end = 0
     while end + HEADER_BYTES <= size:
         header = file.read(HEADER_BYTES)
-        magic, length, check, number, taken_at = _FIELDS.unpack_from(header)
-        right = magic == _MAGIC and header[_FIELDS.size :] == _CHECK.pack(zlib.crc32(header[: _FIELDS.size]))
-        if not right or end + HEADER_BYTES + length > size:
+        magic, length, checksum, number, accepted_at = _FIELDS.unpack_from(header)
+        is_valid = magic == _MAGIC and header[_FIELDS.size :] == _CHECK.pack(
+            zlib.crc32(header[: _FIELDS.size])
+        )
+        if not is_valid or end + HEADER_BYTES + length > size:
             return
         payload = file.read(length)
-        if zlib.crc32(payload) != check:
+        if zlib.crc32(payload) != checksum:
             return
         end += HEADER_BYTES + length
-        yield number, taken_at, payload, end
+        yield number, accepted_at, payload, end
 
 
 def _read(path: Path) -> tuple[Kept | None, int]:
-    """What the file has, None where it has no head, and the end of the last record that is whole."""
+    """Return the file's contents, or None if it has no head record, and the end offset of its last valid record."""
     with path.open("rb") as file:
         records = _records(file, os.fstat(file.fileno()).st_size)
         head = next(records, None)
         if head is None:
             return None, 0
-        last, _, source_id, end = head
+        last_number, _, source_id, end = head
         entries: list[Entry] = []
-        for number, taken_at, payload, after in records:
+        for number, accepted_at, payload, record_end in records:
             try:
-                (item,) = ItemReader(_ANY).feed(payload)
+                (event,) = ItemReader(_NO_LIMITS).feed(payload)
             except (ProtocolError, ValueError):
-                break  # a version of the broker wrote it that allowed more
-            entries.append(Entry(number, item, taken_at))
-            last, end = max(last, number), after
-        return Kept(source_id.decode("utf-8", "replace"), entries, last), end
+                break  # Written by a version of the broker with looser validation.
+            entries.append(Entry(number, event, accepted_at))
+            last_number, end = max(last_number, number), record_end
+        return Kept(source_id.decode("utf-8", "replace"), entries, last_number), end
 
 
 def _cut(path: Path, size: int) -> None:
-    """Take away what lies after `size`; what is more than a torn record is kept beside."""
+    """Truncate the file to `size` bytes, saving a copy first if more than one torn record would be lost."""
     with path.open("rb") as file:
         file.seek(size + 1)
-        more = any(_MAGIC in piece for piece in iter(lambda: file.read(_COPY_BYTES), b""))
-    lost = path.stat().st_size - size
-    if size and not more:
-        _log.warning("%s: a torn record of %d bytes was cut off", path, lost)
+        has_later_records = any(_MAGIC in chunk for chunk in iter(lambda: file.read(_COPY_CHUNK_BYTES), b""))
+    lost_bytes = path.stat().st_size - size
+    if size and not has_later_records:
+        _log.warning("%s: a torn record of %d bytes was cut off", path, lost_bytes)
     else:
-        aside = path.with_name(f"{path.name}.damaged")
-        with path.open("rb") as source, atomic_writer(aside) as target:
-            shutil.copyfileobj(source, target, _COPY_BYTES)
+        backup_path = path.with_name(f"{path.name}.damaged")
+        with path.open("rb") as source, atomic_writer(backup_path) as target:
+            shutil.copyfileobj(source, target, _COPY_CHUNK_BYTES)
         _log.error(
-            "%s is damaged at byte %d: %d bytes are lost, the file is kept as %s", path, size, lost, aside
+            "%s is damaged at byte %d: %d bytes are lost, the file is kept as %s",
+            path,
+            size,
+            lost_bytes,
+            backup_path,
         )
     fd = os.open(path, os.O_RDWR | os.O_CLOEXEC)
     try:
@@ -237,15 +246,15 @@ def _cut(path: Path, size: int) -> None:
         os.close(fd)
 
 
-def _write_new(path: Path, source_id: str) -> None:
+def _create_file(path: Path, source_id: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     with atomic_writer(path) as file:
         _write_records(file, source_id, (), 0)
 
 
-def _write_records(file: BinaryIO, source_id: str, entries: Iterable[Entry], last: int) -> None:
-    file.write(_record(last, 0.0, source_id.encode()))
-    file.writelines(map(_record_of, entries))
+def _write_records(file: BinaryIO, source_id: str, entries: Iterable[Entry], last_number: int) -> None:
+    file.write(_encode_record(last_number, 0.0, source_id.encode()))
+    file.writelines(map(_encode_entry, entries))
 
 
 def _write(fd: int, data: bytes) -> None:
@@ -255,4 +264,4 @@ def _write(fd: int, data: bytes) -> None:
 
 
 def _failed(path: Path, error: OSError) -> StoreError:
-    return StoreError(f"the history of a stream can't be kept: {error.strerror} ({path})")
+    return StoreError(f"cannot persist the history of a stream: {error.strerror} ({path})")

@@ -1,7 +1,8 @@
-"""What a stream keeps for those that come back: its newest items, bounded by their count, their bytes and their age.
+"""The in-memory history of a stream: its newest events, limited by count, size and age.
 
-An item is here from the moment it was taken, before it leaves in a batch.  So whoever asks for what came after an item
-that it has seen can't miss what waits in the window.
+An event enters the history when it is accepted, before it is sent in a batch. A consumer that resumes after a
+known event
+therefore cannot miss the events that wait for the next batch.
 """
 
 from __future__ import annotations
@@ -20,126 +21,129 @@ from triplewire.broker.wire.items import TEST_CONNECTION, encode_item
 from triplewire.gates.stream.entry import Batch, Entry
 
 _number = attrgetter("number")
-_taken_at = attrgetter("taken_at")
-# Newcomers of one moment ask for the same few replays; each can be as large as the history.
-_REPLAYS = 4
-# Signs of life are far apart: whoever saw one last, and comes back, saw one of the newest.  In streams that other processes
-# have, too, one comes each ten seconds: these are of an hour and more.
-_SIGNS = 512
-# A sign of life is called alive:<uuid>:<the id of the newest item before it>.
-_ALIVE = "alive:"
+_get_accepted_at = attrgetter("taken_at")
+# Consumers that connect together request the same few replays. Each can be as large as the history.
+_MAX_CACHED_REPLAYS = 4
+# A consumer that resumes after a heartbeat saw a recent one. Streams in an overlay send one every ten seconds, so
+# this covers more than an hour.
+_MAX_HEARTBEATS = 512
+# A heartbeat's ID is alive:<uuid>:<ID of the newest event before it>.
+_HEARTBEAT_ID_PREFIX = "alive:"
 
 
 class History:
-    """The newest entries of the stream called `name`, within the bounds of `config`; `clock` tells seconds since 1970."""
+    """The newest entries of one stream, within the limits of `config`. `clock` returns Unix time."""
 
     def __init__(self, name: str, config: StreamConfig, clock: Callable[[], float] = time.time) -> None:
         self.name = name
-        self._most_items = config.kept_items
-        self._most_bytes = config.history_bytes
-        self._most_s = config.history_s  # 0: any age
+        self._max_events = config.kept_items
+        self._max_bytes = config.history_bytes
+        self._max_age_s = config.history_s  # 0 means no limit
         self.clock = clock
-        # Those from `_start` on are kept; the rest has gone and is cleared away now and then
+        # Entries before `_start_index` are evicted, and are deleted from the list from time to time.
         self._entries: list[Entry] = []
         self._start = 0
-        self.bytes = 0  # of what is kept, as on the wire
-        self._places: dict[str, int] = {}  # the numbers by the events' ids
-        self._signs: dict[str, Entry] = {}  # signs of life, which are not kept
+        self.bytes = 0  # encoded size of the retained events
+        self._places: dict[str, int] = {}
+        self._signs: dict[str, Entry] = {}  # Heartbeats are not retained as entries.
         self._replays: dict[tuple[int, int], Batch] = {}
-        self.last = 0  # the number of the last item that was taken, kept or not
-        self.gone = 0  # the number of the last entry that was let go of since the start
-        # Up to which number entries may be let go of: what comes behind is held, whatever the bounds say
+        self.last = 0  # even if that event is not retained
+        self.gone = 0
+        # Entries after this number are retained even if the limits are exceeded.
         self.free_upto: Callable[[], float] = lambda: math.inf
 
     def __len__(self) -> int:
         return len(self._entries) - self._start
 
     def __iter__(self) -> Iterator[Entry]:
-        """What is kept, the oldest first."""
+        """Iterate over the retained entries, oldest first."""
         return iter(self._entries[self._start :])
 
     @property
     def first(self) -> int:
-        """The number of the oldest item that is kept; where there is none, the one that comes next."""
+        """The number of the oldest retained event, or of the next event if the history is empty."""
         return self._entries[self._start].number if len(self) else self.last + 1
 
     @property
     def is_over(self) -> bool:
-        """Whether it has more items or bytes than it should, as they are held."""
-        return len(self) > self._most_items or self.bytes > self._most_bytes
+        """Whether the history has too many events or bytes, which happens while entries may not be evicted."""
+        return len(self) > self._max_events or self.bytes > self._max_bytes
 
     @property
     def trouble(self) -> str:
-        """Why nothing more can be kept, where that is so."""
+        """The reason why events cannot be persisted, or "" if there is none."""
         return ""
 
     def entry(self, event_id: str) -> Entry | None:
-        """The item with this id, if it is kept."""
+        """Return the retained entry with the given event ID, or None."""
         number = self._places.get(event_id)
         if number is None:
             return None
         return self._entries[bisect_left(self._entries, number, lo=self._start, key=_number)]
 
-    def newest(self, most: int) -> list[Entry]:
-        """So many of the newest entries, the oldest of them first."""
-        return self._entries[max(self._start, len(self._entries) - most) :]
+    def newest(self, max_events: int) -> list[Entry]:
+        """Return the newest `max_events` entries, oldest first."""
+        return self._entries[max(self._start, len(self._entries) - max_events) :]
 
-    def count_since(self, moment: float) -> int:
-        """How many of those that are kept were taken after that moment."""
-        return len(self._entries) - bisect_right(self._entries, moment, lo=self._start, key=_taken_at)
+    def count_since(self, timestamp: float) -> int:
+        """Return the number of retained events that were accepted after `timestamp`."""
+        return len(self._entries) - bisect_right(
+            self._entries, timestamp, lo=self._start, key=_get_accepted_at
+        )
 
     def place(self, event_id: str) -> int | None:
-        """The number of what a client saw last that names this id; see `seen`."""
+        """Return the number of the entry that a `last-seen` ID refers to, or None if the ID is unknown."""
         entry = self.seen(event_id)
         return None if entry is None else entry.number
 
     def seen(self, event_id: str) -> Entry | None:
-        """The item with this id, if it is kept, or a sign of life: a client may have seen that last.
+        """Return the entry of the event or heartbeat that a `last-seen` ID refers to, or None if it is unknown.
 
-        For a sign of life of another relay it is the item that it names.
+        For a heartbeat of another relay, this is the event that its ID names.
         """
         entry = self._signs.get(event_id) or self.entry(event_id)
-        if entry is None and event_id.startswith(_ALIVE):
-            entry = self.entry(event_id.removeprefix(_ALIVE).partition(":")[2])
+        if entry is None and event_id.startswith(_HEARTBEAT_ID_PREFIX):
+            entry = self.entry(event_id.removeprefix(_HEARTBEAT_ID_PREFIX).partition(":")[2])
         return entry
 
-    def sign_id(self, upto: float = math.inf) -> str:
-        """A new id for a sign of life: another relay, which does not know it, finds in it where it stands.
+    def sign_id(self, up_to: float = math.inf) -> str:
+        """Create a heartbeat ID that also identifies its position to other relays.
 
-        That is behind the newest item up to the number `upto`; where none is kept, before all.
+        The ID names the newest event up to number `up_to`. If there is none, it stands for the start of the history.
         """
-        newest = (
+        newest_ids = (
             entry.item.event_id
             for entry in islice(reversed(self._entries), len(self))
-            if entry.number <= upto and entry.item.event_type != GAP  # another relay may not have the marker
+            if entry.number <= up_to and entry.item.event_type != GAP  # Other relays may lack the marker.
         )
-        return f"{_ALIVE}{uuid4()}:{next(newest, '')}"
+        return f"{_HEARTBEAT_ID_PREFIX}{uuid4()}:{next(newest_ids, '')}"
 
-    def restore(self, entries: Iterable[Entry], last: int) -> None:
-        """Begin with these, where `last` was the last number given: after a restart, or as a copy.
+    def restore(self, entries: Iterable[Entry], last_number: int) -> None:
+        """Load entries and the last assigned number, after a restart or in a worker's copy.
 
-        The bounds count from the next call on, so that what waits to be stored can be held before.
+        Nothing is evicted until the next call, so that the caller can first protect entries that still have
+        to be stored.
         """
-        self._remember(entries)
-        self.last = max(last, self.last)
+        self._append_entries(entries)
+        self.last = max(last_number, self.last)
 
     def add(self, entries: Iterable[Entry]) -> None:
-        """Keep these, which come after all that was added before; signs of life count and are not kept (facts 1.2).
+        """Append entries and evict old ones. A heartbeat uses up a number but, as in Ztreamy, is not replayed.
 
         Raises:
-            StoreError: they can't be kept, where they are to outlive the process; then none of them was added.
+            StoreError: A persistent history cannot be written. None of the entries were added.
         """
-        self._remember(entries)
+        self._append_entries(entries)
         self.expire()
 
     def close(self) -> None:
-        """Nothing is added any more."""
+        """Release the history's resources. No entries may be added afterwards."""
 
-    def _remember(self, entries: Iterable[Entry]) -> None:
+    def _append_entries(self, entries: Iterable[Entry]) -> None:
         for entry in entries:
             self.last = entry.number
             if entry.item.command == TEST_CONNECTION:
-                self._remember_sign(entry)
+                self._add_heartbeat(entry)
             else:
                 self._entries.append(entry)
                 self.bytes += len(encode_item(entry.item))
@@ -147,21 +151,21 @@ class History:
         self._replays.clear()
 
     def expire(self) -> None:
-        """Let go of what is over the bounds, and not held."""
-        oldest = self.clock() - self._most_s
-        free_upto = self.free_upto()
+        """Evict the entries that exceed the limits, up to `max_evictable_number`."""
+        cutoff = self.clock() - self._max_age_s
+        max_evictable = self.free_upto()
         while (
             len(self)
-            and self._entries[self._start].number <= free_upto
-            and (self.is_over or (self._most_s and self._entries[self._start].taken_at < oldest))
+            and self._entries[self._start].number <= max_evictable
+            and (self.is_over or (self._max_age_s and self._entries[self._start].taken_at < cutoff))
         ):
-            self._drop()
-        # Clearing away what has gone costs a move of what stays: at most one for each item that comes.
+            self._evict_oldest()
+        # Compact only when most of the list is evicted, so that the amortized cost per event is constant.
         if self._start > len(self):
             del self._entries[: self._start]
             self._start = 0
 
-    def replay(  # noqa: PLR0913 - all that one can ask for
+    def replay(  # noqa: PLR0913 - one for each request parameter
         self,
         event_id: str | None = None,
         limit: int | None = None,
@@ -171,102 +175,106 @@ class History:
         away_s: float | None = None,
         most: int | None = None,
     ) -> Batch:
-        """What came after the item `event_id`: everything where it is not kept (facts 1.4).
+        """Return the past events that a consumer requests, as a batch.
 
-        Of that the newest `limit`.  Without an id the newest `limit` of everything, and without either nothing.  Only
-        items up to the number `upto`.  All who ask for the same before another item comes get the same object, so that
-        it is encoded once however many come back at the same moment.
+        Identical requests get the same object until the next event arrives, so it is encoded only once.
 
-        With `overlap_s` it begins with what was taken so many seconds before that item.  Another relay of the stream has
-        the items of one publisher in the same order, and those of different ones not: what came behind the item there
-        can stand before it here.
+        The arguments select the events:
 
-        With `away_s`, who had that item so many seconds ago is not given what was taken here before that, and before the
-        overlap, where the item is not kept: this may be another relay, which has old items.
-
-        With `most` it ends after so many items, the overlap not counted: the rest is for who asks again.
+            event_id: Return the events after this one. If it is unknown, return the whole history, as Ztreamy
+                does. Without `event_id` and `limit`, return nothing.
+            limit: Return only this many of the newest matching events.
+            up_to: Number of the last event to return.
+            overlap_s: Start this many seconds before `event_id`. Another relay interleaves publishers
+                differently, so an event that came later there may come earlier here.
+            away_s: Maximum age of `event_id`. If the event is unknown, omit events older than this age plus
+                the overlap, since the consumer may come from another relay.
+            max_events: Stop after this many events, not counting the overlap. The consumer can request the rest.
         """
         if event_id is None and limit is None:
-            return self._batch(0, 0)
-        seen = None if event_id is None else self.seen(event_id)
-        place = behind = 0 if seen is None else seen.number
-        if seen is not None and overlap_s > 0:
-            begin, end = self._overlap(seen, overlap_s)
-            place = self._entries[begin].number - 1 if begin < end else place
-        elif event_id is not None and seen is None and away_s is not None:
-            place = behind = self._last_before(self.clock() - away_s - overlap_s)
+            return self._cached_batch(0, 0)
+        seen_entry = None if event_id is None else self.seen(event_id)
+        after_number = count_from = 0 if seen_entry is None else seen_entry.number
+        if seen_entry is not None and overlap_s > 0:
+            start, end = self._overlap_range(seen_entry, overlap_s)
+            after_number = self._entries[start].number - 1 if start < end else after_number
+        elif event_id is not None and seen_entry is None and away_s is not None:
+            after_number = count_from = self._last_number_before(self.clock() - away_s - overlap_s)
         if most is not None:
             self.expire()
-            upto = self._so_many(behind, most, upto)
-        return self._between(place, upto, limit)
+            upto = self._page_end_number(count_from, most, upto)
+        return self._between(after_number, upto, limit)
 
     def covered_s(self, event_id: str, overlap_s: float) -> float | None:
-        """How much of `overlap_s` is kept before that item, in seconds; None where the item is not known."""
-        seen = self.seen(event_id)
-        if seen is None:
+        """Return how many seconds of `overlap_s` the history covers before an event, or None if it is unknown."""
+        seen_entry = self.seen(event_id)
+        if seen_entry is None:
             return None
-        begin, end = self._overlap(seen, overlap_s)
-        if self._start < begin or begin == end:
+        start, end = self._overlap_range(seen_entry, overlap_s)
+        if self._start < start or start == end:
             return overlap_s
-        return min(seen.taken_at - self._entries[begin].taken_at, overlap_s)
+        return min(seen_entry.taken_at - self._entries[start].taken_at, overlap_s)
 
     def since(self, number: int, *, upto: int | None = None) -> Batch:
-        """What came after the item with this number; where `first` is greater than the next, some of it is not kept."""
+        """Return the retained entries after `number`. Some are missing if `first_number` exceeds `number + 1`."""
         return self._between(number, upto, None)
 
-    def _overlap(self, seen: Entry, overlap_s: float) -> tuple[int, int]:
-        """Which entries, up to that one, were taken at most so long before it: the first index, and the one behind.
+    def _overlap_range(self, seen_entry: Entry, overlap_s: float) -> tuple[int, int]:
+        """Return the start and end index of the entries from `overlap_s` seconds before `seen_entry` up to it.
 
-        By halving, as thousands can come back at a moment.  Where the clock was set back, that finds a place no later
-        than the last one behind which nothing is older: more is sent then, and never less.
+        This uses binary search, because thousands of consumers can reconnect at once. If the clock was set
+        back, the range may
+        be too long, but never too short.
         """
-        end = bisect_right(self._entries, seen.number, lo=self._start, key=_number)
-        oldest = seen.taken_at - overlap_s
-        return bisect_left(self._entries, oldest, lo=self._start, hi=end, key=_taken_at), end
+        end = bisect_right(self._entries, seen_entry.number, lo=self._start, key=_number)
+        cutoff = seen_entry.taken_at - overlap_s
+        return bisect_left(self._entries, cutoff, lo=self._start, hi=end, key=_get_accepted_at), end
 
-    def _last_before(self, moment: float) -> int:
-        """The number of the last entry that was taken before it, 0 where none is kept."""
-        begin = bisect_left(self._entries, moment, lo=self._start, key=_taken_at)
-        return self._entries[begin - 1].number if begin > self._start else 0
+    def _last_number_before(self, timestamp: float) -> int:
+        """Return the number of the last entry accepted before `timestamp`, or 0 if none is retained."""
+        start = bisect_left(self._entries, timestamp, lo=self._start, key=_get_accepted_at)
+        return self._entries[start - 1].number if start > self._start else 0
 
-    def _so_many(self, after: int, most: int, upto: int | None) -> int:
-        """The number of the last of so many items behind that number, none of them beyond `upto`."""
-        begin = bisect_right(self._entries, after, lo=self._start, key=_number)
-        last = self._entries[min(begin + most, len(self._entries)) - 1].number if len(self) else after
-        return last if upto is None else min(last, upto)
+    def _page_end_number(self, after: int, max_events: int, up_to: int | None) -> int:
+        """Return the number of the last of `max_events` entries after the number `after`, at most `up_to`."""
+        start = bisect_right(self._entries, after, lo=self._start, key=_number)
+        last_number = (
+            self._entries[min(start + max_events, len(self._entries)) - 1].number if len(self) else after
+        )
+        return last_number if up_to is None else min(last_number, up_to)
 
-    def _between(self, after: int, upto: int | None, limit: int | None) -> Batch:
+    def _between(self, after: int, up_to: int | None, limit: int | None) -> Batch:
         self.expire()
-        begin = bisect_right(self._entries, after, lo=self._start, key=_number)
+        start = bisect_right(self._entries, after, lo=self._start, key=_number)
         end = len(self._entries)
-        if upto is not None:
-            end = bisect_right(self._entries, upto, lo=begin, key=_number)
+        if up_to is not None:
+            end = bisect_right(self._entries, up_to, lo=start, key=_number)
         if limit is not None:
-            begin = max(begin, end - limit)
-        return self._batch(begin, end)
+            start = max(start, end - limit)
+        return self._cached_batch(start, end)
 
-    def _batch(self, begin: int, end: int) -> Batch:
-        if begin >= end:
+    def _cached_batch(self, start: int, end: int) -> Batch:
+        if start >= end:
             return Batch(self.name, ())
-        key = (self._entries[begin].number, self._entries[end - 1].number)
+        key = (self._entries[start].number, self._entries[end - 1].number)
         replay = self._replays.get(key)
         if replay is None:
-            if len(self._replays) >= _REPLAYS:
+            if len(self._replays) >= _MAX_CACHED_REPLAYS:
                 del self._replays[next(iter(self._replays))]
-            replay = self._replays[key] = Batch(self.name, tuple(self._entries[begin:end]))
+            replay = self._replays[key] = Batch(self.name, tuple(self._entries[start:end]))
         return replay
 
-    def _remember_sign(self, entry: Entry) -> None:
+    def _add_heartbeat(self, entry: Entry) -> None:
         self._signs[entry.item.event_id] = entry
-        if len(self._signs) > _SIGNS:
+        if len(self._signs) > _MAX_HEARTBEATS:
             del self._signs[next(iter(self._signs))]
 
-    def _drop(self) -> None:
+    def _evict_oldest(self) -> None:
         entry = self._entries[self._start]
         self._start += 1
         self.gone = entry.number
         self._replays.clear()
         self.bytes -= len(encode_item(entry.item))
-        # Another item of the same id may have come since, where the bounds of age let go of this one by then.
+        # The ID may already belong to a newer event.
         if self._places.get(entry.item.event_id) == entry.number:
             del self._places[entry.item.event_id]

@@ -1,10 +1,12 @@
-"""A history that outlives the process: each item is in a file before it counts as taken.
+"""A stream history that survives restarts: each event is written to a file before it is accepted.
 
-A thread makes the file safe from a loss of power, about once a second while items come, and rewrites it when it is twice
-as large as what is kept of it.  The event loop only ever appends, which costs microseconds.
+The event loop only appends, which takes microseconds. A background thread syncs the file about once a second
+while events
+arrive, and rewrites it when it is twice as large as the retained events.
 
-Where that fails, nothing is taken.  After an append it may be tried again.  After a sync that failed nobody can say what is
-on the disk: all that is kept is written into a new file first.
+If writing fails, events are rejected. A failed append can simply be retried. After a failed sync the state of
+the file is
+unknown, so all retained events are written to a new file before more are accepted.
 """
 
 from __future__ import annotations
@@ -26,16 +28,16 @@ from .history import History
 
 _log = logging.getLogger("triplewire.gates.stream")
 
-_SYNC_S = 1.0
-# Below it a rewriting would cost more than the room it gives back.
+_SYNC_INTERVAL_S = 1.0
+# A rewrite that saves less is not worth its cost.
 SPARE_BYTES = 64 * 1024
 
 
 class KeptHistory(History):
-    """The history in the file at `path`, which is made where it is not there.
+    """A history that is stored in the file at `path`, which is created if necessary.
 
     Raises:
-        StoreError: the file can't be read or written.
+        StoreError: The file cannot be read or written.
     """
 
     def __init__(
@@ -45,55 +47,55 @@ class KeptHistory(History):
         path: Path,
         clock: Callable[[], float] = time.time,
         *,
-        sync_s: float = _SYNC_S,
+        sync_s: float = _SYNC_INTERVAL_S,
     ) -> None:
         super().__init__(name, config, clock)
-        self._file, kept = HistoryFile.open(path, config.source_id or str(uuid4()))
-        self.source_id = config.source_id or kept.source_id
-        self.restore(kept.entries, kept.last)
-        self._sync_s = sync_s
+        self._file, contents = HistoryFile.open(path, config.source_id or str(uuid4()))
+        self.source_id = config.source_id or contents.source_id
+        self.restore(contents.entries, contents.last)
+        self._sync_interval_s = sync_s
         self._rewriting: tuple[Kept, int] | None = None
-        self._failed: StoreError | None = None  # a sync
+        self._failed: StoreError | None = None
         self._trouble = ""
         self._changed = threading.Event()
         self._closing = threading.Event()
-        self._thread = threading.Thread(target=self._keep, name=f"history of {name}", daemon=True)
+        self._thread = threading.Thread(target=self._run_maintenance, name=f"history of {name}", daemon=True)
         self._thread.start()
 
     def add(self, entries: Iterable[Entry]) -> None:
-        """Keep these, in the file first.
+        """Write entries to the file, and then add them to the history.
 
         Raises:
-            StoreError: they can't be written, or what was written before can't be made safe; none of them was added.
+            StoreError: The write or an earlier sync failed. None of the entries were added.
         """
         entries = [*entries]
-        lasting = [entry for entry in entries if entry.item.command != TEST_CONNECTION]
-        if lasting:
-            if (failed := self._failed) is not None:
-                self._rewriting = self._rewriting or self._whole()
+        persistent_entries = [entry for entry in entries if entry.item.command != TEST_CONNECTION]
+        if persistent_entries:
+            if (sync_error := self._failed) is not None:
+                self._rewriting = self._rewriting or self._snapshot_for_rewrite()
                 self._changed.set()
-                raise StoreError(failed.description)
-            self._append(lasting)
+                raise StoreError(sync_error.description)
+            self._append_to_file(persistent_entries)
         super().add(entries)
-        if lasting:
-            self._ask_for_rewriting()
+        if persistent_entries:
+            self._request_rewrite_if_needed()
             self._changed.set()
 
     @property
     def trouble(self) -> str:
-        """See `History`: of the last time that something was to be kept."""
-        failed = self._failed
-        return failed.description if failed is not None else self._trouble
+        """The error of the most recent attempt to persist events, or "" if it succeeded."""
+        sync_error = self._failed
+        return sync_error.description if sync_error is not None else self._trouble
 
     def close(self) -> None:
-        """Make safe what is there and let go of the file; may be called again."""
+        """Sync and close the file. This method is idempotent."""
         if not self._closing.is_set():
             self._closing.set()
             self._changed.set()
             self._thread.join()
             self._file.close()
 
-    def _append(self, entries: list[Entry]) -> None:
+    def _append_to_file(self, entries: list[Entry]) -> None:
         try:
             self._file.append(entries)
         except StoreError as error:
@@ -101,38 +103,41 @@ class KeptHistory(History):
             raise
         self._trouble = ""
 
-    def _ask_for_rewriting(self) -> None:
-        kept_bytes = self.bytes + HEADER_BYTES * len(self)
-        if self._rewriting is None and self._file.size > 2 * kept_bytes + SPARE_BYTES:
-            self._rewriting = self._whole()
+    def _request_rewrite_if_needed(self) -> None:
+        retained_bytes = self.bytes + HEADER_BYTES * len(self)
+        if self._rewriting is None and self._file.size > 2 * retained_bytes + SPARE_BYTES:
+            self._rewriting = self._snapshot_for_rewrite()
 
-    def _whole(self) -> tuple[Kept, int]:
-        """Taken together: all that counts of the file as long as it is now."""
+    def _snapshot_for_rewrite(self) -> tuple[Kept, int]:
+        """Return the retained entries together with the current file size that they correspond to."""
         return Kept(self.source_id, list(self), self.last), self._file.size
 
-    def _keep(self) -> None:
+    def _run_maintenance(self) -> None:
         while not self._closing.is_set():
             self._changed.wait()
-            self._closing.wait(self._sync_s)
+            self._closing.wait(self._sync_interval_s)
             self._changed.clear()
             try:
-                self._rewrite()
+                self._rewrite_if_requested()
                 self._sync()
-            except Exception as error:  # noqa: BLE001 - nobody knows what is on the disk then, as after a failed sync
-                _log.exception("! the history of the stream %s", self.name)
-                self._failed, self._rewriting = StoreError(f"it can't be kept: {error!r:.200}"), None
+            except Exception as error:  # noqa: BLE001 - the file's state is unknown, as after a failed sync
+                _log.exception("failed to maintain the history of stream %s", self.name)
+                self._failed, self._rewriting = (
+                    StoreError(f"cannot persist the history: {error!r:.200}"),
+                    None,
+                )
 
-    def _rewrite(self) -> None:
+    def _rewrite_if_requested(self) -> None:
         if self._rewriting is not None:
             try:
                 self._file.rewrite(*self._rewriting)
             except StoreError as error:
-                # It is asked for again with the next item; until then there is the old file.
+                # The old file remains valid, and the next event requests another rewrite.
                 if self._failed is None:
                     _log.warning("%s", error)
             else:
                 if self._failed is not None:
-                    _log.info("= the history of the stream %s can be kept again", self.name)
+                    _log.info("the history of stream %s is being persisted again", self.name)
                 self._failed = None
             self._rewriting = None
 
@@ -141,6 +146,6 @@ class KeptHistory(History):
             self._file.sync()
         except StoreError as error:
             if self._failed is None:
-                _log.exception("the history of the stream %s can't be kept", self.name)
+                _log.exception("cannot persist the history of stream %s", self.name)
             self._failed = error
-            self._rewriting = None  # asked for before, it would take from the file what came since
+            self._rewriting = None  # A rewrite that was requested earlier would lose the events added since.

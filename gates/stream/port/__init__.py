@@ -1,1 +1,1 @@
-"""The port for streams: its connections, requests and ways to follow."""
+"""The HTTP server of the stream port: connections, requests, publishing and long polls."""

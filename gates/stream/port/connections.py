@@ -1,4 +1,4 @@
-"""The stream port's sockets: those that listen, which several processes can share, and the connections that come."""
+"""Sockets of the stream port: the listening sockets, which processes can share, and the accepted connections."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from .protocol import Connection
 
 
 class Connections:
-    """The connections of the stream port that speak HTTP: bounded in all and by address, cut when they say nothing in time.
+    """The stream port's HTTP connections. It limits their number, in total and per address, and enforces deadlines.
 
-    Those that do not follow: a consumer's is none of these any more, but keeps its place on its address's account.
+    A connection leaves the registry when it becomes a consumer, but keeps its slot in its address's quota.
     """
 
     def __init__(self, limits: LimitsConfig, accounts: Accounts) -> None:
-        self.shed = 0  # how often there were too many
+        self.shed = 0
         self._limits = limits
         self._accounts = accounts
         self._there: dict[Connection, None] = {}
@@ -28,10 +28,10 @@ class Connections:
         return len(self._there)
 
     def add(self, connection: Connection) -> None:
-        """One more.
+        """Register a new connection and set its socket options.
 
         Raises:
-            Overloaded: there are as many as may be, in all or of its address.
+            Overloaded: There are too many connections, in total or from this address.
         """
         self._there[connection] = None
         peer = connection.transport.get_extra_info("peername")
@@ -41,26 +41,26 @@ class Connections:
         except Overloaded:
             self.shed += 1
             raise
-        opened = connection.transport.get_extra_info("socket")
-        if opened is not None and opened.family != socket.AF_UNIX:
-            # A peer that has gone without a word is noticed, if nothing is sent to it for hours
-            opened.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            self._bound_unread(opened)
+        sock = connection.transport.get_extra_info("socket")
+        if sock is not None and sock.family != socket.AF_UNIX:
+            # Detect a dead peer even if nothing is sent to it for hours.
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            self._set_send_timeout(sock)
 
     def remove(self, connection: Connection) -> None:
-        """It has gone, or follows."""
+        """Unregister a connection that has closed or has become a consumer."""
         self._there.pop(connection, None)
         if connection.place is not None:
             connection.place.give()
 
     def expire(self, now: float) -> None:
-        """Cut those who say nothing in time."""
+        """Abort the connections whose deadline has passed."""
         for connection in tuple(self._there):
             if connection.deadline < now:
                 connection.cut()
 
     def cut(self) -> None:
-        """All of them."""
+        """Abort all connections."""
         for connection in tuple(self._there):
             connection.cut()
 
@@ -70,57 +70,58 @@ class Connections:
         if not self._accounts.counts("", connection.address):
             return
 
-        def refused() -> None:  # cut by the next sweep, whether it asks for anything or not
+        def on_refused() -> None:  # The next sweep aborts it, even if it is idle.
             connection.deadline = 0.0
 
         connection.place = Hold(self._accounts, ("sockets", "", connection.address))
-        connection.place.when_refused(refused)
+        connection.place.when_refused(on_refused)
 
-    def _bound_unread(self, opened: socket.socket) -> None:
-        """Have the kernel end a connection whose peer takes nothing of what waits for it for `limits.send_s`.
+    def _set_send_timeout(self, sock: socket.socket) -> None:
+        """Make the kernel drop the connection if the peer accepts no pending data for `limits.send_s`.
 
-        That is one who has stopped reading, which tcp(7) counts as well, or one that is not there any more.  A timer of
-        ours would have to look at each of tens of thousands.
+        That covers dead peers and peers that have stopped reading (see tcp(7)). A timer in the broker would
+        have to check tens of
+        thousands of connections.
         """
-        option = getattr(socket, "TCP_USER_TIMEOUT", None)  # Linux has it
+        option = getattr(socket, "TCP_USER_TIMEOUT", None)  # Linux only
         if option is not None and self._limits.send_s:
-            opened.setsockopt(socket.IPPROTO_TCP, option, max(1, int(self._limits.send_s * 1000)))
+            sock.setsockopt(socket.IPPROTO_TCP, option, max(1, int(self._limits.send_s * 1000)))
 
 
 def listening(host: str, port: int, *, shared: bool = False) -> list[socket.socket]:
-    """Sockets on all addresses of the host, the same port on each; see `bound`.
+    """Return sockets that are bound to the same port on all addresses of `host`. See `bind_socket`.
 
     Raises:
-        OSError: that can't be listened on.
+        OSError: An address cannot be bound.
     """
-    found = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    addresses = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     sockets: list[socket.socket] = []
     try:
-        for family, _, _, _, address in dict.fromkeys(found):
-            number = sockets[0].getsockname()[1] if sockets else port
-            sockets.append(bound(family, (address[0], number, *address[2:]), shared=shared))
+        for family, _, _, _, address in dict.fromkeys(addresses):
+            bound_port = sockets[0].getsockname()[1] if sockets else port
+            sockets.append(bound(family, (address[0], bound_port, *address[2:]), shared=shared))
     except OSError:
-        for opened in sockets:
-            opened.close()
+        for sock in sockets:
+            sock.close()
         raise
     return sockets
 
 
 def bound(family: int, address: tuple[Any, ...], *, shared: bool = False) -> socket.socket:
-    """A socket that is bound and does not listen yet; `shared`: other processes may have the same address.
+    """Return a bound socket that is not listening yet. With `shared`, other processes can bind the same address.
 
     Raises:
-        OSError: the address can't be had.
+        OSError: The address cannot be bound.
     """
-    opened = socket.socket(family, socket.SOCK_STREAM)
+    sock = socket.socket(family, socket.SOCK_STREAM)
     try:
-        opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if shared:
-            opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         if family == socket.AF_INET6:
-            opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        opened.bind(address)
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        sock.bind(address)
     except OSError:
-        opened.close()
+        sock.close()
         raise
-    return opened
+    return sock

@@ -1,4 +1,4 @@
-"""How a request wants to follow a stream: the lane, and the head of its response."""
+"""Choice of the wire format, compression and response head for a request that consumes a stream."""
 
 from __future__ import annotations
 
@@ -21,21 +21,22 @@ from triplewire.gates.stream.responses import chunk, stream_head, with_field
 
 from .requests import Past, StreamRequest
 
-# Names of ours, none is registered: lines of JSON as text messages, items as on the wire as binary ones.
+# Unregistered names: line-delimited JSON in text messages, and the native format in binary messages.
 SUBPROTOCOLS: Final[dict[str, Form]] = {"ldjson": TEXT, "ztreamy-stream": BINARY}
-_QUIET = logging.getLogger("triplewire.gates.stream.handshake")
-_QUIET.setLevel(logging.CRITICAL)  # a stranger's broken handshake is not our error
+_SILENCED_LOGGER = logging.getLogger("triplewire.gates.stream.handshake")
+_SILENCED_LOGGER.setLevel(logging.CRITICAL)  # A client's invalid handshake is not a server error.
 
 
 def shake_hands(request: StreamRequest) -> tuple[bytes, Form]:
-    """The response that opens the WebSocket, and the form of what follows.
+    """Return the WebSocket handshake response and the format of the messages that follow it.
 
-    That is the first of the client's subprotocols that there is; without any, by Accept, text unless that names items.
+    The format is the client's first supported subprotocol. Without one it is text, unless Accept names the
+    native format.
 
     Raises:
-        MalformedRequest: it is not a handshake of RFC 6455, 4.2.1, or no subprotocol is one of these.
+        MalformedRequest: The handshake is invalid (RFC 6455, 4.2.1), or no offered subprotocol is supported.
     """
-    protocol = ServerProtocol(select_subprotocol=_chosen, logger=_QUIET)
+    protocol = ServerProtocol(select_subprotocol=_select_subprotocol, logger=_SILENCED_LOGGER)
     headers = Headers(request.headers)
     response = protocol.accept(
         Request(request.path, headers, method=request.method, protocol=f"HTTP/{request.version}")
@@ -44,11 +45,11 @@ def shake_hands(request: StreamRequest) -> tuple[bytes, Form]:
         raise MalformedRequest(f"this is not a WebSocket's handshake: {protocol.handshake_exc}")
     if protocol.subprotocol is not None:
         return response.serialize(), SUBPROTOCOLS[protocol.subprotocol]
-    wants_items = BINARY.media_type in request.headers.get("accept", "")
-    return response.serialize(), BINARY if wants_items else TEXT
+    wants_native = BINARY.media_type in request.headers.get("accept", "")
+    return response.serialize(), BINARY if wants_native else TEXT
 
 
-def _chosen(_: ServerProtocol, offered: Sequence[Subprotocol]) -> Subprotocol | None:
+def _select_subprotocol(_: ServerProtocol, offered: Sequence[Subprotocol]) -> Subprotocol | None:
     for name in offered:
         if name in SUBPROTOCOLS:
             return name
@@ -57,67 +58,65 @@ def _chosen(_: ServerProtocol, offered: Sequence[Subprotocol]) -> Subprotocol | 
     return None
 
 
-# How many seconds before the last item seen the replay begins; where it is missing, that item is not known.
-OVERLAP = "Triplewire-Overlap"
-# Something is sent at least so often, in seconds; where it is missing there may be nothing for ever.
-SIGN_OF_LIFE = "Triplewire-Sign-Of-Life"
-# Where a consumer begins that has had nothing yet, as `last-seen` has it in a URL: it can be cut before the first item.
+# Seconds of the requested overlap that the history covers. Absent if the `last-seen` event is unknown.
+OVERLAP_HEADER = "Triplewire-Overlap"
+# Maximum number of seconds between two messages. Absent if the stream may stay idle forever.
+HEARTBEAT_HEADER = "Triplewire-Sign-Of-Life"
+# URL-encoded `last-seen` value for a new consumer's start position, in case it disconnects before its first event.
 POSITION = "Triplewire-Position"
-_SOCKETS = frozenset({"stream", "priority"})
+_WEBSOCKET_ENDPOINTS = frozenset({"stream", "priority"})
 
 
 class DeliveryMode(NamedTuple):
-    """The lane, and the head as it is sent."""
+    """How a consumer receives a stream: the key of its output, and the encoded response head."""
 
     key: OutputKey
     head: bytes
 
 
 def way_of(request: StreamRequest) -> DeliveryMode:
-    """For the accesses stream, compressed and priority.
+    """Choose the delivery mode for a request to the endpoint `stream`, `compressed` or `priority`.
 
     Raises:
-        MalformedRequest: it asks for a WebSocket and can't have it.
+        MalformedRequest: The request is an invalid WebSocket handshake, or the endpoint has no WebSocket.
     """
     target = request.target()
     if request.websocket:
-        if target.access not in _SOCKETS:
+        if target.access not in _WEBSOCKET_ENDPOINTS:
             raise MalformedRequest(f"WebSockets are at /{target.stream:.100}/stream and /priority")
-        head, form = shake_hands(request)
-        return DeliveryMode(OutputKey(form, deflate=False, framed=False), head)
-    form = request.form()
-    # To whoever takes deflate /stream is /compressed (facts 1.3)
-    wants_deflate = target.access == "compressed" or (not form.alone and request.takes_deflate)
-    key = OutputKey(form, deflate=target.access != "priority" and wants_deflate, framed=request.framed)
+        head, wire_format = shake_hands(request)
+        return DeliveryMode(OutputKey(wire_format, deflate=False, framed=False), head)
+    wire_format = request.form()
+    # As in Ztreamy, /stream is compressed for clients that accept deflate.
+    wants_deflate = target.access == "compressed" or (not wire_format.alone and request.takes_deflate)
+    key = OutputKey(wire_format, deflate=target.access != "priority" and wants_deflate, framed=request.framed)
     return DeliveryMode(key, stream_head(key.form, deflate=key.deflate, framed=key.framed))
 
 
-def head_of(way: DeliveryMode, feed: Feed, past: Past) -> bytes:
-    """The head with what is true of this stream, and of what is asked of it.
-
-    That is how often something is sent at least and, for who asks for an overlap, how far it reaches, as what is kept
-    may be less, or not have the item.
-    """
-    head = way.head
+def head_of(mode: DeliveryMode, feed: Feed, replay: Past) -> bytes:
+    """Return the response head with the stream's heartbeat interval and, if requested, the available overlap."""
+    head = mode.head
     if feed.sign_of_life_s:
-        head = with_field(head, SIGN_OF_LIFE, f"{feed.sign_of_life_s:g}")
-    if past.overlap_s is None or past.last_seen is None:
+        head = with_field(head, HEARTBEAT_HEADER, f"{feed.sign_of_life_s:g}")
+    if replay.overlap_s is None or replay.last_seen is None:
         return head
-    covered_s = feed.history.covered_s(past.last_seen, past.overlap_s)
-    return head if covered_s is None else with_field(head, OVERLAP, f"{covered_s:.3f}")
+    covered_s = feed.history.covered_s(replay.last_seen, replay.overlap_s)
+    return head if covered_s is None else with_field(head, OVERLAP_HEADER, f"{covered_s:.3f}")
 
 
-def opening(way: DeliveryMode, feed: Feed, past: Past, *, now: bool) -> bytes:
-    """The head, and what comes before the first item: where that leaves who has had none.  `now`: see `Fanout`.
+def opening(mode: DeliveryMode, feed: Feed, replay: Past, *, now: bool) -> bytes:
+    """Return the bytes that precede the first event: the response head, and a new consumer's start position.
 
-    A browser can't read the header, and sends back the id of the last event, also of one without data.
+    EventSource cannot read headers, so it gets the position as the ID of an event without data, and sends
+    that ID back when it
+    reconnects. See `Fanout` for `unbatched`.
     """
-    head = head_of(way, feed, past)
-    if past.last_seen is not None:
+    head = head_of(mode, feed, replay)
+    if replay.last_seen is not None:
         return head
     position = feed.history.sign_id(feed.history.last if now else feed.sent)
     head = with_field(head, POSITION, quote(position, safe=":"))
-    if way.key.form is not EVENTS or way.key.deflate:
+    if mode.key.form is not EVENTS or mode.key.deflate:
         return head
     event = f"id: {position}\n\n".encode()
-    return head + (chunk(event) if way.key.framed else event)
+    return head + (chunk(event) if mode.key.framed else event)

@@ -1,4 +1,4 @@
-"""Long polls: requests that are answered with what there is, or with the next batch (facts 1.3 and 1.4)."""
+"""Long polls: requests that return the available events, or else wait for the next batch."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from triplewire.gates.stream.responses import gzipped, whole
 from .delivery_mode import POSITION
 from .protocol import Connection
 
-_JSON = "application/json"
+_JSON_MEDIA_TYPE = "application/json"
 
 
 @dataclass(slots=True, eq=False)
 class Poll:
-    """A request that waits; `since` by the server's clock."""
+    """A request that waits for the next batch. `started_at` is in the server's monotonic time."""
 
     polls: Polls
     connection: Connection
@@ -30,72 +30,74 @@ class Poll:
     since: float
 
     def gone(self) -> None:
-        """The client is not there any more."""
+        """Stop waiting, because the client has disconnected."""
         self.polls.remove(self)
 
 
 class Polls:
-    """Those who wait for the next batch of one feed; `on_left` is called when one waits no longer."""
+    """The long polls that wait for the next batch of one feed. `on_removed` is called when a poll stops waiting."""
 
-    def __init__(self, feed: Feed, on_left: Callable[[Polls], None]) -> None:
+    def __init__(self, feed: Feed, on_removed: Callable[[Polls], None]) -> None:
         self.feed = feed
-        self._on_left = on_left
-        self._waiting: dict[Poll, None] = {}  # in the order in which they came
-        self._stop = feed.listen(self._on_batch)
-        self._forget = feed.when_closed(self.end)
+        self._on_removed = on_removed
+        self._waiting_polls: dict[Poll, None] = {}  # oldest first
+        self._remove_batch_listener = feed.listen(self._on_batch)
+        self._remove_close_listener = feed.when_closed(self.end)
 
     def __len__(self) -> int:
-        return len(self._waiting)
+        return len(self._waiting_polls)
 
     def wait(self, poll: Poll) -> None:
-        """One more."""
-        self._waiting[poll] = None
+        """Make a poll wait for the next batch."""
+        self._waiting_polls[poll] = None
         self.feed.followed(1)
         poll.connection.waiting = poll
 
     def remove(self, poll: Poll) -> None:
-        """It waits no longer."""
-        if poll in self._waiting:
-            del self._waiting[poll]
+        """Remove a poll from the waiting polls."""
+        if poll in self._waiting_polls:
+            del self._waiting_polls[poll]
             self.feed.followed(-1)
-            self._on_left(self)
+            self._on_removed(self)
 
-    def expire(self, before: float) -> None:
-        """Answer those that have waited since `before`, with nothing."""
-        for poll in tuple(self._waiting):
-            if poll.since > before:
+    def expire(self, cutoff: float) -> None:
+        """Send an empty response to the polls that started waiting at or before `cutoff`."""
+        for poll in tuple(self._waiting_polls):
+            if poll.since > cutoff:
                 return
             self._answer(poll, Batch(self.feed.name, ()), {})
 
     def end(self) -> None:
-        """Answer everyone, with nothing."""
-        written: dict[tuple[bool, bool, bool], bytes] = {}
-        for poll in tuple(self._waiting):
-            self._answer(poll, Batch(self.feed.name, ()), written)
+        """Send an empty response to all waiting polls."""
+        response_cache: dict[tuple[bool, bool, bool], bytes] = {}
+        for poll in tuple(self._waiting_polls):
+            self._answer(poll, Batch(self.feed.name, ()), response_cache)
 
     cut = end
 
     def stop(self) -> None:
-        """Listen no more."""
-        self._stop()
-        self._forget()
+        """Stop listening to the feed."""
+        self._remove_batch_listener()
+        self._remove_close_listener()
 
     def _on_batch(self, batch: Batch) -> None:
         entries = tuple(entry for entry in batch.entries if entry.item.command != TEST_CONNECTION)
         if not entries:
-            return  # whoever polls knows that its connection is alive: it polls again
+            return  # Polling clients do not need heartbeats.
         batch = batch if len(entries) == len(batch) else Batch(batch.stream, entries)
-        written: dict[tuple[bool, bool, bool], bytes] = {}
-        for poll in tuple(self._waiting):
-            self._answer(poll, batch, written)
+        response_cache: dict[tuple[bool, bool, bool], bytes] = {}
+        for poll in tuple(self._waiting_polls):
+            self._answer(poll, batch, response_cache)
 
-    def _answer(self, poll: Poll, batch: Batch, written: dict[tuple[bool, bool, bool], bytes]) -> None:
+    def _answer(self, poll: Poll, batch: Batch, response_cache: dict[tuple[bool, bool, bool], bytes]) -> None:
         key = (poll.json, poll.gzip, poll.connection.may_stay)
-        if key not in written:
+        if key not in response_cache:
             position = "" if len(batch) else self.feed.history.sign_id(self.feed.sent)
-            written[key] = polled(batch, json=poll.json, gzip=poll.gzip, keep_alive=key[2], position=position)
+            response_cache[key] = polled(
+                batch, json=poll.json, gzip=poll.gzip, keep_alive=key[2], position=position
+            )
         self.remove(poll)
-        poll.connection.answer(written[key])
+        poll.connection.answer(response_cache[key])
 
 
 def polled(  # noqa: PLR0913 - all but one are keywords
@@ -107,19 +109,19 @@ def polled(  # noqa: PLR0913 - all but one are keywords
     head_only: bool = False,
     position: str = "",
 ) -> bytes:
-    """The response to a long poll; without items it says from which `position` to ask on."""
-    body = _body(batch, json=json, gzip=gzip)
+    """Build the response to a long poll. An empty response reports the `position` to poll from next."""
+    body = _encode_poll_body(batch, json=json, gzip=gzip)
     headers = [("Cache-Control", "no-store"), ("Vary", "Accept, Accept-Encoding")]
     if gzip:
         headers.append(("Content-Encoding", "gzip"))
     if position:
         headers.append((POSITION, quote(position, safe=":")))
-    media_type = _JSON if json else ZTREAMY.media_type
+    media_type = _JSON_MEDIA_TYPE if json else ZTREAMY.media_type
     return whole(200, body, media_type, headers, keep_alive=keep_alive, head_only=head_only)
 
 
-def _body(batch: Batch, *, json: bool, gzip: bool) -> bytes:
-    """Made once for all who ask for the same: many come back at a moment."""
+def _encode_poll_body(batch: Batch, *, json: bool, gzip: bool) -> bytes:
+    """Encode a batch as a response body. The result is cached on the batch, because many clients poll together."""
     key = (json, gzip)
     if key not in batch.answers:
         body = encode_array(entry.item for entry in batch.entries) if json else batch.plain

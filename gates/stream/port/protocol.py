@@ -1,7 +1,8 @@
-"""One connection of the stream port while it speaks HTTP: bytes become requests, one is answered after the other.
+"""An HTTP/1.1 connection on the stream port, which parses requests and responds to them in order.
 
-When it follows a stream, its transport is given to a `Consumer`, and this object, with its parser, goes.  Who says
-nothing in time is cut by the server's sweep (`deadline`): there is no timer here.
+When the client starts to consume a stream, the transport is handed over to an `HttpConsumer`, and the
+connection object and
+its parser are freed. Connections have no timers: the server's periodic sweep enforces their `deadline`.
 """
 
 from __future__ import annotations
@@ -21,8 +22,8 @@ from triplewire.gates.stream.responses import CONTINUE, failure, hang_up
 from .requests import Body, StreamRequest
 
 HEAD_BYTES = 64 * 1024
-# Requests that a client may send ahead of their answers before its socket is not read any more.
-_AHEAD = 8
+# Reading pauses when more requests than this wait for a response.
+_MAX_PIPELINED_REQUESTS = 8
 
 
 class RequestHandler(Protocol):
@@ -51,7 +52,7 @@ class PendingResponse(Protocol):
 
 
 class Connection(asyncio.Protocol):
-    """Reads one client's requests, and has `server` answer them; that cuts it at `deadline`, by its `now`."""
+    """One client's HTTP connection. It passes each request to `server`, which aborts the connection at `deadline`."""
 
     def __init__(self, server: RequestHandler) -> None:
         self._server = server
@@ -60,32 +61,32 @@ class Connection(asyncio.Protocol):
         self._headers: dict[str, str] = {}
         self._head_bytes = 0
         self._in_head = False
-        self._body: Body | None = None  # of the request that comes in
+        self._body: Body | None = None  # of the request being received
         self._pending: deque[tuple[StreamRequest, Body]] = deque()
-        self._serving: tuple[StreamRequest, Body] | None = None
+        self._current_request: tuple[StreamRequest, Body] | None = None
         self._task: asyncio.Task[None] | None = None
-        self._upgrading = False  # to a WebSocket: the request for that is the last one
-        self._refused = False  # nothing more is read
-        self._refusal: BrokerError | None = None  # what is said of that, when what came before it is answered
-        self.waiting: PendingResponse | None = None  # is told when the client has gone
-        self.address: str | None = None  # the client's
-        self.place: Hold | None = None  # on its address's account
+        self._is_upgrading = False  # to WebSocket; no request may follow
+        self._refused = False
+        self._pending_error: BrokerError | None = None  # sent after the responses to earlier requests
+        self.waiting: PendingResponse | None = None  # notified on disconnect
+        self.address: str | None = None  # of the client
+        self.place: Hold | None = None  # in the quota of the client's address
         self.lost = False
         self.deadline = math.inf
         self.transport: asyncio.Transport = cast("asyncio.Transport", None)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """One more; over a bound it is told so and closed."""
+        """Register with the server. If a limit is exceeded, send an error response and close."""
         self.transport = cast("asyncio.Transport", transport)
         try:
             self._server.opened(self)
         except BrokerError as error:
-            self._refuse(error)
+            self._fail(error)
         else:
             self.deadline = self._server.now() + self._server.config.header_timeout_s
 
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - however it ended
-        """The client has gone; what it published whole is taken all the same."""
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the cause does not matter
+        """Clean up after a disconnect. Events that were received completely are still published."""
         self.lost = True
         self._server.closed(self)
         if self.waiting is not None:
@@ -96,47 +97,49 @@ class Connection(asyncio.Protocol):
         self._pending.clear()
 
     def data_received(self, data: bytes) -> None:
-        """Some bytes of the client."""
+        """Feed bytes from the client to the HTTP parser."""
         if self._refused:
             return
-        if self._upgrading:
-            self.cut()  # it has to wait for the answer (RFC 6455, 4.1)
+        if self._is_upgrading:
+            self.cut()  # The client must wait for the handshake response (RFC 6455, 4.1).
             return
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade as upgrade:
-            self._upgrade(data[upgrade.args[0] :])
+            self._handle_upgrade(data[upgrade.args[0] :])
         except httptools.HttpParserCallbackError as error:
-            known = error.__context__
-            self._refuse(known if isinstance(known, BrokerError) else MalformedRequest("this can't be read"))
+            cause = error.__context__
+            self._fail(
+                cause if isinstance(cause, BrokerError) else MalformedRequest("the request cannot be parsed")
+            )
         except httptools.HttpParserError as error:
-            self._refuse(MalformedRequest(f"this is not an HTTP request: {error}"))
+            self._fail(MalformedRequest(f"this is not an HTTP request: {error}"))
         else:
             if self._in_head:
-                self._watch_head(len(data))
+                self._count_head_bytes(len(data))
 
     def on_message_begin(self) -> None:
-        """The first byte of a request."""
+        """Reset the parser state at the start of a request."""
         self._url, self._headers, self._head_bytes, self._in_head = b"", {}, 0, True
-        if self._serving is None:
+        if self._current_request is None:
             self.deadline = self._server.now() + self._server.config.header_timeout_s
 
     def on_url(self, url: bytes) -> None:
-        """Some of the target."""
+        """Collect a fragment of the request target."""
         self._url += url
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """A header; several of one name are one list (RFC 9110, 5.3)."""
+        """Collect a header. Repeated headers are joined with commas (RFC 9110, 5.3)."""
         key, text = name.decode("latin-1").lower(), value.decode("latin-1")
-        known = self._headers.get(key)
-        self._headers[key] = text if known is None else f"{known}, {text}"
+        previous = self._headers.get(key)
+        self._headers[key] = text if previous is None else f"{previous}, {text}"
 
     def on_headers_complete(self) -> None:
-        """The head is whole: the body is read as fast as whoever serves it."""
+        """Queue the request. Its body is then read at the pace of its handler."""
         if self._parser.should_upgrade():
             return
         self._in_head = False
-        request = self._request()
+        request = self._build_request()
         length = request.headers.get("content-length", "")
         continuous = request.path.endswith("/publish-cont")
         if length.isdigit() and int(length) > self._server.config.body_bytes and not continuous:
@@ -145,38 +148,38 @@ class Connection(asyncio.Protocol):
             )
         self._body = Body(self.transport)
         self._pending.append((request, self._body))
-        if request.headers.get("expect", "").lower() == "100-continue" and self._serving is None:
+        if request.headers.get("expect", "").lower() == "100-continue" and self._current_request is None:
             self.transport.write(CONTINUE)
-        body_s = math.inf if continuous else self._server.config.body_timeout_s
-        self.deadline = self._server.now() + body_s
+        body_timeout_s = math.inf if continuous else self._server.config.body_timeout_s
+        self.deadline = self._server.now() + body_timeout_s
         self._next()
 
     def on_body(self, data: bytes) -> None:
-        """Some of the body."""
+        """Pass a chunk of the body to the request's handler."""
         if self._body is not None:
             self._body.came(data)
 
     def on_message_complete(self) -> None:
-        """The body is whole."""
+        """Mark the body as complete, and pause reading if too many requests are queued."""
         if self._parser.should_upgrade():
             return
         if self._body is not None:
             self._body.end()
             self._body = None
         self.deadline = math.inf
-        if len(self._pending) > _AHEAD:
+        if len(self._pending) > _MAX_PIPELINED_REQUESTS:
             self.transport.pause_reading()
 
     def answer(self, data: bytes) -> None:
-        """The whole response to the request that is served; then the next one's turn comes."""
-        assert self._serving is not None
-        request, body = self._serving
-        self._serving = self.waiting = None
+        """Send the complete response to the current request, and start on the next request."""
+        assert self._current_request is not None
+        request, body = self._current_request
+        self._current_request = self.waiting = None
         if self.lost:
             return
         self.transport.write(data)
         if not body.complete:
-            self._hang_up()  # the rest of it is not wanted
+            self._half_close()  # The rest of the body is not needed.
         elif not request.keep_alive:
             self.transport.close()
         else:
@@ -186,21 +189,25 @@ class Connection(asyncio.Protocol):
 
     @property
     def may_stay(self) -> bool:
-        """Whether the connection stays after the answer to the request that is served."""
-        return self._serving is not None and self._serving[0].keep_alive and self._serving[1].complete
+        """Whether the connection can stay open after the response to the current request."""
+        return (
+            self._current_request is not None
+            and self._current_request[0].keep_alive
+            and self._current_request[1].complete
+        )
 
     def leave(self) -> asyncio.Transport:
-        """It follows: the transport is another's now, and this object is not needed any more."""
+        """Unregister this connection and return its transport, for a consumer to take over."""
         self._server.closed(self)
-        self._serving = self._parser = self._task = None
+        self._current_request = self._parser = self._task = None
         self._refused = True
         return self.transport
 
     def cut(self) -> None:
-        """End it at once."""
+        """Abort the connection immediately."""
         self.transport.abort()
 
-    def _request(self) -> StreamRequest:
+    def _build_request(self) -> StreamRequest:
         parser, headers = self._parser, self._headers
         try:
             url = httptools.parse_url(self._url)
@@ -212,37 +219,41 @@ class Connection(asyncio.Protocol):
             query=(url.query or b"").decode("latin-1"),
             headers=headers,
             version=parser.get_http_version(),
-            keep_alive=parser.should_keep_alive() and not self._upgrading,
-            websocket=self._upgrading,
+            keep_alive=parser.should_keep_alive() and not self._is_upgrading,
+            websocket=self._is_upgrading,
         )
 
     def _next(self) -> None:
-        if self._refusal is not None and not (self._serving or self._pending):
-            self.transport.write(failure(self._refusal, keep_alive=False))
-            self._hang_up()
-        elif self._serving is None and self._pending:
-            self._serving = request, body = self._pending.popleft()
-            if len(self._pending) == _AHEAD:
+        if self._pending_error is not None and not (self._current_request or self._pending):
+            self.transport.write(failure(self._pending_error, keep_alive=False))
+            self._half_close()
+        elif self._current_request is None and self._pending:
+            self._current_request = request, body = self._pending.popleft()
+            if len(self._pending) == _MAX_PIPELINED_REQUESTS:
                 self.transport.resume_reading()
             self._task = asyncio.get_running_loop().create_task(self._server.serve(self, request, body))
 
-    def _upgrade(self, rest: bytes) -> None:
-        asked = self._headers.get("upgrade", "").lower()
-        if self._parser.get_method() == b"GET" and asked == "websocket":
-            self._become_websocket(rest)
+    def _handle_upgrade(self, trailing_data: bytes) -> None:
+        requested_protocol = self._headers.get("upgrade", "").lower()
+        if self._parser.get_method() == b"GET" and requested_protocol == "websocket":
+            self._upgrade_to_websocket(trailing_data)
         else:
-            self._ignore_upgrade(rest)
+            self._ignore_upgrade(trailing_data)
 
-    def _become_websocket(self, rest: bytes) -> None:
-        """The request is served like any other; where it is refused, the connection ends with the answer."""
-        self._in_head, self._upgrading = False, True
-        if rest:
-            self._refuse(MalformedRequest("a WebSocket's client waits for the answer before it says more"))
+    def _upgrade_to_websocket(self, trailing_data: bytes) -> None:
+        """Queue a WebSocket handshake like any other request. If it is refused, the connection closes afterwards."""
+        self._in_head, self._is_upgrading = False, True
+        if trailing_data:
+            self._fail(
+                MalformedRequest(
+                    "a WebSocket client must wait for the handshake response before sending data"
+                )
+            )
             return
         try:
-            request = self._request()
+            request = self._build_request()
         except MalformedRequest as error:
-            self._refuse(error)
+            self._fail(error)
             return
         body = Body(self.transport)
         body.end()
@@ -250,35 +261,38 @@ class Connection(asyncio.Protocol):
         self.deadline = math.inf
         self._next()
 
-    def _ignore_upgrade(self, rest: bytes) -> None:
-        """RFC 9110, 7.8: an upgrade that is not offered (Java's client asks for h2c) is as if it were not asked for.
+    def _ignore_upgrade(self, trailing_data: bytes) -> None:
+        """Treat a request for an unsupported upgrade, such as Java's h2c, as an ordinary request (RFC 9110, 7.8).
 
-        The parser that has seen it would not read the body, so another one reads the head without it.
+        A parser that has seen the Upgrade header would skip the body, so a new parser reads the head again
+        without it.
         """
         method = self._parser.get_method()
         if method == b"CONNECT":
-            self._refuse(MalformedRequest("this is not a proxy"))
+            self._fail(MalformedRequest("this is not a proxy"))
             return
         head = [b"%b %b HTTP/%b" % (method, self._url, self._parser.get_http_version().encode())]
-        head += [f"{k}: {v}".encode("latin-1") for k, v in self._headers.items() if k != "upgrade"]
+        head += [
+            f"{name}: {value}".encode("latin-1") for name, value in self._headers.items() if name != "upgrade"
+        ]
         self._parser = httptools.HttpRequestParser(self)
-        self.data_received(b"\r\n".join(head) + b"\r\n\r\n" + rest)
+        self.data_received(b"\r\n".join(head) + b"\r\n\r\n" + trailing_data)
 
-    def _watch_head(self, size: int) -> None:
+    def _count_head_bytes(self, size: int) -> None:
         self._head_bytes += size
         if self._head_bytes > HEAD_BYTES:
-            self._refuse(RequestTooLarge(f"the headers are over {HEAD_BYTES} bytes"))
+            self._fail(RequestTooLarge(f"the headers are over {HEAD_BYTES} bytes"))
 
-    def _refuse(self, error: BrokerError) -> None:
-        """Read no more, and say why, behind the answers to what came before."""
-        self._refused, self._refusal = True, error
+    def _fail(self, error: BrokerError) -> None:
+        """Stop parsing, and send `error` after the responses to the earlier requests."""
+        self._refused, self._pending_error = True, error
         if self._body is not None:
             self._body.end(gone=True)
         self._next()
 
-    def _hang_up(self) -> None:
-        """Write no more; what still comes is read, and not kept."""
-        self._refused, self._refusal = True, None
+    def _half_close(self) -> None:
+        """Close the sending side, and discard any further input."""
+        self._refused, self._pending_error = True, None
         self.deadline = self._server.now() + self._server.config.header_timeout_s
         if self._body is not None:
             self._body.end(gone=True)

@@ -1,4 +1,4 @@
-"""Publishing: one request with items, all of which are taken or none, or one that never ends (facts 1.8)."""
+"""Handling of /publish, whose events are accepted atomically, and of /publish-cont, whose body may never end."""
 
 from __future__ import annotations
 
@@ -25,18 +25,20 @@ from triplewire.gates.stream.feed import Feed
 from .protocol import Connection
 from .requests import Body, StreamRequest
 
-Came: TypeAlias = Callable[[int], Awaitable[None]]
+BytesCallback: TypeAlias = Callable[[int], Awaitable[None]]
 
-# `text/plain` and the like are 400 as in Ztreamy; the 0.1 name is read as well, as nothing else can be meant by it.
-_ITEMS = frozenset({"application/ztreamy-event", "application/x-ztreamy-event", "application/ztreamy-stream"})
-_JSON = "application/json"
-_LINES = frozenset({"application/x-ldjson", "application/x-ndjson"})
-# What is read between two looks at what else there is to do, and at a publisher's account.
-_PIECE = _COUNTED = 64 * 1024
+# As in Ztreamy, other types such as `text/plain` get 400. The unambiguous name from Ztreamy 0.1 is also accepted.
+_NATIVE_MEDIA_TYPES = frozenset(
+    {"application/ztreamy-event", "application/x-ztreamy-event", "application/ztreamy-stream"}
+)
+_JSON_MEDIA_TYPE = "application/json"
+_JSON_LINES_MEDIA_TYPES = frozenset({"application/x-ldjson", "application/x-ndjson"})
+# Bytes that are processed between two yields to the event loop, and between two quota checks.
+_PARSE_CHUNK_BYTES = _QUOTA_CHECK_BYTES = 64 * 1024
 
 
-class JsonReader:
-    """Items from one JSON document, which is read when it is whole."""
+class JsonDocumentReader:
+    """Reader for events in a single JSON document. It buffers the input and parses it in `finish`."""
 
     def __init__(self, limits: ItemLimits) -> None:
         self._limits = limits
@@ -44,39 +46,41 @@ class JsonReader:
         self.error: ItemError | None = None
 
     def feed(self, data: bytes) -> list[Item]:
-        """Nothing yet."""
+        """Buffer a chunk of the document and return no events."""
         self._data += data
         return []
 
     def finish(self) -> list[Item]:
-        """All of them; an empty body has none.
+        """Parse the buffered document and return its events. An empty body has none.
 
         Raises:
-            ItemError: it is no JSON, or has no items in it.
+            ItemError: The document is not JSON, or an event is invalid.
         """
         return decode_json(bytes(self._data), self._limits) if self._data.strip() else []
 
 
 class BodyBudget:
-    """The bytes of all requests that are read and not answered; at most `most`, or one request's."""
+    """Limit on the total size of the request bodies in progress. A single body may exceed it."""
 
-    def __init__(self, most: int) -> None:
-        self._most = most
+    def __init__(self, max_bytes: int) -> None:
+        self._max_bytes = max_bytes
         self.size = 0
 
     def hold(self, size: int) -> None:
-        """So much more.
+        """Reserve `size` more bytes.
 
         Raises:
-            Overloaded: all together would be too much.
+            Overloaded: The total would exceed the limit.
         """
-        if self.size and self.size + size > self._most:
-            raise Overloaded(f"what is being published is over {self._most} bytes (limits.bodies_bytes)")
+        if self.size and self.size + size > self._max_bytes:
+            raise Overloaded(
+                f"the publish requests in progress are over {self._max_bytes} bytes (limits.bodies_bytes)"
+            )
         self.size += size
 
 
 class Publishing:
-    """Reads the items of requests to /publish and /publish-cont, and has their streams take them."""
+    """Handler that parses the bodies of /publish and /publish-cont, and publishes their events."""
 
     def __init__(self, config: StreamGateConfig, bodies_bytes: int) -> None:
         self._config = config
@@ -84,138 +88,143 @@ class Publishing:
         self._held = BodyBudget(bodies_bytes)
 
     async def publish(self, feed: Feed, request: StreamRequest, body: Body, publisher: str) -> None:
-        """Take all items of a request, or none; those who follow are sent them later.
+        """Publish all events of a request, or none. Consumers receive them later.
 
         Raises:
-            BrokerError: why not.
-            ClientGone: the client left before the request was whole.
+            BrokerError: The request is invalid or too large, or the stream rejected it.
+            ClientGone: The client disconnected before the body was complete.
         """
-        reader = self._reader(request, continuous=False)
-        items: list[Item] = []
-        held = 0
+        reader = self._create_reader(request, continuous=False)
+        events: list[Item] = []
+        body_bytes = 0
         try:
-            async for data in self._inflated(request, body):
-                held += len(data)
-                if held > self._config.body_bytes:
+            async for data in self._iter_decoded_body(request, body):
+                body_bytes += len(data)
+                if body_bytes > self._config.body_bytes:
                     raise RequestTooLarge(
                         f"the body is over {self._config.body_bytes} bytes (stream.body_bytes)"
                     )
                 self._held.hold(len(data))
-                items += reader.feed(data)
-            items += reader.finish()
-            for item in items:
-                check_body(item)
-            if items:
-                await feed.publish(items, publisher)
+                events += reader.feed(data)
+            events += reader.finish()
+            for event in events:
+                check_body(event)
+            if events:
+                await feed.publish(events, publisher)
         except ItemError as error:
             raise MalformedRequest(str(error)) from error
         finally:
-            self._held.size -= min(held, self._held.size)
+            self._held.size -= min(body_bytes, self._held.size)
 
     async def publish_on(
-        self, feed: Feed, request: StreamRequest, body: Body, publisher: str, came: Came
+        self, feed: Feed, request: StreamRequest, body: Body, publisher: str, on_bytes_received: BytesCallback
     ) -> None:
-        """Take items as they come, until the request ends, or has something that is none.
+        """Publish events as they arrive, until the body ends or contains an invalid event.
 
-        `came` is told how many bytes have come now and then, and may take its time.
+        `on_bytes_received` is awaited periodically with the number of new bytes, and can throttle the client.
 
         Raises:
-            BrokerError: why not; what came before that was taken.
-            ClientGone: the client left; so was what it sent whole.
+            BrokerError: An event is invalid or was rejected. Earlier events were published.
+            ClientGone: The client disconnected. Its complete events were published.
         """
-        reader = self._reader(request, continuous=True)
-        counted = 0
+        reader = self._create_reader(request, continuous=True)
+        reported_bytes = 0
         try:
-            async for data in self._inflated(request, body):
+            async for data in self._iter_decoded_body(request, body):
                 await self._take(feed, reader.feed(data), publisher)
                 if reader.error is not None:
                     raise reader.error
-                if body.size - counted >= _COUNTED:
-                    size, counted = body.size - counted, body.size
-                    await came(size)
+                if body.size - reported_bytes >= _QUOTA_CHECK_BYTES:
+                    size, reported_bytes = body.size - reported_bytes, body.size
+                    await on_bytes_received(size)
             await self._take(feed, reader.finish(), publisher)
         except ItemError as error:
             raise MalformedRequest(str(error)) from error
 
     @staticmethod
-    async def _take(feed: Feed, items: list[Item], publisher: str) -> None:
-        """Those before one whose body would end its readers; raises ItemError for that one."""
-        wrong: ItemError | None = None
-        for number, item in enumerate(items):
+    async def _take(feed: Feed, events: list[Item], publisher: str) -> None:
+        """Publish the events that precede the first invalid body, and then raise that body's `ItemError`."""
+        body_error: ItemError | None = None
+        for index, event in enumerate(events):
             try:
-                check_body(item)
+                check_body(event)
             except ItemError as error:
-                items, wrong = items[:number], error
+                events, body_error = events[:index], error
                 break
-        if items:
-            await feed.publish(items, publisher)
-        if wrong is not None:
-            raise wrong
+        if events:
+            await feed.publish(events, publisher)
+        if body_error is not None:
+            raise body_error
 
-    def _reader(self, request: StreamRequest, *, continuous: bool) -> ItemReader | LineReader | JsonReader:
+    def _create_reader(
+        self, request: StreamRequest, *, continuous: bool
+    ) -> ItemReader | LineReader | JsonDocumentReader:
         media_type = request.media_type
-        if media_type in _ITEMS:
+        if media_type in _NATIVE_MEDIA_TYPES:
             return ItemReader(self._limits)
-        if media_type in _LINES:
+        if media_type in _JSON_LINES_MEDIA_TYPES:
             return LineReader(self._limits)
-        if media_type == _JSON and not continuous:
-            return JsonReader(self._limits)
-        said = f"{media_type:.100} is not read here" if media_type else "the Content-Type is missing"
-        other = "application/x-ldjson" if continuous else _JSON
-        name = "application/ztreamy-stream" if continuous else "application/ztreamy-event"
-        # Ztreamy answers 400, and its clients know no other
-        raise MalformedRequest(f"{said}: {name} and {other} are", code=UnsupportedMediaType.code)
+        if media_type == _JSON_MEDIA_TYPE and not continuous:
+            return JsonDocumentReader(self._limits)
+        problem = f"{media_type:.100} is not supported" if media_type else "the Content-Type is missing"
+        json_type = "application/x-ldjson" if continuous else _JSON_MEDIA_TYPE
+        native_type = "application/ztreamy-stream" if continuous else "application/ztreamy-event"
+        # Ztreamy responds with 400 instead of 415, and its clients expect that.
+        raise MalformedRequest(f"{problem}: use {native_type} or {json_type}", code=UnsupportedMediaType.code)
 
     @staticmethod
-    async def _inflated(request: StreamRequest, body: Body) -> AsyncIterator[bytes]:
-        """The body without its content coding, in pieces that are little work; others have their turn between them."""
+    async def _iter_decoded_body(request: StreamRequest, body: Body) -> AsyncIterator[bytes]:
+        """Yield the decompressed body in small chunks, letting other tasks run between them."""
         coding = request.headers.get("content-encoding", "identity").strip().lower()
-        inflating = None if coding in {"", "identity"} else Inflating(coding)
+        inflater = None if coding in {"", "identity"} else Inflating(coding)
         async for data in body.pieces():
-            if inflating is None:
-                for start in range(0, len(data), _PIECE):
+            if inflater is None:
+                for start in range(0, len(data), _PARSE_CHUNK_BYTES):
                     if start:
                         await asyncio.sleep(0)
-                    yield data[start : start + _PIECE]
+                    yield data[start : start + _PARSE_CHUNK_BYTES]
             else:
-                for piece in inflating.pieces(data):
-                    yield piece
+                for chunk in inflater.pieces(data):
+                    yield chunk
                     await asyncio.sleep(0)
-        if inflating is not None:
-            inflating.finish()
+        if inflater is not None:
+            inflater.finish()
 
 
 class ByteAccount:
-    """Puts the bytes of one request on its publisher's account: when it ends, or on and on where it does not."""
+    """Meter that charges a request's body to the publisher's quota, at its end or periodically while it continues."""
 
     def __init__(self, accounts: Accounts, client: str, connection: Connection, body: Body) -> None:
         self._accounts = accounts
         self._client = client
         self._connection = connection
         self._body = body
-        self._paid = 0
+        self._charged_bytes = 0
 
     async def came(self, size: int) -> None:
-        """So many more have come; they count as a request.
+        """Charge `size` bytes and one request, and wait while the publisher is over its quota.
 
-        Who sends more than it may is not read for a while: to refuse it in the middle would lose what is on its way.
+        Reading pauses instead of failing, because an error in the middle of the body would lose the events in
+        transit.
         """
         client, address = self._client, self._connection.address
         if not self._accounts.counts(client, address):
             return
-        self._paid += size
+        self._charged_bytes += size
         self._accounts.received(client, address, size)
         while not self._connection.lost:
             try:
-                asked = self._accounts.request(client, address)
-                if asked is not None:
-                    await asked
+                pending = self._accounts.request(client, address)
+                if pending is not None:
+                    await pending
             except TooManyRequests as error:
                 await asyncio.sleep(error.retry_after_s)
             else:
                 return
 
     def settle(self) -> None:
-        """The request has ended, whatever way."""
-        if self._body.size > self._paid:
-            self._accounts.received(self._client, self._connection.address, self._body.size - self._paid)
+        """Charge the bytes that have not been charged yet. Called when the request ends for any reason."""
+        if self._body.size > self._charged_bytes:
+            self._accounts.received(
+                self._client, self._connection.address, self._body.size - self._charged_bytes
+            )

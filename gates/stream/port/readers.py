@@ -1,4 +1,4 @@
-"""Who reads which feed, and how: in batches, item by item (for /priority), by long polls."""
+"""Bookkeeping for the consumers and long polls on the stream port, and for the expiry of their tokens."""
 
 from __future__ import annotations
 
@@ -25,53 +25,55 @@ Reader: TypeAlias = Fanout | Polls
 
 
 class Readers:
-    """Keeps a `Fanout` or `Polls` for each feed and kind of reading, until its last reader has gone."""
+    """One `Fanout` or `LongPollGroup` for each feed and endpoint, for as long as that group has clients."""
 
     def __init__(self, config: StreamGateConfig, expiry: TokenExpiry) -> None:
-        """`expiry` forgets those who have gone."""
-        self.consumers = 0  # who follow
-        self.shed = 0  # how often there were too many
-        self.skipped = 0  # how often one had too much unread, in fan-outs that are gone
+        """Create an empty registry. Consumers that disconnect are also removed from `expiry`."""
+        self.consumers = 0
+        self.shed = 0  # consumers over the limit
+        self.skipped = 0
         self._config = config
-        self._expiry = expiry
+        self._token_expiry = expiry
         self._readers: dict[tuple[Feed, str], Reader] = {}
-        self._places: dict[Consumer, tuple[Hold, ...]] = {}  # of those who are on somebody's account
+        self._places: dict[Consumer, tuple[Hold, ...]] = {}  # only for consumers with a quota
 
     def __len__(self) -> int:
         return len(self._readers)
 
     def values(self) -> ValuesView[Reader]:
-        """All of them."""
+        """Return all fan-outs and long-poll groups."""
         return self._readers.values()
 
     @property
     def lanes(self) -> int:
-        """How many there are, of all fan-outs."""
-        return sum(reader.lanes for reader in self._readers.values() if isinstance(reader, Fanout))
+        """The number of outputs with consumers, in all fan-outs."""
+        return sum(group.lanes for group in self._readers.values() if isinstance(group, Fanout))
 
     @property
     def skipped_in_all(self) -> int:
-        """How often one had too much unread, in all fan-outs."""
-        live = sum(reader.skipped for reader in self._readers.values() if isinstance(reader, Fanout))
-        return self.skipped + live
+        """The number of times that a slow consumer was skipped, in all past and present fan-outs."""
+        skipped_in_open_fanouts = sum(
+            group.skipped for group in self._readers.values() if isinstance(group, Fanout)
+        )
+        return self.skipped + skipped_in_open_fanouts
 
     def check(self) -> None:
-        """Raises Overloaded where as many follow as may."""
+        """Raise `Overloaded` if the limit `stream.consumers` is reached."""
         if self.consumers >= self._config.consumers:
             self.shed += 1
-            raise Overloaded("as many follow as may (stream.consumers)")
+            raise Overloaded("too many consumers (stream.consumers)")
 
-    def follow(  # noqa: PLR0913 - all that it is about
+    def follow(  # noqa: PLR0913 - the parts of a consumer
         self,
         connection: Connection,
         feed: Feed,
-        way: DeliveryMode,
-        past: Past,
+        mode: DeliveryMode,
+        replay: Past,
         *,
         now: bool,
         places: tuple[Hold, ...] = (),
     ) -> Consumer:
-        """One more, who has these `places` on accounts until it goes; the connection's is one of them."""
+        """Turn a connection into a consumer, which holds `quota_slots` and the connection's slot until it leaves."""
         kind = "priority" if now else "stream"
         fanout = self._readers.get((feed, kind))
         if not isinstance(fanout, Fanout):
@@ -81,115 +83,117 @@ class Readers:
         if connection.place is not None:
             places = (*places, connection.place)
             connection.place = None
-        consumer = fanout.follow(connection.leave(), way.key, past, way.head)
+        consumer = fanout.follow(connection.leave(), mode.key, replay, mode.head)
         if places:
             self._places[consumer] = places
         return consumer
 
-    def wait(self, connection: Connection, feed: Feed, since: float, *, json: bool, gzip: bool) -> None:
-        """A long poll waits for the next batch."""
+    def wait(self, connection: Connection, feed: Feed, started_at: float, *, json: bool, gzip: bool) -> None:
+        """Make a long poll wait for the feed's next batch."""
         polls = self._readers.get((feed, "long-polling"))
         if not isinstance(polls, Polls):
-            polls = self._readers[feed, "long-polling"] = Polls(feed, self._drop)
-        polls.wait(Poll(polls, connection, json, gzip, since))
+            polls = self._readers[feed, "long-polling"] = Polls(feed, self._remove_if_empty)
+        polls.wait(Poll(polls, connection, json, gzip, started_at))
 
-    def expire(self, before: float) -> None:
-        """Answer those who have polled since then."""
-        for reader in tuple(self._readers.values()):
-            if isinstance(reader, Polls):
-                reader.expire(before)
+    def expire(self, cutoff: float) -> None:
+        """Send an empty response to the long polls that started waiting at or before `cutoff`."""
+        for group in tuple(self._readers.values()):
+            if isinstance(group, Polls):
+                group.expire(cutoff)
 
     def end_absent(self) -> None:
-        """End the responses of those who had better go to another that has the stream."""
-        for reader in tuple(self._readers.values()):
-            if reader.feed.absent:
-                reader.end()
+        """End the responses for streams that are cut off from their overlay, so that clients go to another relay."""
+        for group in tuple(self._readers.values()):
+            if group.feed.absent:
+                group.end()
 
     def end(self) -> None:
-        """End all responses."""
-        for reader in tuple(self._readers.values()):
-            reader.end()
+        """End the responses of all consumers and long polls."""
+        for group in tuple(self._readers.values()):
+            group.end()
 
     def cut(self) -> None:
-        """Hang up on whoever has not read the end."""
-        for reader in tuple(self._readers.values()):
-            reader.cut()
+        """Abort the consumers that have not read the end of their response."""
+        for group in tuple(self._readers.values()):
+            group.cut()
 
     def _left(self, fanout: Fanout, consumer: Consumer) -> None:
         self.consumers -= 1
         fanout.feed.followed(-1)
-        for place in self._places.pop(consumer, ()):
-            place.give()
-        self._expiry.drop(consumer)
-        self._drop(fanout)
+        for quota_slot in self._places.pop(consumer, ()):
+            quota_slot.give()
+        self._token_expiry.drop(consumer)
+        self._remove_if_empty(fanout)
 
-    def _drop(self, reader: Reader) -> None:
-        """Nobody reads it any more: let go of it, so that a selection, or a closed stream, can be, too."""
-        if len(reader):
+    def _remove_if_empty(self, group: Reader) -> None:
+        """Remove a group without clients, so that its filtered feed or closed stream can be freed."""
+        if len(group):
             return
-        reader.stop()
-        kind = "long-polling" if isinstance(reader, Polls) else "priority" if reader.now else "stream"
-        if self._readers.get((reader.feed, kind)) is reader:
-            del self._readers[reader.feed, kind]
-        if isinstance(reader, Fanout):
-            self.skipped += reader.skipped
+        group.stop()
+        kind = "long-polling" if isinstance(group, Polls) else "priority" if group.now else "stream"
+        if self._readers.get((group.feed, kind)) is group:
+            del self._readers[group.feed, kind]
+        if isinstance(group, Fanout):
+            self.skipped += group.skipped
 
 
-class _Held(NamedTuple):
+class _TokenGrant(NamedTuple):
     token: str | None
     expires: float
     stream: str
 
 
 class TokenExpiry:
-    """Consumers whose tokens may end while they follow: their response ends with it, and they have to ask again.
+    """Tracker that ends a consumer's response when its token expires or is revoked.
 
-    Those who follow by a token; who need none, or one that is good for ever in an open broker, are not among them.
+    Consumers of a broker without authentication are not tracked.
     """
 
-    def __init__(self, judge: Judge, now: Callable[[], float] = time.time) -> None:
-        self._judge = judge
+    def __init__(self, authority: Judge, now: Callable[[], float] = time.time) -> None:
+        self._authority = authority
         self._now = now
-        self._held: dict[Consumer, _Held] = {}
+        self._held: dict[Consumer, _TokenGrant] = {}
 
     def __len__(self) -> int:
         return len(self._held)
 
     def hold(self, consumer: Consumer, token: str | None, access: Access, stream: str) -> None:
-        """It follows as long as its token is good for that."""
+        """Start tracking the token with which a consumer reads `stream`."""
         if access is not OPEN:
-            self._held[consumer] = _Held(token, access.expires, stream)
+            self._held[consumer] = _TokenGrant(token, access.expires, stream)
 
     def drop(self, consumer: Consumer) -> None:
-        """It has gone."""
+        """Stop tracking a consumer."""
         self._held.pop(consumer, None)
 
     def expire(self) -> None:
-        """End those whose tokens have expired."""
+        """End the responses of the consumers whose tokens have expired."""
         now = self._now()
-        for consumer, held in tuple(self._held.items()):
-            if held.expires <= now:
+        for consumer, grant in tuple(self._held.items()):
+            if grant.expires <= now:
                 self._end(consumer)
 
     async def judge_again(self) -> None:
-        """Something was revoked, or permissions are others: each token is judged once more."""
-        good: dict[tuple[str | None, str], float] = {}
-        for consumer, held in tuple(self._held.items()):
-            key = (held.token, held.stream)
-            if key not in good:
-                good[key] = await self._good_until(held)
-            if consumer in self._held and good[key] <= self._now():  # it may have gone meanwhile
+        """Validate all tokens again after a revocation or a change of permissions, and end the invalid consumers."""
+        valid_until: dict[tuple[str | None, str], float] = {}
+        for consumer, grant in tuple(self._held.items()):
+            key = (grant.token, grant.stream)
+            if key not in valid_until:
+                valid_until[key] = await self._valid_until(grant)
+            if (
+                consumer in self._held and valid_until[key] <= self._now()
+            ):  # It may have disconnected meanwhile.
                 self._end(consumer)
 
-    async def _good_until(self, held: _Held) -> float:
+    async def _valid_until(self, grant: _TokenGrant) -> float:
         try:
-            access = await self._judge.access(held.token)
+            access = await self._authority.access(grant.token)
             access.need(Scope.SUBSCRIBE)
         except Overloaded:
-            return held.expires  # nobody can say just now
+            return grant.expires  # The token cannot be checked right now.
         except BrokerError:
             return -math.inf
-        return access.expires if access.rights.may_follow(held.stream) else -math.inf
+        return access.expires if access.rights.may_follow(grant.stream) else -math.inf
 
     def _end(self, consumer: Consumer) -> None:
         self.drop(consumer)

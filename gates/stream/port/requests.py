@@ -1,7 +1,8 @@
-"""A request on the stream port, read: what is asked for, in which form, from where on, and its body.
+"""Requests on the stream port: their target, format, replay parameters and body.
 
-The rules are Ztreamy's where a client could depend on them (facts 1.3 to 1.5), and more tolerant: a header that says
-nothing useful is as if it were not there.
+The rules follow Ztreamy wherever a client could depend on them (docs/reference/stream-protocol.md), but are
+more tolerant:
+a header without a usable value is ignored.
 """
 
 from __future__ import annotations
@@ -20,40 +21,41 @@ from triplewire.gates.bearer import bearer_of
 from triplewire.gates.http.request import ClientGone
 from triplewire.gates.stream.fanout.forms import EVENTS, LDJSON, ZTREAMY, Form
 
-READ = ("GET", "HEAD", "OPTIONS")
-WRITE = ("POST", "OPTIONS")
-# What there is below a stream's name, and by which methods.
+READ_METHODS = ("GET", "HEAD", "OPTIONS")
+WRITE_METHODS = ("POST", "OPTIONS")
+# The endpoints of a stream, and the methods that each allows.
 ACCESSES = {
-    "stream": READ,
-    "compressed": READ,
-    "priority": READ,
-    "long-polling": READ,
-    "publish": WRITE,
-    "publish-cont": WRITE,
+    "stream": READ_METHODS,
+    "compressed": READ_METHODS,
+    "priority": READ_METHODS,
+    "long-polling": READ_METHODS,
+    "publish": WRITE_METHODS,
+    "publish-cont": WRITE_METHODS,
 }
-_TOKEN = "access_token"  # noqa: S105 - a parameter's name
-_OURS = frozenset({"last-seen", "overlap", "away", "past-events-limit", "non-blocking", _TOKEN})
-_MOST_PARAMETERS = 100
-_LIMIT = re.compile(r"[0-9]{1,9}", re.ASCII)
-_SECONDS = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,9})?", re.ASCII)
-# Two relays of a stream have an item within seconds of each other; who asks for more gets this.
+_TOKEN = "access_token"  # noqa: S105
+_PROTOCOL_PARAMETERS = frozenset(
+    {"last-seen", "overlap", "away", "past-events-limit", "non-blocking", _TOKEN}
+)
+_MAX_QUERY_PARAMETERS = 100
+_LIMIT_PATTERN = re.compile(r"[0-9]{1,9}", re.ASCII)
+_SECONDS_PATTERN = re.compile(r"[0-9]{1,9}(?:\.[0-9]{1,9})?", re.ASCII)
+# Relays receive an event within seconds of each other. A longer overlap is reduced to this one.
 MOST_OVERLAP_S = 60.0
-# What may have come of a body and not been read; beyond, the socket is not read.
+# Reading from the socket pauses when more of a body than this is buffered.
 AHEAD_BYTES = 256 * 1024
 
 
 class Target(NamedTuple):
-    """A path: the stream's name, and the access below it."""
+    """The parts of a request path `/STREAM/ENDPOINT`."""
 
     stream: str
     access: str
 
 
 class Past(NamedTuple):
-    """From where on: behind the item `last_seen`, at most `limit` of what has been; see `History.replay`.
+    """The past events that a consumer requests. A field is None if its parameter is absent.
 
-    `overlap_s` begins so many seconds before that item, `away_s` says how long ago it was had; None where nothing was said
-    of it.
+    See `StreamHistory.replay` for the meaning of the fields.
     """
 
     last_seen: str | None
@@ -64,10 +66,7 @@ class Past(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class StreamRequest:
-    """The head of a request; names of headers are in lower case, several of one name joined by commas.
-
-    `websocket`: it asks to go on as a WebSocket.
-    """
+    """The head of a request on the stream port. Header names are lowercase, and repeated headers are joined by commas."""
 
     method: str
     path: str
@@ -79,62 +78,70 @@ class StreamRequest:
 
     @property
     def framed(self) -> bool:
-        """Whether the client knows chunks: HTTP/1.0 does not."""
+        """Whether the client supports chunked transfer encoding, which HTTP/1.0 lacks."""
         return self.version != "1.0"
 
     def target(self) -> Target:
-        """What is asked for.
+        """Return the stream and the endpoint that the path names.
 
         Raises:
-            NotFound: nothing is ever at such a path.
+            NotFound: The path is not the endpoint of a stream.
         """
-        name, _, access = unquote(self.path).removeprefix("/").partition("/")
-        if not name or access not in ACCESSES:
+        name, _, endpoint = unquote(self.path).removeprefix("/").partition("/")
+        if not name or endpoint not in ACCESSES:
             raise NotFound(f"there is nothing at {self.path:.200}; a stream is at /NAME/stream")
-        return Target(name, access)
+        return Target(name, endpoint)
 
     def parameters(self) -> tuple[tuple[str, str], ...]:
-        """Those of the URL.
+        """Return the query parameters of the URL.
 
         Raises:
-            MalformedRequest: there are too many.
+            MalformedRequest: There are too many parameters.
         """
         try:
             pairs = parse_qsl(
-                self.query, keep_blank_values=True, max_num_fields=_MOST_PARAMETERS, errors="replace"
+                self.query, keep_blank_values=True, max_num_fields=_MAX_QUERY_PARAMETERS, errors="replace"
             )
         except ValueError as error:
-            raise MalformedRequest(f"the URL has more than {_MOST_PARAMETERS} parameters") from error
+            raise MalformedRequest(f"the URL has more than {_MAX_QUERY_PARAMETERS} parameters") from error
         return tuple(pairs)
 
     def conditions(self) -> tuple[tuple[str, str], ...]:
-        """The parameters that are not of the protocol: those of filters."""
-        return tuple(pair for pair in self.parameters() if pair[0] not in _OURS) if self.query else ()
+        """Return the query parameters that do not belong to the protocol, and may therefore be filters."""
+        return (
+            tuple(pair for pair in self.parameters() if pair[0] not in _PROTOCOL_PARAMETERS)
+            if self.query
+            else ()
+        )
 
     def past(self) -> Past:
-        """What the client has seen.  A browser's Last-Event-ID is newer than the URL, which it repeats.
+        """Return the past events that the client requests.
+
+        Last-Event-ID overrides `last-seen`, because a browser repeats the original URL when it reconnects.
 
         Raises:
-            NotFound: past-events-limit is not a number (facts 1.4 have 404).
-            MalformedRequest: overlap or away is not a number of seconds.
+            NotFound: `past-events-limit` is not a number. Ztreamy also responds with 404.
+            MalformedRequest: `overlap` or `away` is not a number of seconds.
         """
-        given = dict(self.parameters()) if self.query else {}
-        limit = given.get("past-events-limit") or None
-        if limit is not None and _LIMIT.fullmatch(limit) is None:
-            raise NotFound(f"past-events-limit must be a number of items, not {limit:.40}")
-        seen = self.headers.get("last-event-id") or given.get("last-seen") or None
-        overlap_s = _seconds(given, "overlap")
+        parameters = dict(self.parameters()) if self.query else {}
+        limit = parameters.get("past-events-limit") or None
+        if limit is not None and _LIMIT_PATTERN.fullmatch(limit) is None:
+            raise NotFound(f"past-events-limit must be a number of events, not {limit:.40}")
+        last_seen = self.headers.get("last-event-id") or parameters.get("last-seen") or None
+        overlap_s = _parse_seconds(parameters, "overlap")
         if overlap_s is not None:
             overlap_s = min(overlap_s, MOST_OVERLAP_S)
-        return Past(seen, None if limit is None else int(limit), overlap_s, _seconds(given, "away"))
+        return Past(
+            last_seen, None if limit is None else int(limit), overlap_s, _parse_seconds(parameters, "away")
+        )
 
     @property
     def non_blocking(self) -> bool:
-        """Whether a long poll is to be answered at once."""
+        """Whether a long poll must return immediately, even without events."""
         return dict(self.parameters()).get("non-blocking", "0") not in {"", "0"}
 
     def form(self) -> Form:
-        """In which form a stream is asked for; Ztreamy's own where Accept names no other (a substring: facts 1.5)."""
+        """Return the format that Accept names, by default the native one. Like Ztreamy, this searches for a substring."""
         accept = self.headers.get("accept", "")
         if "application/x-ldjson" in accept:
             return LDJSON
@@ -142,38 +149,38 @@ class StreamRequest:
 
     @property
     def takes_json(self) -> bool:
-        """Whether a long poll is answered with JSON."""
+        """Whether the response to a long poll should be JSON."""
         return "application/json" in self.headers.get("accept", "")
 
     @property
     def takes_deflate(self) -> bool:
-        """Whether a stream is to be compressed: the client likes it at least as much as identity, and says so."""
-        return self._takes("deflate")
+        """Whether the client accepts deflate at least as much as no compression."""
+        return self._accepts_encoding("deflate")
 
     @property
     def takes_gzip(self) -> bool:
-        """The same of a long poll."""
-        return self._takes("gzip")
+        """Whether the client accepts gzip, which is used for long polls, at least as much as no compression."""
+        return self._accepts_encoding("gzip")
 
-    def _takes(self, coding: str) -> bool:
-        given = qualities(self.headers.get("accept-encoding", ""))
-        wanted = given.get(coding, given.get("*", 0.0))
-        return wanted > 0 and wanted >= given.get("identity", 0.0)
+    def _accepts_encoding(self, coding: str) -> bool:
+        weights = qualities(self.headers.get("accept-encoding", ""))
+        weight = weights.get(coding, weights.get("*", 0.0))
+        return weight > 0 and weight >= weights.get("identity", 0.0)
 
     @property
     def media_type(self) -> str:
-        """Of the body, without parameters."""
+        """The media type of the request body, without parameters."""
         return essence(self.headers.get("content-type"))
 
     def token(self) -> str | None:
-        """See `bearer_of`; of a WebSocket, for which browsers can set no header, also `access_token` in the URL.
+        """Return the bearer token, or None. A WebSocket may pass it as `access_token`, since browsers cannot set headers.
 
         Raises:
-            Unauthorized: it is not well-formed, or there are two (RFC 6750, 2 and 2.3).
+            Unauthorized: The token is malformed, or is in both the header and the URL (RFC 6750, 2 and 2.3).
         """
         header = self.headers.get("authorization")
-        given = dict(self.parameters()).get(_TOKEN) if self.websocket and self.query else None
-        if given is None:
+        url_token = dict(self.parameters()).get(_TOKEN) if self.websocket and self.query else None
+        if url_token is None:
             return bearer_of(header)
         if header is not None:
             raise Unauthorized(
@@ -181,83 +188,88 @@ class StreamRequest:
                 code="invalid_request",
                 challenge='Bearer error="invalid_request"',
             )
-        return bearer_of(f"Bearer {given}")
+        return bearer_of(f"Bearer {url_token}")
 
 
-def _seconds(given: dict[str, str], name: str) -> float | None:
-    text = given.get(name) or None
-    if text is not None and _SECONDS.fullmatch(text) is None:
+def _parse_seconds(parameters: dict[str, str], name: str) -> float | None:
+    text = parameters.get(name) or None
+    if text is not None and _SECONDS_PATTERN.fullmatch(text) is None:
         raise MalformedRequest(f"{name} must be a number of seconds, not {text:.40}")
     return None if text is None else float(text)
 
 
 def qualities(header: str) -> dict[str, float]:
-    """The codings of an Accept-Encoding header with their weights (RFC 9110, 12.5.3); what is none is passed over."""
-    found: dict[str, float] = {}
+    """Return the weight of each coding in an Accept-Encoding header (RFC 9110, 12.5.3), ignoring invalid entries."""
+    weights: dict[str, float] = {}
     for part in header.split(","):
-        coding, *parameters = (piece.strip().lower() for piece in part.split(";"))
-        weight = next((piece[2:].strip() for piece in parameters if piece.startswith("q=")), "1")
+        coding, *parameters = (text.strip().lower() for text in part.split(";"))
+        weight = next((text[2:].strip() for text in parameters if text.startswith("q=")), "1")
         try:
             quality = float(weight)
         except ValueError:
             continue
         if coding and 0 <= quality <= 1:
-            found[coding] = quality
-    return found
+            weights[coding] = quality
+    return weights
 
 
 class Body:
-    """The body of a request while it comes: a few pieces at a time, as fast as whoever reads it.
+    """A request body that is read while it arrives. It pauses `transport` when too much data is buffered."""
 
-    `transport` is held up while too much of it waits.
-    """
-
-    __slots__ = ("_ahead", "_gone", "_parts", "_transport", "_waiter", "complete", "size")
+    __slots__ = (
+        "_buffered_bytes",
+        "_chunks",
+        "_is_disconnected",
+        "_transport",
+        "_waiter",
+        "complete",
+        "size",
+    )
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport
-        self._parts: deque[bytes] = deque()
-        self._ahead = 0
-        self._gone = False
+        self._chunks: deque[bytes] = deque()
+        self._buffered_bytes = 0
+        self._is_disconnected = False
         self._waiter: asyncio.Future[None] | None = None
         self.complete = False
-        self.size = 0  # of what has come
+        self.size = 0
 
     def came(self, data: bytes) -> None:
-        """Some of it."""
-        self._parts.append(data)
+        """Buffer a chunk that has arrived."""
+        self._chunks.append(data)
         self.size += len(data)
-        self._ahead += len(data)
-        if self._ahead > AHEAD_BYTES:
+        self._buffered_bytes += len(data)
+        if self._buffered_bytes > AHEAD_BYTES:
             self._transport.pause_reading()
-        self._wake()
+        self._wake_reader()
 
     def end(self, *, gone: bool = False) -> None:
-        """All of it has come; or no more will, as the client has `gone`."""
-        self._gone = gone and not self.complete
+        """Mark the body as complete, or as truncated if the client has `disconnected`."""
+        self._is_disconnected = gone and not self.complete
         self.complete = self.complete or not gone
-        self._wake()
+        self._wake_reader()
 
     async def pieces(self) -> AsyncIterator[bytes]:
-        """As they come.
+        """Yield the chunks of the body as they arrive.
 
         Raises:
-            ClientGone: before it was whole.
+            ClientGone: The client disconnected before the body was complete.
         """
         while True:
-            while self._parts:
-                part = self._parts.popleft()
-                self._ahead -= len(part)
-                if self._ahead <= AHEAD_BYTES and not self._gone:
+            while self._chunks:
+                chunk = self._chunks.popleft()
+                self._buffered_bytes -= len(chunk)
+                if self._buffered_bytes <= AHEAD_BYTES and not self._is_disconnected:
                     self._transport.resume_reading()
-                yield part
-            if self._gone:
+                yield chunk
+            if self._is_disconnected:
                 raise ClientGone
             if self.complete:
                 return
             self._waiter = asyncio.get_running_loop().create_future()
             await self._waiter
 
-    def _wake(self) -> None:
+    def _wake_reader(self) -> None:
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_result(None)

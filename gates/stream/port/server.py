@@ -1,6 +1,6 @@
-"""The stream port: who may come in, what is asked for, and who follows.
+"""The server of the stream port: it authorizes requests, routes them, and manages consumers.
 
-It serves feeds, wherever they are: in this process, or copies of those of another.  On the event loop only.
+It serves any `Feed`, whether a stream of this process or a worker's copy, and runs entirely on the event loop.
 """
 
 from __future__ import annotations
@@ -39,117 +39,117 @@ from .publishing import ByteAccount, Publishing
 from .readers import Readers, TokenExpiry
 from .requests import ACCESSES, Body, StreamRequest, Target
 
-# Feeds by what a URL's parameters choose of them.
-Select: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Feed]
-# Returns when that can be had at once.
+# Returns the filtered view of a feed for a URL's filter parameters.
+FeedSelector: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Feed]
+# Prepares that view, so that the selector returns without blocking.
 Prepare: TypeAlias = Callable[[Feed, tuple[tuple[str, str], ...]], Awaitable[None]]
-# The list of streams and its media type, by the Host and scheme that a client has come by, its Accept and its rights.
+# Returns the body and media type of the list of streams, given Host, scheme, Accept and the client's access.
 Directory: TypeAlias = Callable[[str, str, str, Access], tuple[bytes, str]]
 
 log = logging.getLogger("triplewire.gates.stream")
 
 BACKLOG = 4096
-_SWEEP_S = 1.0
-_GRACE_S = 2.0  # that consumers have to read the end of their response
-_READS = frozenset({"stream", "compressed", "priority", "long-polling"})
-# One poll is answered with so many items at most, unless it says how many it wants; who polls again gets the next ones.
+_SWEEP_INTERVAL_S = 1.0
+_GRACE_S = 2.0  # for consumers to read the end of their response
+_READ_ENDPOINTS = frozenset({"stream", "compressed", "priority", "long-polling"})
+# Applies unless the poll sets its own limit. The next poll returns the remaining events.
 _POLLED = 2048
-_PUBLISHES = ("/publish", "/publish-cont")
+_PUBLISH_PATH_SUFFIXES = ("/publish", "/publish-cont")
 
 
 class StreamServer:
-    """Answers the requests on the stream port.  `feeds` are looked up at each request, so they may change."""
+    """HTTP server for publishing and consuming streams. `feeds` is read on every request, so it may change."""
 
-    def __init__(  # noqa: PLR0913 - all that it depends on
+    def __init__(  # noqa: PLR0913 - its dependencies
         self,
         feeds: Mapping[str, Feed],
         authority: Judge,
         limits: LimitsConfig,
         config: StreamGateConfig,
         *,
-        select: Select | None = None,
+        select: FeedSelector | None = None,
         prepare: Prepare | None = None,
         directory: Directory | None = None,
         accounts: Accounts | None = None,
     ) -> None:
-        """`accounts`: the quotas that clients have; those of `limits`, for this port alone, without any."""
+        """Create the server. Without `accounts`, it enforces the quotas of `limits` for this port alone."""
         self.config = config
         self._feeds = feeds
         self._authority = authority
         self._select = select
-        self._prepare = prepare
+        self._prepare_feed = prepare
         self._directory = directory
         self._accounts = accounts or OwnAccounts(Quotas(limits), limits)
-        self._publishing = Publishing(config, limits.bodies_bytes)
+        self._publish_handler = Publishing(config, limits.bodies_bytes)
         self._connections = Connections(limits, self._accounts)
         self._listeners: list[asyncio.Server] = []
-        self._sweeping: asyncio.TimerHandle | None = None
-        self._expiry = TokenExpiry(authority)
-        self._readers = Readers(config, self._expiry)
-        self._unlisten: Callable[[], None] | None = None
-        self._judging: asyncio.Task[None] | None = None
+        self._sweep_timer: asyncio.TimerHandle | None = None
+        self._token_expiry = TokenExpiry(authority)
+        self._readers = Readers(config, self._token_expiry)
+        self._remove_access_listener: Callable[[], None] | None = None
+        self._revalidation_task: asyncio.Task[None] | None = None
         self._closing = False
 
     @property
     def consumers(self) -> int:
-        """How many follow."""
+        """The number of connected consumers."""
         return self._readers.consumers
 
     @property
     def shed(self) -> int:
-        """How often there were too many."""
+        """The number of connections and consumers that were rejected because of a limit."""
         return self._connections.shed + self._readers.shed
 
     @property
     def skipped(self) -> int:
-        """How often a consumer had too much unread."""
+        """The number of times that a consumer was skipped because it read too slowly."""
         return self._readers.skipped_in_all
 
     @property
     def lanes(self) -> int:
-        """How many ways of reading a stream there are that somebody reads in."""
+        """The number of combinations of stream and wire format that have consumers."""
         return self._readers.lanes
 
     async def start(
         self, *, sockets: list[socket.socket] | None = None, tls: ssl.SSLContext | None = None
     ) -> list[int]:
-        """Listen on these sockets, or on those of the configuration; the ports.
+        """Listen on `sockets`, by default on the configured address, and return the port numbers.
 
         Raises:
-            OSError: that can't be listened on.
+            OSError: An address cannot be bound.
         """
         loop = asyncio.get_running_loop()
         if sockets is None:
             sockets = listening(self.config.host, self.config.port)
         for listener in sockets:
-            opened = await loop.create_server(
+            server = await loop.create_server(
                 lambda: Connection(self), sock=listener, backlog=BACKLOG, ssl=tls
             )
-            self._listeners.append(opened)
-        if self._sweeping is None:  # it may listen on more
-            self._sweeping = loop.call_later(_SWEEP_S, self._sweep)
-            self._unlisten = self._authority.listen(self._changed)
+            self._listeners.append(server)
+        if self._sweep_timer is None:  # `start` may be called again with more sockets.
+            self._sweep_timer = loop.call_later(_SWEEP_INTERVAL_S, self._sweep)
+            self._remove_access_listener = self._authority.listen(self._on_access_changed)
         return [listener.getsockname()[1] for listener in sockets]
 
     def refuse(self) -> None:
-        """Take nobody in any more: 503, as clients go away for ever where there is no stream."""
+        """Respond to new requests with 503. A 404 would make Ztreamy's clients give up permanently."""
         self._closing = True
 
     async def close(self) -> None:
-        """Take nobody in, and end all responses: clients come back with what they have seen."""
+        """Stop listening and end all responses. Clients can reconnect with `last-seen`."""
         self._closing = True
         for listener in self._listeners:
             listener.close()
-        if self._sweeping is not None:
-            self._sweeping.cancel()
-        if self._unlisten is not None:
-            self._unlisten()
-        if self._judging is not None:
-            self._judging.cancel()
+        if self._sweep_timer is not None:
+            self._sweep_timer.cancel()
+        if self._remove_access_listener is not None:
+            self._remove_access_listener()
+        if self._revalidation_task is not None:
+            self._revalidation_task.cancel()
         self._readers.end()
         loop = asyncio.get_running_loop()
-        until = loop.time() + _GRACE_S
-        while self.consumers and loop.time() < until:  # noqa: ASYNC110 - with a limit, and once in a life
+        deadline = loop.time() + _GRACE_S
+        while self.consumers and loop.time() < deadline:  # noqa: ASYNC110 - bounded, and only at shutdown
             await asyncio.sleep(0.01)
         self._readers.cut()
         self._connections.cut()
@@ -157,157 +157,168 @@ class StreamServer:
 
     @staticmethod
     def now() -> float:
-        """Seconds that do not go back."""
+        """Return the event loop's monotonic time in seconds."""
         return asyncio.get_running_loop().time()
 
     def opened(self, connection: Connection) -> None:
-        """There is one more.
+        """Register a new connection.
 
         Raises:
-            Overloaded: there are as many as may be, or the broker is ending.
+            Overloaded: There are too many connections, or the broker is shutting down.
         """
         self._connections.add(connection)
         if self._closing:
-            raise ShuttingDown("the broker is ending")
+            raise ShuttingDown("the broker is shutting down")
 
     def closed(self, connection: Connection) -> None:
-        """It has gone, or follows."""
+        """Unregister a connection that has closed or has become a consumer."""
         self._connections.remove(connection)
 
     async def serve(self, connection: Connection, request: StreamRequest, body: Body) -> None:
-        """Answer, by `connection.answer` or by making it a consumer."""
+        """Handle one request, by sending a response or by turning the connection into a consumer."""
         try:
-            answer = await self._answered(connection, request, body)
+            response = await self._route_request(connection, request, body)
         except ClientGone:
             connection.cut()
             return
         except BrokerError as error:
-            answer = self._failed(connection, request, error)
+            response = self._failed(connection, request, error)
         except Exception:
-            log.exception("! %s %s", request.method, request.path)
-            answer = self._failed(connection, request, EngineError("internal error; the log has more"))
-        if answer is not None:
-            connection.answer(answer)
+            log.exception("%s %s failed", request.method, request.path)
+            response = self._failed(connection, request, EngineError("internal error; the log has more"))
+        if response is not None:
+            connection.answer(response)
 
     def _failed(self, connection: Connection, request: StreamRequest, error: BrokerError) -> bytes:
-        log.info("! %s %s %d %s", request.method, request.path, error.status, error.description)
+        log.info("%s %s %d %s", request.method, request.path, error.status, error.description)
         metrics.refused("stream", error.status)
         return failure(
             error,
             keep_alive=connection.may_stay,
             head_only=request.method == "HEAD",
-            publishing=request.path.endswith(_PUBLISHES),
+            publishing=request.path.endswith(_PUBLISH_PATH_SUFFIXES),
         )
 
-    async def _answered(self, connection: Connection, request: StreamRequest, body: Body) -> bytes | None:
-        """The response; None where it is one that goes on, or waits."""
+    async def _route_request(
+        self, connection: Connection, request: StreamRequest, body: Body
+    ) -> bytes | None:
+        """Handle a request and return its response, or None if the response is streamed or has to wait."""
         if connection.place is not None:
             await connection.place.sure()
-        await self._charge("", connection.address)
+        await self._charge_request("", connection.address)
         if request.path in {"/streams", "/streams/"} and self._directory is not None:
-            return await self._list(self._directory, connection, request)
+            return await self._list_streams(self._directory, connection, request)
         target = request.target()
-        allow = ACCESSES[target.access]
+        allowed_methods = ACCESSES[target.access]
         if request.method == "OPTIONS":
-            return preflight(allow, keep_alive=connection.may_stay)
-        if request.method not in allow:
-            raise MethodNotAllowed(f"{request.method} is not for this path", allow=allow)
-        access = await self._access(request)
-        if target.access in _READS:
-            return await self._read(connection, request, access)
-        feed = self._published(access, target)
-        account = ByteAccount(self._accounts, access.client, connection, body)
+            return preflight(allowed_methods, keep_alive=connection.may_stay)
+        if request.method not in allowed_methods:
+            raise MethodNotAllowed(f"{request.method} is not allowed for this path", allow=allowed_methods)
+        access = await self._authenticate(request)
+        if target.access in _READ_ENDPOINTS:
+            return await self._handle_read(connection, request, access)
+        feed = self._feed_for_publishing(access, target)
+        meter = ByteAccount(self._accounts, access.client, connection, body)
         try:
             if target.access == "publish":
-                await self._publishing.publish(feed, request, body, access.client)
+                await self._publish_handler.publish(feed, request, body, access.client)
             else:
-                await self._publishing.publish_on(feed, request, body, access.client, account.came)
+                await self._publish_handler.publish_on(feed, request, body, access.client, meter.came)
         finally:
-            account.settle()
+            meter.settle()
         return whole(200, keep_alive=connection.may_stay)
 
-    async def _access(self, request: StreamRequest) -> Access:
+    async def _authenticate(self, request: StreamRequest) -> Access:
         access = await access_of(self._authority, request.token())
-        await self._charge(access.client, None)
+        await self._charge_request(access.client, None)
         return access
 
-    async def _charge(self, client: str, address: str | None) -> None:
-        """One more request; raises TooManyRequests."""
-        asked = self._accounts.request(client, address)
-        if asked is not None:
-            await asked
+    async def _charge_request(self, client: str, address: str | None) -> None:
+        """Count one request against the quotas, or raise `TooManyRequests`."""
+        pending = self._accounts.request(client, address)
+        if pending is not None:
+            await pending
 
-    def _followed(self, request: StreamRequest) -> Feed:
-        """What of a stream it asks for."""
-        feed, conditions = self._feed(request.target()), request.conditions()
+    def _feed_for_reading(self, request: StreamRequest) -> Feed:
+        """Return the feed that a request reads, with the request's filter applied."""
+        feed, filter_parameters = self._feed(request.target()), request.conditions()
         if feed.absent:
-            raise Overloaded(f"the others that have the stream {feed.name:.100} are not reached")
-        return self._select(feed, conditions) if conditions and self._select is not None else feed
+            raise Overloaded(f"the other relays of the stream {feed.name:.100} are unreachable")
+        return (
+            self._select(feed, filter_parameters) if filter_parameters and self._select is not None else feed
+        )
 
-    def _published(self, access: Access, target: Target) -> Feed:
+    def _feed_for_publishing(self, access: Access, target: Target) -> Feed:
         access.need(Scope.PUBLISH)
         if not access.rights.may_publish(target.stream):
-            raise Forbidden(f"the token is not for publishing to {target.stream}")
+            raise Forbidden(f"the token does not allow publishing to {target.stream}")
         return self._feed(target)
 
     def _feed(self, target: Target) -> Feed:
         if self._closing:
-            raise ShuttingDown("the broker is ending")
+            raise ShuttingDown("the broker is shutting down")
         feed = self._feeds.get(target.stream)
         if feed is None or feed.closed:
             raise NotFound(f"there is no stream {target.stream:.100}")
         return feed
 
-    async def _read(self, connection: Connection, request: StreamRequest, access: Access) -> bytes | None:
+    async def _handle_read(
+        self, connection: Connection, request: StreamRequest, access: Access
+    ) -> bytes | None:
         target = request.target()
         access.need(Scope.SUBSCRIBE)
         if not access.rights.may_follow(target.stream):
-            raise Forbidden(f"the token is not for following {target.stream}")
-        conditions = request.conditions()
-        if conditions and self._prepare is not None:
-            await self._prepare(self._feed(target), conditions)
+            raise Forbidden(f"the token does not allow reading {target.stream}")
+        filter_parameters = request.conditions()
+        if filter_parameters and self._prepare_feed is not None:
+            await self._prepare_feed(self._feed(target), filter_parameters)
         if target.access == "long-polling" and not request.websocket:
-            return self._poll(connection, request, self._followed(request))
-        way = way_of(request)
+            return self._handle_long_poll(connection, request, self._feed_for_reading(request))
+        mode = way_of(request)
         if request.method == "HEAD":
-            return head_of(way, self._followed(request), request.past())
+            return head_of(mode, self._feed_for_reading(request), request.past())
         client, address = access.client, connection.address
         if not self._accounts.counts(client, address):
-            self._follow(connection, request, access, way)
+            self._follow(connection, request, access, mode)
             return None
-        place = Hold(self._accounts, ("subscriptions", client, address))
+        quota_slot = Hold(self._accounts, ("subscriptions", client, address))
         try:
-            await place.sure()
-            self._follow(connection, request, access, way, place)
+            await quota_slot.sure()
+            self._follow(connection, request, access, mode, quota_slot)
         except BaseException:
-            place.give()
+            quota_slot.give()
             raise
         return None
 
     def _follow(
-        self, connection: Connection, request: StreamRequest, access: Access, way: DeliveryMode, *places: Hold
+        self,
+        connection: Connection,
+        request: StreamRequest,
+        access: Access,
+        mode: DeliveryMode,
+        *quota_slots: Hold,
     ) -> None:
-        feed, past, target = self._followed(request), request.past(), request.target()
+        feed, replay, target = self._feed_for_reading(request), request.past(), request.target()
         if connection.lost:
             raise ClientGone
         self._readers.check()
-        now = target.access == "priority"
-        way = way._replace(head=opening(way, feed, past, now=now))
-        consumer = self._readers.follow(connection, feed, way, past, now=now, places=places)
-        self._expiry.hold(consumer, request.token(), access, target.stream)
+        unbatched = target.access == "priority"
+        mode = mode._replace(head=opening(mode, feed, replay, now=unbatched))
+        consumer = self._readers.follow(connection, feed, mode, replay, now=unbatched, places=quota_slots)
+        self._token_expiry.hold(consumer, request.token(), access, target.stream)
 
-    def _poll(self, connection: Connection, request: StreamRequest, feed: Feed) -> bytes | None:
-        past = request.past()
+    def _handle_long_poll(self, connection: Connection, request: StreamRequest, feed: Feed) -> bytes | None:
+        replay = request.past()
         batch = feed.history.replay(
-            past.last_seen,
-            past.limit,
-            overlap_s=past.overlap_s or 0.0,
-            away_s=past.away_s,
-            most=_POLLED if past.limit is None else None,
+            replay.last_seen,
+            replay.limit,
+            overlap_s=replay.overlap_s or 0.0,
+            away_s=replay.away_s,
+            most=_POLLED if replay.limit is None else None,
         )
         json, gzip = request.takes_json, request.takes_gzip
         if len(batch) or request.non_blocking or request.method == "HEAD" or self._closing:
-            feed.followed(1)  # it is back soon, for what comes meanwhile
+            feed.followed(1)  # Keep the stream subscribed: the client will poll again soon.
             feed.followed(-1)
             return polled(
                 batch,
@@ -322,11 +333,13 @@ class StreamServer:
         self._readers.wait(connection, feed, self.now(), json=json, gzip=gzip)
         return None
 
-    async def _list(self, directory: Directory, connection: Connection, request: StreamRequest) -> bytes:
+    async def _list_streams(
+        self, directory: Directory, connection: Connection, request: StreamRequest
+    ) -> bytes:
         if request.method not in {"GET", "HEAD"}:
-            raise MethodNotAllowed("the list of streams can be read only", allow=("GET", "HEAD"))
+            raise MethodNotAllowed("the list of streams is read-only", allow=("GET", "HEAD"))
         scheme = "http" if connection.transport.get_extra_info("sslcontext") is None else "https"
-        access = await self._access(request)
+        access = await self._authenticate(request)
         access.need(Scope.SUBSCRIBE)
         host, accept = request.headers.get("host", ""), request.headers.get("accept", "")
         body, media_type = directory(host, scheme, accept, access)
@@ -334,15 +347,15 @@ class StreamServer:
         head_only = request.method == "HEAD"
         return whole(200, body, media_type, headers, keep_alive=connection.may_stay, head_only=head_only)
 
-    def _changed(self) -> None:
-        if len(self._expiry):
-            self._judging = asyncio.get_running_loop().create_task(self._expiry.judge_again())
+    def _on_access_changed(self) -> None:
+        if len(self._token_expiry):
+            self._revalidation_task = asyncio.get_running_loop().create_task(self._token_expiry.judge_again())
 
     def _sweep(self) -> None:
-        """Cut those who say nothing in time, answer those who have polled for too long, and end what should not be followed."""
+        """Enforce connection deadlines, token expiry and poll timeouts, and end the consumers of isolated streams."""
         now = self.now()
-        self._sweeping = asyncio.get_running_loop().call_later(_SWEEP_S, self._sweep)
+        self._sweep_timer = asyncio.get_running_loop().call_later(_SWEEP_INTERVAL_S, self._sweep)
         self._connections.expire(now)
-        self._expiry.expire()
+        self._token_expiry.expire()
         self._readers.expire(now - self.config.poll_s)
         self._readers.end_absent()

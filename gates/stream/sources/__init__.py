@@ -1,1 +1,1 @@
-"""Streams that are made of something else: of other streams, or of the answer to a query; and streams into the store."""
+"""Sources that feed derived streams from other streams or from a query, and the sink that stores a stream's RDF."""

@@ -1,7 +1,8 @@
-"""Streams made of streams of the same broker: a join takes the items of several, a filter those that pass.
+"""Source for streams that are derived from other streams of the same broker: joins and filters.
 
-Items go over as they are taken, not when they leave in a batch: a second stream adds no window of its own.  The order
-within each stream is kept.  An item that has been here already bears this stream's id, and is not taken again.
+Events are forwarded as soon as they are accepted, so a derived stream does not wait for its inputs' batches.
+The order within
+each input is preserved. An event that already passed through the target stream carries its ID, and is dropped.
 """
 
 from __future__ import annotations
@@ -19,31 +20,31 @@ _AT_ONCE = 256
 
 
 class JoinedSource:
-    """Feeds `into` from the streams `of`, from now on."""
+    """Source that copies the new events of the streams `inputs` to `target`, if they pass a filter."""
 
-    def __init__(self, into: Feed, of: Sequence[Feed], passing: EventFilter) -> None:
-        self._into = into
-        self._passing = passing
-        self._following = [(feed, StreamReader(feed, feed.history.last)) for feed in of]
+    def __init__(self, target: Feed, inputs: Sequence[Feed], event_filter: EventFilter) -> None:
+        self._target = target
+        self._passing = event_filter
+        self._following = [(feed, StreamReader(feed, feed.history.last)) for feed in inputs]
 
     @property
     def missed(self) -> int:
-        """Items that were let go of before they could be taken."""
-        return sum(following.missed for _, following in self._following)
+        """The number of events that the inputs evicted before they were forwarded."""
+        return sum(reader.missed for _, reader in self._following)
 
     async def run(self) -> None:
-        """Until all of them have ended."""
+        """Forward events until all input streams have ended."""
         async with asyncio.TaskGroup() as tasks:
-            for feed, following in self._following:
-                tasks.create_task(self._pass_on(feed, following))
+            for feed, reader in self._following:
+                tasks.create_task(self._forward_events(feed, reader))
 
-    async def _pass_on(self, feed: Feed, following: StreamReader) -> None:
-        missed, since = following.missed, feed.history.clock()
-        async for entries in following.batches(_AT_ONCE):
-            items = [entry.item for entry in entries if self._passing.passes(entry.item)]
-            if following.missed > missed:
-                missed = following.missed
-                items.insert(0, gap_marker(self._into, since, entries[0].taken_at))
+    async def _forward_events(self, feed: Feed, reader: StreamReader) -> None:
+        missed, since = reader.missed, feed.history.clock()
+        async for entries in reader.batches(_AT_ONCE):
+            events = [entry.item for entry in entries if self._passing.passes(entry.item)]
+            if reader.missed > missed:
+                missed = reader.missed
+                events.insert(0, gap_marker(self._target, since, entries[0].taken_at))
             since = entries[-1].taken_at
-            if items:
-                await publish_with_retry(self._into, items, feed.name)
+            if events:
+                await publish_with_retry(self._target, events, feed.name)

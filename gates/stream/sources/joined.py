@@ -18,36 +18,39 @@ _AGAIN_S = 0.05
 _AGAIN_KEEPING_S = 1.0
 
 
-def gap_marker(into: Feed, since: float, until: float) -> Item:
-    """The item that stands in a stream in the place of what it may have missed between two moments."""
+def gap_marker(target: Feed, since: float, until: float) -> Item:
+    """Create the gap marker for events that `target` may have missed between two Unix times."""
     first = max(1, math.floor(since))
-    return gap_item(Missing(ANY_CHAIN, "", first, max(first, math.ceil(until))), into.source_id)
+    return gap_item(Missing(ANY_CHAIN, "", first, max(first, math.ceil(until))), target.source_id)
 
 
-async def publish_with_retry(into: Feed, items: Sequence[Item], publisher: str) -> None:
-    """Have a stream take items of ours, if need be later, as when its disk is full; what it refuses is logged, and left out.
+async def publish_with_retry(target: Feed, events: Sequence[Item], publisher: str) -> None:
+    """Publish events, retrying while the stream is overloaded or its disk is full. Log and skip rejected events.
 
-    Where it ends before, they may not have been taken.
+    If the stream closes first, the events may not have been published.
     """
-    is_told = False
-    while items and not into.closed:
+    has_logged = False
+    while events and not target.closed:
         try:
-            await into.publish(items, publisher)
+            await target.publish(events, publisher)
         except Overloaded:
             await asyncio.sleep(_AGAIN_S)
         except StoreError as error:
-            if not is_told:
-                is_told = True
-                log.warning("! %s waits to take items of %s: %.200s", into.name, publisher, error.description)
+            if not has_logged:
+                has_logged = True
+                log.warning(
+                    "%s is waiting to accept events from %s: %.200s",
+                    target.name,
+                    publisher,
+                    error.description,
+                )
             await asyncio.sleep(_AGAIN_KEEPING_S)
         except BrokerError as error:
-            if len(items) == 1:
-                log.warning(
-                    "! %s does not take an item of %s: %.200s", into.name, publisher, error.description
-                )
+            if len(events) == 1:
+                log.warning("%s rejected an event from %s: %.200s", target.name, publisher, error.description)
                 return
-            for item in items:
-                await publish_with_retry(into, [item], publisher)
+            for event in events:
+                await publish_with_retry(target, [event], publisher)
             return
         else:
             return

@@ -1,7 +1,8 @@
-"""Reading a stream from within the broker: entry for entry, without a window, and with what it keeps as the only queue.
+"""Reading a stream inside the broker, without batching delay and with the history as the only queue.
 
-A reader that is behind costs nothing and holds up nobody; what is let go of before it was read is counted as missed, unless
-the stream is told to hold it (`History.free_upto`).
+A slow reader uses no memory and delays no other reader. Events that are evicted before it reads them are
+counted as missed,
+unless `StreamHistory.max_evictable_number` protects them.
 """
 
 from __future__ import annotations
@@ -14,47 +15,50 @@ from triplewire.gates.stream.feed import Feed
 
 
 class StreamReader:
-    """One reader of one stream, from behind the item with the number `position` on."""
+    """Internal reader of one stream, which starts after the event number `position`."""
 
     def __init__(self, feed: Feed, position: int) -> None:
         self.position = position
-        self.missed = 0  # items
+        self.missed = 0  # events evicted before they were read
         self._feed = feed
 
     @property
     def behind(self) -> int:
-        """How many items have been taken and not yet been read."""
+        """The number of accepted events that have not been read yet."""
         return self._feed.history.last - self.position
 
-    async def batches(self, most: int) -> AsyncIterator[tuple[Entry, ...]]:
-        """Up to `most` entries each time, in order, until the stream ends and all is read.
+    async def batches(self, max_entries: int) -> AsyncIterator[tuple[Entry, ...]]:
+        """Yield up to `max_entries` entries at a time, in order, until the stream has ended and all are read.
 
-        `position` is moved on when the next are asked for: what was handed out and not dealt with counts as behind.
+        `position` advances only when the next batch is requested, so a batch in progress counts as backlog.
         """
-        come = asyncio.Event()
-        ends = [self._feed.listen_now(lambda _: come.set()), self._feed.when_closed(come.set)]
+        wakeup = asyncio.Event()
+        listener_removers = [
+            self._feed.listen_now(lambda _: wakeup.set()),
+            self._feed.when_closed(wakeup.set),
+        ]
         self._feed.followed(1)
         try:
             while True:
-                come.clear()
-                while entries := self._next(most):
+                wakeup.clear()
+                while entries := self._next(max_entries):
                     yield entries
                     self.position = max(self.position, entries[-1].number)
                 if self._feed.closed:
                     return
-                await come.wait()
+                await wakeup.wait()
         finally:
             self._feed.followed(-1)
-            for end in ends:
-                end()
+            for remove_listener in listener_removers:
+                remove_listener()
 
-    def _next(self, most: int) -> tuple[Entry, ...]:
+    def _next(self, max_entries: int) -> tuple[Entry, ...]:
         history = self._feed.history
-        history.expire()  # or what has become too old goes when it is looked for, behind this question
-        if history.gone > self.position:  # what else has no entry was a sign of life
+        history.expire()  # Expire now, or the lookup below would evict events after the check.
+        if history.gone > self.position:  # Other missing numbers were heartbeats.
             self.missed += history.gone - self.position
             self.position = history.gone
         entries = history.since(self.position).entries
         if not entries:
-            self.position = max(self.position, history.last)  # signs of life are not kept
-        return entries[:most]
+            self.position = max(self.position, history.last)  # Skip heartbeats, which are not retained.
+        return entries[:max_entries]

@@ -1,9 +1,10 @@
-"""A stream of another server, here: followed at its /priority, so that no hop adds a window to the delay.
+"""Source that mirrors a stream of another server. It reads /priority, so that a hop adds no batching delay.
 
-What comes is taken with the ids that it has, so what was had already is dropped, and an item that comes back to where it
-has been bears that stream's id and is dropped there: rings of relays come to rest.  Where a connection is lost, the other
-server is asked for what came after the last item; a stream that is kept remembers it over a restart, too.  Where it does not
-keep all of that, a marker stands in the place of what may be missing.
+Events keep their IDs, so duplicates are dropped. An event that returns to a stream it has passed through is
+dropped there,
+so cycles of relays do not loop. After a lost connection the source resumes after its last event; a persistent
+stream also
+does so after a restart. If the other server no longer has all missed events, a gap marker takes their place.
 """
 
 from __future__ import annotations
@@ -39,50 +40,50 @@ _OVERLAP_S = 10.0
 
 
 def followed(name: str, config: StreamConfig) -> str:
-    """The URL to follow.
+    """Return the /priority URL of the stream that a relay stream mirrors.
 
     Raises:
-        ConfigError: it is none of a stream.
+        ConfigError: The setting `url` is not the URL of a stream.
     """
     try:
-        # Whichever of the stream's URLs was given, what is followed is /priority
+        # Any of the stream's URLs may be configured.
         return followed_url(published_url(config.url, "priority"))
     except ValueError as error:
         raise ConfigError(f"streams.{name}.url: {error}") from error
 
 
 class Relay:
-    """Feeds `into` from the stream at `into.config.url`."""
+    """Source that publishes the events of the remote stream at `target.config.url` to `target`."""
 
-    def __init__(self, into: Feed, paths: PathsConfig) -> None:
-        self.tries = 0  # how often it began to follow, or a lost connection was there again
+    def __init__(self, target: Feed, paths: PathsConfig) -> None:
+        self.tries = 0  # initial attempts and successful reconnects
         self.gaps = 0
         self.trouble = ""
-        self._into = into
-        self._url = followed(into.name, into.config)
-        self._markers: list[Item] = []  # of gaps, to stand before what is published next
-        self._since = 0.0  # when the last was published that was taken here
-        self._settings = StreamSettings(ca_file=into.config.ca or None, backoff_longest_s=5.0)
-        self._tokens = tokens_at(into.config.login, into.config, paths)
+        self._target = target
+        self._url = followed(target.name, target.config)
+        self._pending_gap_markers: list[Item] = []  # published before the next events
+        self._since = 0.0  # publication time of the last accepted event
+        self._settings = StreamSettings(ca_file=target.config.ca or None, backoff_longest_s=5.0)
+        self._tokens = tokens_at(target.config.login, target.config, paths)
 
     async def run(self) -> None:
-        """Until the stream ends, whatever becomes of the other server."""
+        """Mirror the remote stream, retrying after any client error, until the target stream ends."""
         backoff = Backoff(_AGAIN_FIRST_S, _AGAIN_LONGEST_S, jitter=False)
-        while not self._into.closed:
-            before = self._into.history.last
+        while not self._target.closed:
+            previous_number = self._target.history.last
             try:
                 await self._follow()
             except ClientError as error:
                 self.trouble = str(error)
-                log.warning("! %s can't follow %s: %.300s", self._into.name, self._url, error)
-            if self._into.history.last > before:
+                log.warning("%s cannot read from %s: %.300s", self._target.name, self._url, error)
+            if self._target.history.last > previous_number:
                 backoff.reset()
             await asyncio.sleep(backoff.next_s())
 
     async def _follow(self) -> None:
         url = self._url
-        if is_at_tracker(url):  # which sends us to any relay, after a restart as well
-            url = f"{url}{'&' if '?' in url else '?'}overlap={self._overlap_s():g}"
+        if is_at_tracker(url):  # A tracker may choose a different relay, also after a restart.
+            url = f"{url}{'&' if '?' in url else '?'}overlap={self._safe_overlap_s():g}"
         async with AsyncStreamConsumer(
             url,
             settings=self._settings,
@@ -90,62 +91,65 @@ class Relay:
             last_seen=self._last(),
             compressed=False,
             commands=True,
-            on_gap=self._gap,
-            on_reconnect=self._connects,
+            on_gap=self._on_gap,
+            on_reconnect=self._on_connected,
         ) as consumer:
-            self._connects()
-            async for items in consumer.batches():
-                markers, self._markers = self._markers, []
-                fit = [item for item in items if self._fits(item)]
-                await publish_with_retry(self._into, markers + fit, self._url)
-                self._since = _published_at(items[-1], self._into.history.clock())
+            self._on_connected()
+            async for events in consumer.batches():
+                markers, self._pending_gap_markers = self._pending_gap_markers, []
+                valid_events = [event for event in events if self._has_valid_body(event)]
+                await publish_with_retry(self._target, markers + valid_events, self._url)
+                self._since = _earliest_event_time(events[-1], self._target.history.clock())
 
-    def _fits(self, item: Item) -> bool:
-        """Whether it would end none of those who follow here; what another server lets through is its own affair."""
+    def _has_valid_body(self, event: Item) -> bool:
+        """Return whether an event's body is safe for local consumers, since the other server may not validate it."""
         try:
-            check_body(item)
+            check_body(event)
         except ItemError as error:
-            log.warning("! %s passes over an item of %s: %.200s", self._into.name, self._url, error)
+            log.warning("%s skipped an invalid event from %s: %.200s", self._target.name, self._url, error)
             return False
         return True
 
     def _last(self) -> LastSeen | None:
-        """The last two, without markers: another relay may not have these."""
-        entries = (entry for entry in reversed([*self._into.history]) if missing_of(entry.item) is None)
+        """Return the position of the last two events, ignoring gap markers, which other relays may lack."""
+        entries = (entry for entry in reversed([*self._target.history]) if missing_of(entry.item) is None)
         newest = [*islice(entries, 2)]
         if not newest:
             return None
-        self._since = _published_at(newest[0].item, newest[0].taken_at)
-        last, before = newest[0].item.event_id, newest[1].item.event_id if len(newest) > 1 else None
-        return LastSeen(last, before, at=self._since)
+        self._since = _earliest_event_time(newest[0].item, newest[0].taken_at)
+        last_id, previous_id = newest[0].item.event_id, newest[1].item.event_id if len(newest) > 1 else None
+        return LastSeen(last_id, previous_id, at=self._since)
 
-    def _overlap_s(self) -> float:
-        """No more than is kept: what comes again is dropped by that.  Before the first of all there was nothing here."""
-        history = self._into.history
+    def _safe_overlap_s(self) -> float:
+        """Return the overlap to request, limited to the span of the history because the history detects the duplicates.
+
+        No limit applies if nothing has been evicted yet.
+        """
+        history = self._target.history
         if history.first == 1 or not len(history):
             return _OVERLAP_S
-        kept_s = history.newest(1)[0].taken_at - next(iter(history)).taken_at
-        return round(max(0.0, min(_OVERLAP_S, kept_s - min(MARGIN_S, kept_s / 2))), 3)
+        retained_s = history.newest(1)[0].taken_at - next(iter(history)).taken_at
+        return round(max(0.0, min(_OVERLAP_S, retained_s - min(MARGIN_S, retained_s / 2))), 3)
 
-    def _gap(self, gap: Gap) -> None:
+    def _on_gap(self, gap: Gap) -> None:
         self.gaps += 1
         if gap.missing is not None:
-            log.warning("! the relay that %s follows could not get %s", self._into.name, gap.missing)
+            log.warning("the upstream relay of %s could not fetch %s", self._target.name, gap.missing)
         else:
-            log.warning("! %s may have missed items after %.60s", self._into.name, gap.last_seen)
-            self._markers.append(self._marker())
+            log.warning("%s may have missed events after %.60s", self._target.name, gap.last_seen)
+            self._pending_gap_markers.append(self._create_gap_marker())
 
-    def _marker(self) -> Item:
-        """In the place of what was published since the last that was taken here."""
-        # For so long one of several publishers may have been silent at the relay that was left
+    def _create_gap_marker(self) -> Item:
+        """Create a gap marker for the time since the last accepted event was published."""
+        # One of several publishers may have been idle for this long at the previous relay.
         since = self._since - (MOST_OVERLAP_S if is_at_tracker(self._url) else 0.0)
-        return gap_marker(self._into, since, self._into.history.clock())
+        return gap_marker(self._target, since, self._target.history.clock())
 
-    def _connects(self) -> None:
+    def _on_connected(self) -> None:
         self.tries += 1
         self.trouble = ""
 
 
-def _published_at(item: Item, taken_at: float) -> float:
-    """It may have waited for long, as where nothing could be kept."""
-    return min(taken_at, published_at(item) or taken_at)
+def _earliest_event_time(event: Item, accepted_at: float) -> float:
+    """Return the earlier of an event's timestamp and `accepted_at`, which is late if a full disk delayed the event."""
+    return min(accepted_at, published_at(event) or accepted_at)

@@ -1,14 +1,18 @@
-"""A stream of what changes in the answer to a SPARQL query: a subscription like any other, whose notifications are items.
+"""Source that turns the notifications of a SPARQL subscription into stream events.
 
-SELECT and ASK: one item a notification, Syntax application/sparql-results+json, its body the notification as WebSocket
-and event streams carry it, so that one decoder reads all three.
+For SELECT and ASK, each notification is one event with Syntax `application/sparql-results+json`. Its body is
+the same as on
+WebSocket and in server-sent events, so one decoder reads all three.
 
-CONSTRUCT and DESCRIBE: an item with the triples that came in Turtle and, before it, one with those that went, if any
-went.  A Turtle body can't say which of its triples are gone, and an item of its own, told apart by its Event-Type, can be
-filtered out by those who only collect; whoever keeps the graph takes away first and adds then.
+For CONSTRUCT and DESCRIBE, an event with the removed triples in Turtle, if there are any, precedes an event
+with the added
+triples. Turtle cannot mark triples as removed, and consumers that only collect triples can filter by
+Event-Type. To maintain
+the graph, apply the removals first.
 
-Event-Type is `first`, `added`, `removed`, or `changed` where both are in one item.  Event-Id is the subscription's id, `#`
-and the notification's number, with `-removed` where there are two.  A subscription that ends is made again.
+Event-Type is `first`, `added`, `removed`, or `changed` if one event has both. Event-Id is the subscription's
+ID, `#` and the
+sequence number, plus `-removed` for removed triples. If the subscription ends, it is created again.
 """
 
 from __future__ import annotations
@@ -29,53 +33,65 @@ from triplewire.gates.subscribers.held_query import HeldQuery
 from .joined import publish_with_retry
 
 RESULTS = "application/sparql-results+json"
-_TURTLE = "text/turtle"
+_TURTLE_MEDIA_TYPE = "text/turtle"
 
 
 class SparqlSource(HeldQuery):
-    """Feeds `into` by `query`."""
+    """Source that subscribes to `query` and publishes its notifications to the stream `target`."""
 
-    def __init__(self, into: Feed, query: Query, scheduler: Scheduler, limits: LimitsConfig) -> None:
-        super().__init__(into.name, query, scheduler, limits)
-        self._into = into
+    def __init__(self, target: Feed, query: Query, scheduler: Scheduler, limits: LimitsConfig) -> None:
+        super().__init__(target.name, query, scheduler, limits)
+        self._target = target
         form = query_form(query.sparql)
-        self._is_graph = form is not None and form.is_graph
+        self._is_graph_query = form is not None and form.is_graph
 
     @property
     def is_over(self) -> bool:
-        """Whether the stream has ended."""
-        return self._into.closed
+        """Whether the target stream has ended."""
+        return self._target.closed
 
     async def take(self, notifications: list[tuple[Notification, bytes]]) -> None:
-        """Publish them."""
-        items = [item for told, text in notifications for item in self._items(told, text)]
-        if items:
-            await publish_with_retry(self._into, items, f"the subscription of {self.name}")
+        """Publish notifications as events."""
+        events = [event for notification, text in notifications for event in self._items(notification, text)]
+        if events:
+            await publish_with_retry(self._target, events, f"the subscription of {self.name}")
 
-    def _items(self, told: Notification, text: bytes) -> list[Item]:
-        place = f"{told.spuid}#{told.sequence}"
-        if not self._is_graph:
-            return [Item(place, self._into.source_id, RESULTS, text, event_type=_type(told))]
-        items: list[Item] = []
-        if told.delta.removed:
-            body = _turtle(told.delta.removed)
-            items.append(Item(f"{place}-removed", self._into.source_id, _TURTLE, body, event_type="removed"))
-        if told.delta.added or not told.sequence:
-            body = _turtle(told.delta.added)
-            kind = "added" if told.sequence else "first"
-            items.append(Item(place, self._into.source_id, _TURTLE, body, event_type=kind))
-        return items
+    def _items(self, notification: Notification, text: bytes) -> list[Item]:
+        event_id = f"{notification.spuid}#{notification.sequence}"
+        if not self._is_graph_query:
+            return [
+                Item(event_id, self._target.source_id, RESULTS, text, event_type=_event_type(notification))
+            ]
+        events: list[Item] = []
+        if notification.delta.removed:
+            body = _serialize_turtle(notification.delta.removed)
+            events.append(
+                Item(
+                    f"{event_id}-removed",
+                    self._target.source_id,
+                    _TURTLE_MEDIA_TYPE,
+                    body,
+                    event_type="removed",
+                )
+            )
+        if notification.delta.added or not notification.sequence:
+            body = _serialize_turtle(notification.delta.added)
+            event_type = "added" if notification.sequence else "first"
+            events.append(
+                Item(event_id, self._target.source_id, _TURTLE_MEDIA_TYPE, body, event_type=event_type)
+            )
+        return events
 
 
-def _type(told: Notification) -> str:
-    if not told.sequence:
+def _event_type(notification: Notification) -> str:
+    if not notification.sequence:
         return "first"
-    if told.delta.added and told.delta.removed:
+    if notification.delta.added and notification.delta.removed:
         return "changed"
-    return "added" if told.delta.added else "removed"
+    return "added" if notification.delta.added else "removed"
 
 
-def _turtle(rows: Iterable[Row]) -> bytes:
+def _serialize_turtle(rows: Iterable[Row]) -> bytes:
     triples = [
         Triple(subject, predicate, object_)
         for subject, predicate, object_ in rows

@@ -1,15 +1,18 @@
-"""From a stream into the store: what RDF items say becomes part of a graph, by updates like anybody else's.
+"""Sink that adds the RDF of a stream's events to a graph in the store, by ordinary updates.
 
-A publisher is answered when its items are in the stream.  They are stored after that, in their order, many in one
-update, and the stream holds them until then, over its bounds if need be.  A publisher that is faster than the store is
-refused with 503 once MOST_BEHIND items wait, or the stream is over its bounds; so it holds one body more at most.
-Bodies that are not well-formed are counted, and are in the stream all the same.
+A publisher gets its response when the stream accepts its events. They are stored afterwards, in order and
+many per update.
+Until then the history retains them, even beyond its limits. A publisher that outpaces the store gets 503 once
+`MAX_BACKLOG_EVENTS` events are waiting or the history exceeds its limits, so the excess is at most one request body.
+Malformed bodies are counted and not stored, but remain in the stream.
 
-**When the process dies**, what waits is in the stream and not yet in the store.  A stream that is kept marks how far
-the store has answered (`StoredMark`), and goes on from there at the next start.  A death between the store's writing
-and the mark lets a batch be stored twice, which changes nothing: its triples are there already, as blank nodes of kept
-streams get IRIs (`skolemized`).  Only what somebody else took away in between would come back.  A stream that is not
-kept loses what waits, with all that it had.
+**Crashes.** A persistent stream records in a `StoreCheckpoint` how far the store has confirmed, and resumes
+there at the next
+start. A crash between the update and the checkpoint stores one batch twice. That changes nothing, because
+persistent streams
+replace blank nodes by deterministic IRIs (`skolemize`); only triples that another client deleted in between
+would reappear.
+A stream that is not persistent loses its backlog along with its history.
 """
 
 from __future__ import annotations
@@ -40,228 +43,235 @@ from .reader import StreamReader
 log = logging.getLogger("triplewire.gates.stream")
 
 MOST_BEHIND = 1000
-_AT_ONCE = 100
+_EVENTS_PER_UPDATE = 100
 _AGAIN_S = 0.1
-_INLINE_BYTES = 16 * 1024
+_MAX_INLINE_PARSE_BYTES = 16 * 1024
 
-_MAGIC = b"TWSs"  # of a StoredMark
-_FIELDS = struct.Struct("<4sQI")
-# Made for blank nodes: the names in it are this module's alone (RFC 9562, 5.5).
-_NAMESPACE = UUID("0b2e1f5c-51ce-4c0e-9d9e-6f4f3f8a7a55")
+_CHECKPOINT_MAGIC = b"TWSs"
+_CHECKPOINT_FIELDS = struct.Struct("<4sQI")
+# UUID namespace for the IRIs that replace blank nodes (RFC 9562, 5.5).
+_SKOLEM_NAMESPACE = UUID("0b2e1f5c-51ce-4c0e-9d9e-6f4f3f8a7a55")
 
 
 class Writes(Protocol):
-    """Takes updates: the scheduler, or who forwards them."""
+    """Interface for submitting graph writes: the scheduler, or a proxy that forwards them to the leader."""
 
     async def submit(self, request: GraphWrite, *, bulk: bool = False) -> Updated | None:
-        """See `Scheduler`."""
+        """Apply a graph write and return its result. See `Scheduler.submit`."""
 
 
 class StoreSink(FeedWrapper):
-    """A stream whose RDF items are added to the graph `graph` as well; from `mark` on, where the stream is kept."""
+    """A stream whose RDF events are also added to the graph `graph`. A persistent stream resumes at `checkpoint`."""
 
     def __init__(
-        self, feed: Feed, graph: str, writes: Writes, nesting: int, mark: StoredMark | None = None
+        self, feed: Feed, graph: str, writes: Writes, max_depth: int, checkpoint: StoredMark | None = None
     ) -> None:
         super().__init__(feed)
-        self.stored = 0  # items
-        self.failed = 0  # items whose body could not be read, or which the store refused
+        self.stored = 0  # events
+        self.failed = 0  # events that were malformed or that the store rejected
         self._graph = graph
-        self._writes = writes
-        self._nesting = nesting
-        self._mark = mark
-        begin = feed.history.last if mark is None else max(mark.number, feed.history.first - 1)
-        self._following = StreamReader(feed, begin)
-        self._most_behind = min(MOST_BEHIND, max(1, feed.config.kept_items // 2))
+        self._writer = writes
+        self._max_depth = max_depth
+        self._checkpoint = checkpoint
+        start_position = (
+            feed.history.last if checkpoint is None else max(checkpoint.number, feed.history.first - 1)
+        )
+        self._following = StreamReader(feed, start_position)
+        self._max_backlog = min(MOST_BEHIND, max(1, feed.config.kept_items // 2))
         feed.history.free_upto = lambda: self._following.position
 
     @property
     def behind(self) -> int:
-        """How many items are in the stream and not yet looked at for the store."""
+        """The number of events that have not been processed for the store yet."""
         return self._following.behind
 
     @property
     def missed(self) -> int:
-        """How many items the stream has let go of all the same, before they were looked at."""
+        """The number of events that were evicted from the history before they could be stored."""
         return self._following.missed
 
-    async def publish(self, items: Sequence[Item], publisher: str) -> Receipt:
-        """See `Feed`; Overloaded where the store is behind."""
-        if self.behind >= self._most_behind or (self.behind and self.history.is_over):
-            raise Overloaded(f"{self.behind} items of {self.name} wait to be stored")
-        return await self._feed.publish(items, publisher)
+    async def publish(self, events: Sequence[Item], publisher: str) -> Receipt:
+        """Publish events to the stream, or raise `Overloaded` if the store's backlog is too long."""
+        if self.behind >= self._max_backlog or (self.behind and self.history.is_over):
+            raise Overloaded(f"{self.behind} events of {self.name} wait to be stored")
+        return await self._feed.publish(events, publisher)
 
     async def run(self) -> None:
-        """Store until the stream ends."""
+        """Store the stream's events until the stream ends."""
         try:
-            async for entries in self._following.batches(_AT_ONCE):
-                if not await self._deal_with(entries):
+            async for entries in self._following.batches(_EVENTS_PER_UPDATE):
+                if not await self._store_entries(entries):
                     return
-                if self._mark is not None:
-                    self._mark.put(entries[-1].number)
+                if self._checkpoint is not None:
+                    self._checkpoint.put(entries[-1].number)
         finally:
-            if self._mark is not None and self.closed:
-                self._mark.close()
+            if self._checkpoint is not None and self.closed:
+                self._checkpoint.close()
 
-    async def _deal_with(self, entries: Sequence[Entry]) -> bool:
-        """Whether that could be done before the stream ended."""
-        texts = [text for entry in entries if (text := await self._text(entry))]
+    async def _store_entries(self, entries: Sequence[Entry]) -> bool:
+        """Store a batch of entries. Return False if the stream ended while the store was overloaded."""
+        texts = [text for entry in entries if (text := await self._entry_to_ntriples(entry))]
         try:
             if texts and not await self._store(texts):
-                for text in texts:  # one of them is what the store does not take
-                    await self._store([text], last=True)
+                for text in texts:  # Retry individually to find the rejected event.
+                    await self._store([text], is_last_attempt=True)
         except Overloaded:
             return False
         return True
 
-    async def _text(self, entry: Entry) -> str:
-        """Its triples as N-Triples; none where it is not RDF."""
+    async def _entry_to_ntriples(self, entry: Entry) -> str:
+        """Return an event's triples as N-Triples, or "" if its body is not valid RDF."""
         format_ = rdf_format(entry.item.syntax)
         if format_ is None:
             return ""
         try:
-            if len(entry.item.body) > _INLINE_BYTES:
-                return await asyncio.to_thread(self._read, entry, format_)
-            return self._read(entry, format_)
+            if len(entry.item.body) > _MAX_INLINE_PARSE_BYTES:
+                return await asyncio.to_thread(self._parse_entry, entry, format_)
+            return self._parse_entry(entry, format_)
         except BrokerError as error:
-            self._fail(entry.item.event_id, error)
+            self._record_failure(entry.item.event_id, error)
             return ""
 
-    def _read(self, entry: Entry, format_: RdfFormat) -> str:
-        text = to_ntriples([Document(entry.item.body, format_)], self._graph, self._nesting)
-        if self._mark is None:
+    def _parse_entry(self, entry: Entry, format_: RdfFormat) -> str:
+        text = to_ntriples([Document(entry.item.body, format_)], self._graph, self._max_depth)
+        if self._checkpoint is None:
             return text
-        # Ids may come again once they are no longer kept, and numbers where a history was lost.
-        which = f"{entry.number} {entry.taken_at!r} {entry.item.event_id} {self.name} {self.source_id}"
-        return skolemized(text, which)
+        # An ID can be reused after its eviction, and a number after the history is lost.
+        event_key = f"{entry.number} {entry.taken_at!r} {entry.item.event_id} {self.name} {self.source_id}"
+        return skolemized(text, event_key)
 
-    async def _store(self, texts: list[str], *, last: bool = False) -> bool:
-        """Whether the store took them.
+    async def _store(self, texts: list[str], *, is_last_attempt: bool = False) -> bool:
+        """Add N-Triples texts to the graph in one update, and return whether the store accepted it.
 
         Raises:
-            Overloaded: it has no time, and the stream has ended.
+            Overloaded: The store is overloaded and the stream has ended.
         """
         write = GraphWrite(GraphEdit.MERGE, self._graph, "".join(texts))
         while True:
             try:
-                await self._writes.submit(write)
+                await self._writer.submit(write)
             except Overloaded:
                 if self.closed:
                     raise
                 await asyncio.sleep(_AGAIN_S)
             except BrokerError as error:
-                if last:
-                    self._fail("", error)
+                if is_last_attempt:
+                    self._record_failure("", error)
                 return False
             else:
                 self.stored += len(texts)
                 return True
 
-    def _fail(self, event_id: str, error: BrokerError) -> None:
+    def _record_failure(self, event_id: str, error: BrokerError) -> None:
         self.failed += 1
-        log.warning("! %s: an item was not stored: %.40s %.200s", self.name, event_id, error.description)
+        log.warning("%s: an event was not stored: %.40s %.200s", self.name, event_id, error.description)
 
 
 class StoredMark:
-    """How far a kept stream has been stored: one number in a file, which a crash leaves as it was or as it is to be.
+    """File with the number of the last event of a persistent stream that was stored. A crash leaves the old or new number.
 
     ::
 
-        "TWSs"  number u64  crc32(number, whose) u32     little endian, written in place
+        "TWSs"  number u64  crc32(number, owner) u32     little endian, written in place
 
-    `whose` is the stream's Source-Id and the graph: the mark of another stream or graph is none.  The number is that of
-    the last item that was dealt with, so it is written after the store has answered.  The death of the process in
-    between leaves an item that is stored and not marked, and it is stored again.  Nothing is synced: after a loss of
-    power a mark that is too low does the same, and one that is ahead of the store is ahead by no more than
-    `journal.fsync` leaves open.
+    The number is written after the store has confirmed the update. If the process crashes in between, the
+    events are stored
+    again. The file is not synced. After a power loss, a number that is too low has the same effect, and a
+    number that is too high
+    skips no more than `journal.fsync` allows to be lost.
 
-    The mark in the file at `path`, which is made where it is not there; `number` is 0 where there is none.
-
-    A number beyond `last`, the last that the stream has given, is of a history that is gone, and counts for nothing.
+    Args:
+        path: The file, which is created with the number 0 if necessary.
+        owner: The stream's Source-Id and the graph. A checkpoint with another owner is ignored.
+        last_number: The stream's last event number. A higher checkpoint belongs to a lost history and is ignored.
 
     Raises:
-        StoreError: the file can't be read or written.
+        StoreError: The file cannot be read or written.
     """
 
-    def __init__(self, path: Path, whose: str, last: int) -> None:
+    def __init__(self, path: Path, owner: str, last_number: int) -> None:
         self._path = path
-        self._whose = whose.encode("utf-8", "surrogatepass")
-        self._failing = False
+        self._owner = owner.encode("utf-8", "surrogatepass")
+        self._is_failing = False
         try:
             self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o666)
-            self.number = self._read(last)
+            self.number = self._read_number(last_number)
         except OSError as error:
-            raise StoreError(f"it can't be kept what was stored: {error.strerror} ({path})") from error
+            raise StoreError(f"cannot open the store checkpoint: {error.strerror} ({path})") from error
         self.put(self.number)
 
     def put(self, number: int) -> None:
-        """Everything up to this number has been dealt with.
+        """Record that all events up to `number` have been processed.
 
-        Where that can't be written, it is logged and tried again with the next: it is stored again at worst.
+        A write error is only logged: at worst, events are stored again after a restart.
         """
         self.number = number
         try:
-            os.pwrite(self._fd, _FIELDS.pack(_MAGIC, number, self._check(number)), 0)
+            os.pwrite(self._fd, _CHECKPOINT_FIELDS.pack(_CHECKPOINT_MAGIC, number, self._checksum(number)), 0)
         except OSError as error:
-            if not self._failing:
-                log.warning("! it can't be kept what was stored: %s (%s)", error.strerror, self._path)
-            self._failing = True
+            if not self._is_failing:
+                log.warning("cannot write the store checkpoint: %s (%s)", error.strerror, self._path)
+            self._is_failing = True
         else:
-            self._failing = False
+            self._is_failing = False
 
     def close(self) -> None:
-        """Let go of the file; may be called again."""
+        """Close the file. This method is idempotent."""
         if self._fd >= 0:
             os.close(self._fd)
             self._fd = -1
 
-    def _read(self, last: int) -> int:
-        data = os.pread(self._fd, _FIELDS.size, 0)
-        if len(data) < _FIELDS.size:
+    def _read_number(self, last: int) -> int:
+        data = os.pread(self._fd, _CHECKPOINT_FIELDS.size, 0)
+        if len(data) < _CHECKPOINT_FIELDS.size:
             return 0
-        magic, number, check = _FIELDS.unpack(data)
-        right = magic == _MAGIC and check == self._check(number)
-        return number if right and number <= last else 0
+        magic, number, checksum = _CHECKPOINT_FIELDS.unpack(data)
+        is_valid = magic == _CHECKPOINT_MAGIC and checksum == self._checksum(number)
+        return number if is_valid and number <= last else 0
 
-    def _check(self, number: int) -> int:
-        return zlib.crc32(self._whose, zlib.crc32(number.to_bytes(8, "little")))
+    def _checksum(self, number: int) -> int:
+        return zlib.crc32(self._owner, zlib.crc32(number.to_bytes(8, "little")))
 
 
-def skolemized(triples: str, item: str) -> str:
-    """The N-Triples with an IRI, `urn:uuid:..`, for each blank node; `item` tells the item from all that ever were.
+def skolemized(triples: str, event_key: str) -> str:
+    """Replace the blank nodes in N-Triples by `urn:uuid:` IRIs derived from the globally unique `event_key`.
 
-    So to store an item twice is to store it once (RDF 1.1 Concepts, 3.5).  A blank node of an update is a new one each
-    time: what is stored again, because nobody knows whether it was, would be there twice.  An IRI that follows from the
-    item, and from the node's place in it, is the same each time.
+    This makes storing an event idempotent (RDF 1.1 Concepts, 3.5). An update creates new blank nodes every
+    time, so storing an
+    event again after a crash would otherwise duplicate its triples.
     """
     if "_:" not in triples:
         return triples
-    names = _Names(item)
-    named = [names.triple(quad.triple) for quad in pyoxigraph.parse(triples, format=RdfFormat.N_TRIPLES)]
-    return (pyoxigraph.serialize(named, format=RdfFormat.N_TRIPLES) or b"").decode()
+    skolemizer = _Skolemizer(event_key)
+    skolemized_triples = [
+        skolemizer.triple(quad.triple) for quad in pyoxigraph.parse(triples, format=RdfFormat.N_TRIPLES)
+    ]
+    return (pyoxigraph.serialize(skolemized_triples, format=RdfFormat.N_TRIPLES) or b"").decode()
 
 
-class _Names:
-    """Those of one item, given in the order in which its nodes appear: their labels differ each time it is read."""
+class _Skolemizer:
+    """Mapping of one event's blank nodes to IRIs. It uses their order of appearance, since labels differ on each parse."""
 
-    def __init__(self, item: str) -> None:
-        self._item = item
-        self._named: dict[BlankNode, NamedNode] = {}
+    def __init__(self, event_key: str) -> None:
+        self._event_key = event_key
+        self._iri_by_blank_node: dict[BlankNode, NamedNode] = {}
 
     def triple(self, triple: Triple) -> Triple:
         subject, object_ = triple.subject, triple.object
         return Triple(
-            self._name(subject) if isinstance(subject, BlankNode) else subject,
+            self._iri_for(subject) if isinstance(subject, BlankNode) else subject,
             triple.predicate,
-            self._term(object_),
+            self._convert_term(object_),
         )
 
-    def _term(self, term: Term) -> Term:
+    def _convert_term(self, term: Term) -> Term:
         if isinstance(term, Triple):
             return self.triple(term)
-        return self._name(term) if isinstance(term, BlankNode) else term
+        return self._iri_for(term) if isinstance(term, BlankNode) else term
 
-    def _name(self, node: BlankNode) -> NamedNode:
-        if node not in self._named:
-            self._named[node] = NamedNode(f"urn:uuid:{uuid5(_NAMESPACE, f'{len(self._named)} {self._item}')}")
-        return self._named[node]
+    def _iri_for(self, node: BlankNode) -> NamedNode:
+        if node not in self._iri_by_blank_node:
+            self._iri_by_blank_node[node] = NamedNode(
+                f"urn:uuid:{uuid5(_SKOLEM_NAMESPACE, f'{len(self._iri_by_blank_node)} {self._event_key}')}"
+            )
+        return self._iri_by_blank_node[node]

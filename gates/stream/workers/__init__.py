@@ -1,1 +1,1 @@
-"""Processes that serve consumers beside the main one."""
+"""Worker processes that serve the stream port for the main process."""

@@ -1,4 +1,4 @@
-"""One worker process as the main one has it: its end of the channel, what it asks for, and whether it is well."""
+"""The main process's handle for one stream worker: its subprocess, its channel, and its health."""
 
 from __future__ import annotations
 
@@ -28,21 +28,21 @@ from triplewire.gates.stream.channel import (
 
 _log = logging.getLogger("triplewire.gates.stream.workers")
 
-_START_S = 30.0
-SILENT_S = 10.0  # without a word, or without reading: it is replaced
-_UNREAD_BYTES = 256 * 1024 * 1024  # beyond what it was begun with
+_STARTUP_TIMEOUT_S = 30.0
+SILENT_S = 10.0  # A worker that neither sends nor reads for this long is replaced.
+_UNREAD_BYTES = 256 * 1024 * 1024
 
 
 class WorkerSupervisor(Protocol):
     """Interface of the pool that handles the messages of a worker process."""
 
-    def took(self, took: Took) -> None:
+    def took(self, report: Took) -> None:
         """Record the timing that a worker reports for sending a batch."""
 
-    def received(self, received: Received) -> None:
+    def received(self, report: Received) -> None:
         """Charge the bytes that a worker received to a client's quota."""
 
-    async def asked(self, what: Question) -> Any:
+    async def asked(self, call: Question) -> Any:
         """Return the result of a worker's request."""
 
     def lost(self, worker: WorkerProcess) -> None:
@@ -50,72 +50,72 @@ class WorkerSupervisor(Protocol):
 
 
 class WorkerProcess:
-    """One worker: its process, the channel to it, and what it last said."""
+    """Handle for one worker process, with the channel to it and its latest statistics."""
 
-    def __init__(self, owner: WorkerSupervisor, index: int, ledger: Ledger) -> None:
+    def __init__(self, supervisor: WorkerSupervisor, index: int, ledger: Ledger) -> None:
         self.index = index
         self.ledger = ledger
         self.ready: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.stats = Stats(0, 0, 0)
         self.began = self.heard = asyncio.get_running_loop().time()
         self.channel = Channel(self._on_message, self._on_lost)
-        self._owner = owner
+        self._supervisor = supervisor
         self._process: subprocess.Popen[bytes] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
     @property
     def pid(self) -> int:
-        """Of its process."""
+        """The worker's process ID, or 0 before it is started."""
         return self._process.pid if self._process is not None else 0
 
     async def start(self, level: str, log_format: str = "text") -> None:
-        """Start the process, which logs so; it is `ready` later.
+        """Start the process with the given log level and format. The future `ready` completes once it listens.
 
         Raises:
-            OSError: there can be no other process.
+            OSError: The process cannot be created.
         """
-        here, there = socket.socketpair()
+        main_socket, worker_socket = socket.socketpair()
         try:
             command = [
                 sys.executable,
                 "-P",
                 "-m",
                 "triplewire.gates.stream.workers.worker",
-                str(there.fileno()),
+                str(worker_socket.fileno()),
                 level,
                 log_format,
             ]
-            self._process = subprocess.Popen(  # noqa: ASYNC220, S603 - 2 ms; our own program
-                command, pass_fds=[there.fileno()], stdin=subprocess.DEVNULL
+            self._process = subprocess.Popen(  # noqa: ASYNC220, S603 - takes 2 ms; runs the broker's own module
+                command, pass_fds=[worker_socket.fileno()], stdin=subprocess.DEVNULL
             )
         finally:
-            there.close()
-        await asyncio.get_running_loop().create_unix_connection(lambda: self.channel, sock=here)
+            worker_socket.close()
+        await asyncio.get_running_loop().create_unix_connection(lambda: self.channel, sock=main_socket)
 
     def kill(self) -> None:
-        """End it, whatever it is doing."""
+        """Kill the process, release its quota slots, and close the channel."""
         self.ledger.close()
         if self._process is not None and self._process.poll() is None:
             self._process.kill()
         self.channel.close()
 
     def reap(self) -> bool:
-        """Whether its process has ended."""
+        """Return whether the process has exited."""
         return self._process is None or self._process.poll() is not None
 
     def wait(self) -> None:
-        """Until it has; on a thread."""
+        """Block until the process exits. Must be called on a thread."""
         if self._process is not None:
             self._process.wait()
 
     def trouble(self, now: float) -> str | None:
-        """Why it must be replaced, if it must."""
-        unread = self.channel.unread_since
-        silent_s = SILENT_S if self.ready.done() else _START_S
-        if now - self.heard > silent_s:
-            return f"said nothing for {silent_s:.0f} s"
-        if unread is not None and now - unread > silent_s:
-            return f"read nothing for {silent_s:.0f} s"
+        """Return the reason why the worker must be replaced, or None if it is healthy."""
+        paused_at = self.channel.unread_since
+        timeout_s = SILENT_S if self.ready.done() else _STARTUP_TIMEOUT_S
+        if now - self.heard > timeout_s:
+            return f"sent nothing for {timeout_s:.0f} s"
+        if paused_at is not None and now - paused_at > timeout_s:
+            return f"read nothing for {timeout_s:.0f} s"
         return "is too far behind" if self.channel.unread_bytes > _UNREAD_BYTES else None
 
     def _on_message(self, message: Any) -> None:
@@ -126,9 +126,9 @@ class WorkerProcess:
                 self._tasks.add(task)
                 task.add_done_callback(self._tasks.discard)
             case Took():
-                self._owner.took(message)
+                self._supervisor.took(message)
             case Received():
-                self._owner.received(message)
+                self._supervisor.received(message)
             case Gave():
                 self.ledger.give((message.what, message.client, message.address))
             case Stats():
@@ -142,27 +142,27 @@ class WorkerProcess:
     def _on_lost(self) -> None:
         self.ledger.close()
         if not self.ready.done():
-            self.ready.set_exception(EngineError(f"the stream worker {self.index} ended as it began"))
-            self.ready.exception()  # whoever waits is told; nobody may
-        self._owner.lost(self)
+            self.ready.set_exception(EngineError(f"the stream worker {self.index} exited during startup"))
+            self.ready.exception()  # Mark it as retrieved, in case no task waits.
+        self._supervisor.lost(self)
 
-    async def _found(self, what: Question) -> Any:
-        if isinstance(what, Take):
-            return self.ledger.take((what.what, what.client, what.address))
-        return await self._owner.asked(what)
+    async def _execute_call(self, call: Question) -> Any:
+        if isinstance(call, Take):
+            return self.ledger.take((call.what, call.client, call.address))
+        return await self._supervisor.asked(call)
 
-    async def _answer(self, ask: Ask) -> None:
+    async def _answer(self, request: Ask) -> None:
         try:
-            answer = Answer(ask.number, await self._found(ask.what))
+            response = Answer(request.number, await self._execute_call(request.what))
         except BrokerError as error:
-            answer = Answer(ask.number, None, Wrong.of(error))
-        except Exception:  # noqa: BLE001 - it is told to the worker
-            _log.exception("! what a stream worker asked for")
-            answer = Answer(ask.number, None, Wrong.of(EngineError("internal error; the log has more")))
-        self.channel.send(answer)
+            response = Answer(request.number, None, Wrong.of(error))
+        except Exception:  # noqa: BLE001 - reported to the worker
+            _log.exception("a stream worker's call failed")
+            response = Answer(request.number, None, Wrong.of(EngineError("internal error; the log has more")))
+        self.channel.send(response)
 
 
 def reap(workers: Iterable[WorkerProcess]) -> None:
-    """Wait for processes that are ending."""
+    """Block until all of the given worker processes have exited."""
     for worker in workers:
         worker.wait()

@@ -1,7 +1,8 @@
-"""A worker process: it listens on the stream port beside others, and serves copies of the streams.
+"""Entry point of a stream worker, which shares the stream port with other workers and serves copies of the streams.
 
-Started by `workers.py` as `python -m triplewire.gates.stream.workers.worker FD`, FD being its end of the channel.  It ends with the
-main process, whatever becomes of that.
+`workers.py` starts it as `python -m triplewire.gates.stream.workers.worker FD`, where FD is its end of the
+channel. The
+worker exits when the main process does, even after a crash.
 """
 
 from __future__ import annotations
@@ -56,85 +57,86 @@ from triplewire.gates.stream.port.server import StreamServer
 
 _log = logging.getLogger("triplewire.gates.stream.worker")
 
-_STATS_S = 1.0
-_MOST_TOKENS = 10_000
+_STATS_INTERVAL_S = 1.0
+_MAX_CACHED_TOKENS = 10_000
 
 
 class Replica(FeedListeners):
-    """The `Feed` of a stream as a worker process has it: a copy of what the main process keeps, and of when batches leave.
+    """A worker's copy of a stream, with the same history and the same batches as in the main process.
 
-    An item comes once, when it is taken; that it leaves, with which others, is a number.  Publishing is asked of the
-    main process, so the order of the items is the same for all.
+    Each event is transferred once, when it is accepted; a batch is announced only by its last number.
+    Publishing is forwarded to
+    the main process, so all workers see the same order.
     """
 
-    def __init__(self, opened: Opened, channel: Channel, asking: Asking) -> None:
+    def __init__(self, message: Opened, channel: Channel, calls: Asking) -> None:
         super().__init__()
-        self.name = opened.name
-        self.config = opened.config
-        self.source_id = opened.source_id
-        self.sign_of_life_s = opened.sign_of_life_s
-        self.history = History(opened.name, opened.config)
-        self.history.restore(opened.entries, opened.last)
-        self.sent = opened.sent
+        self.name = message.name
+        self.config = message.config
+        self.source_id = message.source_id
+        self.sign_of_life_s = message.sign_of_life_s
+        self.history = History(message.name, message.config)
+        self.history.restore(message.entries, message.last)
+        self.sent = message.sent
         self.absent = False
         self.closed = False
         self.followers = 0
         self._channel = channel
-        self._asking = asking
-        self._waiting = [entry for entry in opened.entries if entry.number > opened.sent]
+        self._asking = calls
+        self._pending_entries = [entry for entry in message.entries if entry.number > message.sent]
 
-    def followed(self, change: int) -> None:
-        """Told to the main process with what else there is to tell, every second."""
-        self.followers += change
+    def followed(self, delta: int) -> None:
+        """Add `delta` to the number of consumers, which is reported to the main process every second."""
+        self.followers += delta
 
     def took(self, seconds: float) -> None:
-        """See `Feed`."""
+        """Report the time for writing a batch to the main process."""
         self._channel.send(Took(self.name, seconds))
 
-    async def publish(self, items: Sequence[Item], publisher: str) -> Receipt:
-        """See `Feed`."""
-        receipt = await self._asking.ask(Publish(self.name, tuple(items), publisher))
+    async def publish(self, events: Sequence[Item], publisher: str) -> Receipt:
+        """Publish events through the main process and return its receipt."""
+        receipt = await self._asking.ask(Publish(self.name, tuple(events), publisher))
         assert isinstance(receipt, Receipt)
         return receipt
 
     def came(self, entries: tuple[Entry, ...]) -> None:
-        """These were taken."""
-        fresh = tuple(entry for entry in entries if entry.number > self.history.last)
-        if fresh:
-            self.history.add(fresh)
-            self._waiting += fresh
-            self._now_listeners.tell(Batch(self.name, fresh))
+        """Add entries that the main process has accepted, ignoring those that are already known."""
+        new_entries = tuple(entry for entry in entries if entry.number > self.history.last)
+        if new_entries:
+            self.history.add(new_entries)
+            self._pending_entries += new_entries
+            self._now_listeners.tell(Batch(self.name, new_entries))
 
-    def left(self, last: int) -> None:
-        """Everything up to that number leaves."""
-        leaving = tuple(entry for entry in self._waiting if entry.number <= last)
-        self._waiting = self._waiting[len(leaving) :]
-        self.sent = max(self.sent, last)
-        if leaving:
-            self._batch_listeners.tell(Batch(self.name, leaving))
+    def left(self, last_number: int) -> None:
+        """Send the pending entries up to `last_number` to the batch listeners."""
+        batch_entries = tuple(entry for entry in self._pending_entries if entry.number <= last_number)
+        self._pending_entries = self._pending_entries[len(batch_entries) :]
+        self.sent = max(self.sent, last_number)
+        if batch_entries:
+            self._batch_listeners.tell(Batch(self.name, batch_entries))
 
     def close(self) -> None:
-        """It has ended."""
+        """Mark the stream as ended and notify the close listeners."""
         if not self.closed:
             self.closed = True
             self._close_listeners.tell(None)
 
 
 class RemoteAuthority:
-    """See `Authority`: what the main process said of a token holds until it expires, or anything has changed."""
+    """A worker's proxy for the main process's `Authority`. Results are cached until they expire or access changes."""
 
     def __init__(
-        self, asking: Asking, most: int = _MOST_TOKENS, now: Callable[[], float] = time.time
+        self, calls: Asking, most: int = _MAX_CACHED_TOKENS, now: Callable[[], float] = time.time
     ) -> None:
-        self._asking = asking
-        self._most = most
+        self._asking = calls
+        self._max_tokens = most
         self._now = now
         self._known: OrderedDict[bytes, Access] = OrderedDict()
         self._generation = 0
         self._listeners: Listeners[None] = Listeners()
 
     def known(self, token: str) -> Access | None:
-        """See `Authority`."""
+        """Return the cached access for a token, or None if it is not cached or has expired."""
         key = _key(token)
         access = self._known.get(key)
         if access is None:
@@ -146,32 +148,32 @@ class RemoteAuthority:
         return access
 
     async def access(self, token: str | None) -> Access:
-        """See `Authority`.
+        """Ask the main process to validate a token, and cache the resulting access.
 
         Raises:
-            BrokerError: as the main process has it.
+            BrokerError: The main process rejected the token.
         """
         generation = self._generation
         access: Access = await self._asking.ask(Authorize(token))
         if token is not None and generation == self._generation:
             self._known[_key(token)] = access
-            if len(self._known) > self._most:
+            if len(self._known) > self._max_tokens:
                 self._known.popitem(last=False)
         return access
 
-    def listen(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """See `Authority`."""
-        return self._listeners.add(lambda _: changed())
+    def listen(self, callback: Callable[[], None]) -> Callable[[], None]:
+        """Call `callback` when access rights change. Return a function that removes the listener."""
+        return self._listeners.add(lambda _: callback())
 
     def changed(self) -> None:
-        """Nothing of what was said holds any more."""
+        """Clear the cache and notify the listeners, after a revocation or a change of permissions."""
         self._generation += 1
         self._known.clear()
         self._listeners.tell(None)
 
 
 class Worker:
-    """Serves the stream port in this process, as the main process's messages say."""
+    """The stream server of a worker process, controlled by messages from the main process."""
 
     def __init__(self) -> None:
         self.ended = asyncio.get_running_loop().create_future()
@@ -182,7 +184,7 @@ class Worker:
         self._server: StreamServer | None = None
         self._task: asyncio.Task[None] | None = None
 
-    def _on_message(self, message: Any) -> None:  # noqa: C901, PLR0912 - one arm a message
+    def _on_message(self, message: Any) -> None:  # noqa: C901, PLR0912 - one case per message type
         match message:
             case ItemsAdded(name, entries):
                 if name in self._feeds:
@@ -193,22 +195,22 @@ class Worker:
             case Answer():
                 self._asking.answered(message)
             case Opened(name):
-                self._close(name)
+                self._close_feed(name)
                 self._feeds[name] = Replica(message, self.channel, self._asking)
             case Closed(name):
-                self._close(name)
+                self._close_feed(name)
             case Absent(names):
                 for name, feed in self._feeds.items():
                     feed.absent = name in names
             case Changed():
                 self._authority.changed()
             case Begin():
-                self._task = asyncio.get_running_loop().create_task(self._begin(message))
+                self._task = asyncio.get_running_loop().create_task(self._start_server(message))
             case Refuse():
                 if self._server is not None:
                     self._server.refuse()
             case Stop():
-                self._task = asyncio.get_running_loop().create_task(self._stop())
+                self._task = asyncio.get_running_loop().create_task(self._stop_server())
             case _:
                 raise AssertionError(f"not a message for a worker: {message!r}")
 
@@ -217,32 +219,34 @@ class Worker:
         if not self.ended.done():
             self.ended.set_result(None)
 
-    def _close(self, name: str) -> None:
+    def _close_feed(self, name: str) -> None:
         feed = self._feeds.pop(name, None)
         if feed is not None:
             feed.close()
 
-    async def _begin(self, begin: Begin) -> None:
-        authority: Judge = OpenAuthority() if begin.open else self._authority
-        directory, url = Directory(self._feeds, trackers=begin.trackers), begin.config.url
-        selections = Selections(begin.config, begin.limits)
+    async def _start_server(self, message: Begin) -> None:
+        authority: Judge = OpenAuthority() if message.open else self._authority
+        directory, url = Directory(self._feeds, trackers=message.trackers), message.config.url
+        filtered_feeds = Selections(message.config, message.limits)
         self._server = StreamServer(
             self._feeds,
             authority,
-            begin.limits,
-            begin.config,
-            select=selections.of,
-            prepare=selections.prepare,
-            directory=lambda host, scheme, *asked: directory.page(url or f"{scheme}://{host}", *asked),
-            accounts=AskedAccounts(self.channel, self._asking, begin.limits),
+            message.limits,
+            message.config,
+            select=filtered_feeds.of,
+            prepare=filtered_feeds.prepare,
+            directory=lambda host, scheme, *arguments: directory.page(
+                url or f"{scheme}://{host}", *arguments
+            ),
+            accounts=AskedAccounts(self.channel, self._asking, message.limits),
         )
-        sockets = [bound(family, address, shared=True) for family, address in begin.addresses]
+        sockets = [bound(family, address, shared=True) for family, address in message.addresses]
         await self._server.start(sockets=sockets)
         gc.freeze()
         self.channel.send(Ready())
         self._tell()
 
-    async def _stop(self) -> None:
+    async def _stop_server(self) -> None:
         if self._server is not None:
             await self._server.close()
         self.channel.close()
@@ -250,32 +254,36 @@ class Worker:
     def _tell(self) -> None:
         assert self._server is not None
         server = self._server
-        following = tuple((name, feed.followers) for name, feed in self._feeds.items() if feed.followers)
-        self.channel.send(Stats(server.consumers, server.shed, server.skipped, server.lanes, following))
-        asyncio.get_running_loop().call_later(_STATS_S, self._tell)
+        consumers_by_stream = tuple(
+            (name, feed.followers) for name, feed in self._feeds.items() if feed.followers
+        )
+        self.channel.send(
+            Stats(server.consumers, server.shed, server.skipped, server.lanes, consumers_by_stream)
+        )
+        asyncio.get_running_loop().call_later(_STATS_INTERVAL_S, self._tell)
 
 
 def _key(token: str) -> bytes:
     return hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()
 
 
-async def _work(descriptor: int) -> None:
+async def _run_worker(descriptor: int) -> None:
     loop = asyncio.get_running_loop()
-    # Whoever stops the broker from a terminal stops all its processes: the main one says when.
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, lambda: None)
+    # A terminal sends the signal to all processes. Ignore it: the main process decides when workers stop.
+    for signal_number in (signal.SIGINT, signal.SIGTERM):
+        loop.add_signal_handler(signal_number, lambda: None)
     worker = Worker()
     await loop.create_unix_connection(lambda: worker.channel, sock=socket.socket(fileno=descriptor))
     await worker.ended
 
 
 def main() -> None:
-    """Serve until the main process has gone."""
-    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    """Run a worker until the main process stops it or exits."""
+    max_open_files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max_open_files, max_open_files))
     configure(sys.argv[2], sys.argv[3])
     give_back()
-    uvloop.run(_work(int(sys.argv[1])))
+    uvloop.run(_run_worker(int(sys.argv[1])))
 
 
 if __name__ == "__main__":

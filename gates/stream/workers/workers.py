@@ -1,8 +1,10 @@
-"""The worker processes from the main one's side: started, told everything once, replaced when they die.
+"""The pool of stream workers: the main process starts them, broadcasts events to them, and replaces those that fail.
 
-All listen on the same port (SO_REUSEPORT), so the kernel deals new connections among them.  The port is held here, by
-a socket that does not listen.  A worker that has died, or does not read or say anything for a while, is replaced; its
-consumers come back to another, or to the new one, with what they saw last, and find it in the copy of the history.
+All workers listen on the same port (SO_REUSEPORT), and the kernel distributes new connections among them. The
+main process
+reserves the port with a socket that does not listen. A worker that exits, or stops sending or reading, is
+replaced. Its
+consumers reconnect to any worker with `last-seen`, and resume from that worker's copy of the history.
 """
 
 from __future__ import annotations
@@ -46,18 +48,18 @@ from .process import WorkerProcess, reap
 
 _log = logging.getLogger("triplewire.gates.stream.workers")
 
-_LOOK_S = 0.5
-_STOP_S = 5.0
-# A worker that dies at once is not started anew at once, or nothing else would be done.
+_MONITOR_INTERVAL_S = 0.5
+_STOP_TIMEOUT_S = 5.0
+# Restarts back off, so that a worker that crashes at startup does not occupy the machine.
 _FIRST_RESTART_DELAY_S = 0.1
 _MAX_RESTART_DELAY_S = 5.0
-_LIVED_S = 10.0
+_STABLE_UPTIME_S = 10.0
 
 
 class Workers:
-    """Runs `config.workers` processes that serve `feeds`; `level` is that of their logs."""
+    """Supervisor of the `config.workers` processes that serve `feeds`. `level` is their log level."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - all that it depends on
+    def __init__(  # noqa: PLR0913, PLR0917 - its dependencies
         self,
         feeds: Mapping[str, Feed],
         authority: Authority,
@@ -72,62 +74,62 @@ class Workers:
         self._authority = authority
         self._limits = limits
         self._quotas = quotas or Quotas(limits)
-        # The limit on all who follow, dealt out as the kernel deals the connections
+        # The consumer limit is split evenly, as the kernel splits the connections.
         self._each = replace(config, consumers=-(-config.consumers // max(config.workers, 1)))
         self._config = config
-        self._level = level.upper()
+        self._log_level = level.upper()
         self._log_format = log_format
         self._trackers = tuple(trackers)
         self._held: list[socket.socket] = []
         self._workers: dict[int, WorkerProcess] = {}
-        self._listening: dict[str, tuple[Feed, list[Callable[[], None]]]] = {}
-        self._following: dict[str, int] = {}  # how many follow, by stream, and one for the copies
-        self._absent: frozenset[str] = frozenset()
+        self._forwarded_feeds: dict[str, tuple[Feed, list[Callable[[], None]]]] = {}
+        self._following: dict[str, int] = {}  # by stream, plus one for the workers' copies
+        self._isolated_streams: frozenset[str] = frozenset()
         self._restart_backoffs = [
             Backoff(_FIRST_RESTART_DELAY_S, _MAX_RESTART_DELAY_S, factor=3, jitter=False)
             for _ in range(config.workers)
         ]
-        self._starting: dict[int, asyncio.Task[None]] = {}
-        self._unlisten: Callable[[], None] | None = None
-        self._looking: asyncio.Task[None] | None = None
+        self._restart_tasks: dict[int, asyncio.Task[None]] = {}
+        self._remove_access_listener: Callable[[], None] | None = None
+        self._monitor_task: asyncio.Task[None] | None = None
         self._closing = False
         self.replaced = 0
 
     @property
     def consumers(self) -> int:
-        """How many follow, as of a second ago."""
+        """The number of consumers of all workers, up to a second out of date."""
         return sum(worker.stats.consumers for worker in self._workers.values())
 
     @property
     def shed(self) -> int:
-        """How often there were too many, at those workers that are there."""
+        """The number of connections and consumers that the running workers rejected because of a limit."""
         return sum(worker.stats.shed for worker in self._workers.values())
 
     @property
     def skipped(self) -> int:
-        """How often a consumer had too much unread, at those workers that are there."""
+        """The number of times that the running workers skipped a slow consumer."""
         return sum(worker.stats.skipped for worker in self._workers.values())
 
     @property
     def lanes(self) -> int:
-        """How many ways of reading a stream somebody reads in, at each worker."""
+        """The number of combinations of stream and wire format that have consumers, summed over all workers."""
         return sum(worker.stats.lanes for worker in self._workers.values())
 
     @property
     def pids(self) -> list[int]:
-        """Of the processes."""
+        """The process IDs of the workers."""
         return [worker.pid for worker in self._workers.values()]
 
     async def start(self) -> list[int]:
-        """Start all of them, and wait until each listens; the ports.
+        """Start all workers, wait until they listen, and return the port numbers.
 
         Raises:
-            OSError: the port can't be had.
-            EngineError: a worker ended as it began.
+            OSError: The port cannot be bound.
+            EngineError: A worker exited during startup.
         """
         self._held = listening(self._config.host, self._config.port, shared=True)
         try:
-            self._unlisten = self._authority.listen(self._changed)
+            self._remove_access_listener = self._authority.listen(self._on_access_changed)
             self.refresh()
             for index in range(self._config.workers):
                 await self._start(index)
@@ -135,100 +137,100 @@ class Workers:
         except BaseException:
             await self.close()
             raise
-        self._looking = asyncio.get_running_loop().create_task(self._look())
-        return [held.getsockname()[1] for held in self._held]
+        self._monitor_task = asyncio.get_running_loop().create_task(self._monitor())
+        return [sock.getsockname()[1] for sock in self._held]
 
     def refuse(self) -> None:
-        """Have nobody taken in any more."""
+        """Make all workers respond to new requests with 503."""
         self._tell(Refuse())
 
     async def close(self) -> None:
-        """Have them end all responses, and end them."""
+        """Tell the workers to end their responses and exit, and kill those that do not exit in time."""
         self._closing = True
-        for task in (self._looking, *self._starting.values()):
+        for task in (self._monitor_task, *self._restart_tasks.values()):
             if task is not None:
                 task.cancel()
-        if self._unlisten is not None:
-            self._unlisten()
-        for name in tuple(self._listening):
-            self._forget(name)
+        if self._remove_access_listener is not None:
+            self._remove_access_listener()
+        for name in tuple(self._forwarded_feeds):
+            self._stop_forwarding(name)
         self._tell(Stop())
         loop = asyncio.get_running_loop()
-        until = loop.time() + _STOP_S
+        deadline = loop.time() + _STOP_TIMEOUT_S
         workers = [*self._workers.values()]
-        while not all(worker.reap() for worker in workers) and loop.time() < until:  # noqa: ASYNC110 - processes
+        while not all(worker.reap() for worker in workers) and loop.time() < deadline:  # noqa: ASYNC110 - polls subprocesses
             await asyncio.sleep(0.02)
         for worker in workers:
             worker.kill()
         await asyncio.to_thread(reap, workers)
         self._workers.clear()
-        for held in self._held:
-            held.close()
+        for sock in self._held:
+            sock.close()
 
     def refresh(self) -> None:
-        """Streams may have come or gone."""
-        for name, (feed, _) in tuple(self._listening.items()):
+        """Notify the workers of streams that were added or removed."""
+        for name, (feed, _) in tuple(self._forwarded_feeds.items()):
             if self._feeds.get(name) is not feed:
-                self._forget(name)
+                self._stop_forwarding(name)
                 self._tell(Closed(name))
         for name, feed in self._feeds.items():
-            if name not in self._listening and not feed.closed:
-                self._listen(name, feed)
+            if name not in self._forwarded_feeds and not feed.closed:
+                self._forward_feed(name, feed)
                 self._tell(opened(name, feed))
 
-    def took(self, took: Took) -> None:
-        """A worker has written a batch."""
-        feed = self._feeds.get(took.name)
+    def took(self, report: Took) -> None:
+        """Pass a worker's time for writing a batch to the stream's batching window."""
+        feed = self._feeds.get(report.name)
         if feed is not None:
-            feed.took(took.seconds)
+            feed.took(report.seconds)
 
-    def received(self, received: Received) -> None:
-        """A client of a worker has sent something."""
-        self._quotas.received(*received)
+    def received(self, report: Received) -> None:
+        """Charge the bytes that a worker received to the client's quota."""
+        self._quotas.received(*report)
 
-    async def asked(self, what: Question) -> Any:
-        """What a worker asks for.
+    async def asked(self, call: Question) -> Any:
+        """Execute a worker's call to authorize, to count a request, or to publish, and return the result.
 
         Raises:
-            BrokerError: why not.
+            BrokerError: The call was refused.
         """
-        if isinstance(what, Authorize):
-            return await self._authority.access(what.token)
-        if isinstance(what, Requested):
-            return self._quotas.request(*what)
-        assert isinstance(what, Publish)
-        feed = self._feeds.get(what.name)
+        if isinstance(call, Authorize):
+            return await self._authority.access(call.token)
+        if isinstance(call, Requested):
+            return self._quotas.request(*call)
+        assert isinstance(call, Publish)
+        feed = self._feeds.get(call.name)
         if feed is None:
-            raise NotFound(f"there is no stream {what.name:.100}")
-        return await feed.publish(what.items, what.publisher)
+            raise NotFound(f"there is no stream {call.name:.100}")
+        return await feed.publish(call.items, call.publisher)
 
     def lost(self, worker: WorkerProcess) -> None:
-        """Its channel has ended, and so does it; another one begins."""
+        """Kill a worker that has failed or closed its channel, and schedule its replacement."""
         if self._workers.get(worker.index) is not worker:
             return
         del self._workers[worker.index]
         worker.kill()
         if self._closing:
             return
-        lived_s = asyncio.get_running_loop().time() - worker.began
+        uptime_s = asyncio.get_running_loop().time() - worker.began
         backoff = self._restart_backoffs[worker.index]
-        if lived_s > _LIVED_S:
+        if uptime_s > _STABLE_UPTIME_S:
             backoff.reset()
             delay_s = 0.0
         else:
             delay_s = backoff.next_s()
-        _log.warning("! the stream worker %d (%d) has ended and is replaced", worker.index, worker.pid)
+        _log.warning("stream worker %d (pid %d) has exited and will be replaced", worker.index, worker.pid)
         self.replaced += 1
         task = asyncio.get_running_loop().create_task(self._replace(worker, delay_s))
-        self._starting[worker.index] = task
+        self._restart_tasks[worker.index] = task
 
     async def _replace(self, worker: WorkerProcess, delay_s: float) -> None:
         await asyncio.sleep(delay_s)
         while True:
             try:
                 await self._start(worker.index)
-            except Exception:  # noqa: BLE001 - no descriptor, or no memory: it is tried until it can be
-                _log.exception("! the stream worker %d can't be started", worker.index)
+            except Exception:  # noqa: BLE001 - out of descriptors or memory: retry until it works
+                _log.exception("cannot start stream worker %d", worker.index)
                 await asyncio.sleep(_MAX_RESTART_DELAY_S)
             else:
                 break
@@ -236,88 +238,88 @@ class Workers:
 
     async def _start(self, index: int) -> None:
         worker = WorkerProcess(self, index, Ledger(self._quotas))
-        await worker.start(self._level, self._log_format)
+        await worker.start(self._log_level, self._log_format)
         self._workers[index] = worker
-        addresses = tuple((int(held.family), held.getsockname()) for held in self._held)
-        is_open = isinstance(self._authority, OpenAuthority)
-        for name, (feed, _) in self._listening.items():
+        addresses = tuple((int(sock.family), sock.getsockname()) for sock in self._held)
+        is_auth_disabled = isinstance(self._authority, OpenAuthority)
+        for name, (feed, _) in self._forwarded_feeds.items():
             worker.channel.send(opened(name, feed))
-        worker.channel.send(Absent(self._absent))
-        worker.channel.send(Begin(self._each, self._limits, addresses, is_open, self._trackers))
+        worker.channel.send(Absent(self._isolated_streams))
+        worker.channel.send(Begin(self._each, self._limits, addresses, is_auth_disabled, self._trackers))
 
-    def _listen(self, name: str, feed: Feed) -> None:
-        def came(batch: Batch) -> None:
+    def _forward_feed(self, name: str, feed: Feed) -> None:
+        def on_events(batch: Batch) -> None:
             self._tell(ItemsAdded(name, batch.entries))
 
-        def left(batch: Batch) -> None:
+        def on_batch(batch: Batch) -> None:
             self._tell(BatchSent(name, batch.last))
 
-        def closed() -> None:
-            self._forget(name)
+        def on_close() -> None:
+            self._stop_forwarding(name)
             self._tell(Closed(name))
 
-        # Their copies of what it keeps have to go on, whether somebody reads them or not.
+        # The workers' copies count as one consumer, because they must stay current even without clients.
         feed.followed(1)
         self._following[name] = 1
-        ends = [feed.listen_now(came), feed.listen(left), feed.when_closed(closed)]
-        self._listening[name] = (feed, ends)
+        listener_removers = [feed.listen_now(on_events), feed.listen(on_batch), feed.when_closed(on_close)]
+        self._forwarded_feeds[name] = (feed, listener_removers)
 
-    def _forget(self, name: str) -> None:
-        feed, ends = self._listening.pop(name)
+    def _stop_forwarding(self, name: str) -> None:
+        feed, listener_removers = self._forwarded_feeds.pop(name)
         feed.followed(-self._following.pop(name))
-        for end in ends:
-            end()
+        for remove_listener in listener_removers:
+            remove_listener()
 
-    def _changed(self) -> None:
+    def _on_access_changed(self) -> None:
         self._tell(Changed())
 
     def _tell(self, message: object) -> None:
-        """All workers, the same bytes."""
+        """Send a message to all workers, serializing it once."""
         data = packed(message)
         for worker in tuple(self._workers.values()):
             worker.channel.write(data)
 
     def _count(self) -> None:
-        """Let each feed know how many follow it at workers."""
-        counts = dict.fromkeys(self._listening, 1)
+        """Report to each feed how many consumers it has in the workers."""
+        counts = dict.fromkeys(self._forwarded_feeds, 1)
         for worker in self._workers.values():
-            for name, followers in worker.stats.following:
+            for name, worker_count in worker.stats.following:
                 if name in counts:
-                    counts[name] += followers
+                    counts[name] += worker_count
         for name, count in counts.items():
             if count != self._following[name]:
-                self._listening[name][0].followed(count - self._following[name])
+                self._forwarded_feeds[name][0].followed(count - self._following[name])
                 self._following[name] = count
 
-    def _tell_absent(self) -> None:
-        absent = frozenset(name for name, (feed, _) in self._listening.items() if feed.absent)
-        if absent != self._absent:
-            self._absent = absent
-            self._tell(Absent(absent))
+    def _broadcast_isolated_streams(self) -> None:
+        isolated = frozenset(name for name, (feed, _) in self._forwarded_feeds.items() if feed.absent)
+        if isolated != self._isolated_streams:
+            self._isolated_streams = isolated
+            self._tell(Absent(isolated))
 
-    async def _look(self) -> None:
+    async def _monitor(self) -> None:
         while True:
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_MONITOR_INTERVAL_S)
             try:
                 self.refresh()
                 self._count()
-                self._tell_absent()
-                self._look_after()
-            except Exception:  # noqa: BLE001 - the next look comes
-                _log.exception("! the stream workers")
+                self._broadcast_isolated_streams()
+                self._replace_unhealthy_workers()
+            except Exception:  # noqa: BLE001 - monitoring must continue
+                _log.exception("monitoring the stream workers failed")
 
-    def _look_after(self) -> None:
+    def _replace_unhealthy_workers(self) -> None:
         now = asyncio.get_running_loop().time()
         for worker in tuple(self._workers.values()):
-            why = "has ended" if worker.reap() else worker.trouble(now)
-            if why is not None:
-                _log.warning("! the stream worker %d (%d) %s", worker.index, worker.pid, why)
+            problem = "has exited" if worker.reap() else worker.trouble(now)
+            if problem is not None:
+                _log.warning("stream worker %d (pid %d) %s", worker.index, worker.pid, problem)
                 worker.kill()
                 self.lost(worker)
 
 
 def opened(name: str, feed: Feed) -> Opened:
-    """The stream as a worker that begins must know it."""
+    """Build the message that gives a worker its initial copy of a stream."""
     entries = tuple(feed.history)
-    last, sign_of_life_s = feed.history.last, feed.sign_of_life_s
-    return Opened(name, feed.config, feed.source_id, entries, feed.sent, last, sign_of_life_s)
+    last_number, heartbeat_interval_s = feed.history.last, feed.sign_of_life_s
+    return Opened(name, feed.config, feed.source_id, entries, feed.sent, last_number, heartbeat_interval_s)
