@@ -1,4 +1,4 @@
-"""Documents that would end or hang the process never reach Oxigraph's readers."""
+"""Tests for the checks that keep deeply nested or expensive documents away from the parsers."""
 
 from __future__ import annotations
 
@@ -18,56 +18,54 @@ LIMIT = 200
 IRI = "<http://x/>"
 
 
-def json_ld(depth):
-    """Objects in objects."""
+def nested_json_objects(depth):
+    """Return JSON objects nested `depth` deep."""
     return '{"http://x/p":' * (depth - 1) + "{}" + "}" * (depth - 1)
 
 
-def json_lists(depth):
-    """Arrays in an array."""
+def nested_json_arrays(depth):
+    """Return JSON arrays nested `depth` deep."""
     return "[" * depth + "]" * depth
 
 
-def xml(depth):
-    """Elements in elements."""
+def nested_xml(depth):
+    """Return XML elements nested `depth` deep."""
     return "<a>" * depth + "</a>" * depth
 
 
-def triple_terms(depth):
-    """A triple term as another's object."""
+def nested_triple_terms(depth):
+    """Return a triple whose object is a triple term nested `depth` deep."""
     return f"{IRI} {IRI} " + f"<<( {IRI} {IRI} " * depth + IRI + " )>>" * depth + " ."
 
 
-def reified(depth):
-    """A reified triple as another's subject."""
+def nested_reified_triples(depth):
+    """Return a triple whose subject is a reified triple nested `depth` deep."""
     return "<< " * depth + IRI + f" {IRI} {IRI} >>" * depth + f" {IRI} {IRI} ."
 
 
 KINDS = [
-    (RdfFormat.JSON_LD, json_ld),
-    (RdfFormat.JSON_LD, json_lists),
-    (RdfFormat.STREAMING_JSON_LD, json_ld),
-    (RdfFormat.RDF_XML, xml),
-    *((format_, triple_terms) for format_ in (RdfFormat.N_TRIPLES, RdfFormat.N_QUADS, RdfFormat.N3)),
+    (RdfFormat.JSON_LD, nested_json_objects),
+    (RdfFormat.JSON_LD, nested_json_arrays),
+    (RdfFormat.STREAMING_JSON_LD, nested_json_objects),
+    (RdfFormat.RDF_XML, nested_xml),
+    *((format_, nested_triple_terms) for format_ in (RdfFormat.N_TRIPLES, RdfFormat.N_QUADS, RdfFormat.N3)),
     *(
         (format_, build)
         for format_ in (RdfFormat.TURTLE, RdfFormat.TRIG)
-        for build in (triple_terms, reified)
+        for build in (nested_triple_terms, nested_reified_triples)
     ),
 ]
 
 
 @pytest.mark.parametrize(("format_", "build"), KINDS)
-def test_the_limit_is_the_limit(format_, build):
-    """What is as deep as the limit passes, one deeper is refused."""
+def test_depth_at_limit_passes_and_one_more_is_rejected(format_, build):
     check_depth(build(LIMIT).encode(), format_, LIMIT)
     with pytest.raises(QueryTooComplex, match=r"more than 200 deep \(limits.nesting\)"):
         check_depth(build(LIMIT + 1).encode(), format_, LIMIT)
 
 
 @pytest.mark.parametrize(("format_", "build"), KINDS)
-def test_nesting_without_end_is_refused(format_, build):
-    """100,000 deep, closed or cut off."""
+def test_extreme_nesting_is_rejected_even_if_truncated(format_, build):
     document = build(100_000).encode()
     for data in (document, document[: len(document) // 2]):
         with pytest.raises(QueryTooComplex):
@@ -88,13 +86,12 @@ def test_nesting_without_end_is_refused(format_, build):
         (RdfFormat.RDF_XML, "<a><![CDATA[" + "<c>" * 5000 + "]]></a>"),
     ],
 )
-def test_brackets_that_nest_nothing_do_not_count(format_, text):
-    """In texts and comments, or one beside the other."""
+def test_brackets_in_strings_comments_and_siblings_do_not_add_depth(format_, text):
     check_depth(text.encode(), format_, LIMIT)
 
 
-def laughs(lines=10):
-    """Entities that multiply each other: billion laughs."""
+def billion_laughs(lines=10):
+    """Return an XML document whose entities expand each other exponentially."""
     declared = ['<!ENTITY l0 "ha">']
     declared += [f'<!ENTITY l{n} "{f"&l{n - 1};" * 10}">' for n in range(1, lines)]
     return f"<!DOCTYPE a [{''.join(declared)}]><a>&l{lines - 1};</a>"
@@ -103,25 +100,23 @@ def laughs(lines=10):
 @pytest.mark.parametrize(
     "text",
     [
-        laughs(),
-        laughs(30),
-        laughs().replace(f"<a>&l{9};</a>", "<a/>"),
+        billion_laughs(),
+        billion_laughs(30),
+        billion_laughs().replace(f"<a>&l{9};</a>", "<a/>"),
         f'<!DOCTYPE a [<!ENTITY b "{"x" * 100_000}">]><a>{"&b;" * 100_000}</a>',
     ],
 )
-def test_entities_that_multiply_are_refused(text):
-    """Billion laughs, used or only declared, and one long entity many times."""
+def test_expanding_xml_entities_are_rejected(text):
     with pytest.raises(QueryTooComplex, match="entit"):
         check_depth(text.encode(), RdfFormat.RDF_XML, LIMIT)
 
 
-def test_plain_entities_are_read():
-    """RDF/XML in the wild declares its namespaces so."""
+def test_simple_xml_entities_are_accepted():
+    """Real RDF/XML declares namespaces this way."""
     check_depth(b'<!DOCTYPE a [<!ENTITY x "http://x/">]><a b="&x;c">&x;&amp;</a>', RdfFormat.RDF_XML, LIMIT)
 
 
 def test_external_entities_are_not_fetched():
-    """Nothing is read from the disk or the network."""
     with suppress(RequestError):
         check_depth(
             b'<!DOCTYPE a SYSTEM "http://127.0.0.1:9/x.dtd" [<!ENTITY x SYSTEM "file:///etc/passwd">]><a>&x;</a>',
@@ -131,8 +126,7 @@ def test_external_entities_are_not_fetched():
 
 
 @pytest.mark.parametrize("text", ["", "<a>", "<a></b>", "<a", "hello", "<a>&x;</a>"])
-def test_xml_that_is_not_well_formed_is_a_request_error(text):
-    """Told as the reader of RDF/XML would."""
+def test_malformed_xml_raises_request_error(text):
     with pytest.raises(RequestError, match="not RDF/XML") as caught:
         check_depth(text.encode(), RdfFormat.RDF_XML, LIMIT)
     assert caught.value.code == "parsing failed"
@@ -142,14 +136,12 @@ def test_xml_that_is_not_well_formed_is_a_request_error(text):
     st.binary() | st.text('<>(){}[]"\\&;a! ').map(str.encode),
     st.sampled_from([format_ for format_, _ in KINDS]),
 )
-def test_any_bytes_pass_or_are_a_request_error(data, format_):
-    """Nothing else comes of it."""
+def test_arbitrary_bytes_pass_or_raise_request_error(data, format_):
     with suppress(RequestError):
         check_depth(data, format_, 2)
 
 
-def test_an_encoding_that_nobody_knows_is_a_request_error():
-    """The document's own doing."""
+def test_unknown_xml_encoding_raises_request_error():
     with pytest.raises(RequestError, match="not RDF/XML"):
         check_depth(b'<?xml version="1.0" encoding="x"?><a/>', RdfFormat.RDF_XML, LIMIT)
 
@@ -163,7 +155,7 @@ def test_an_encoding_that_nobody_knows_is_a_request_error():
     ],
     ids=["JSON-LD", "JSON-LD in an escape", "Turtle"],
 )
-def test_a_text_that_never_ends_costs_no_more_than_its_length(format_, text):
+def test_unterminated_string_is_scanned_in_linear_time(format_, text):
     """Quadratic work on these texts would hit the test timeout."""
     with suppress(RequestError):
         check_depth(text.encode(), format_, LIMIT)
@@ -177,14 +169,12 @@ DOCUMENTS = st.recursive(
 
 
 @given(DOCUMENTS, st.booleans())
-def test_a_json_text_is_read_as_ever(document, ascii_only):
-    """What stands in front of the reader changes nothing."""
+def test_valid_json_is_parsed_unchanged(document, ascii_only):
     assert json_of(json.dumps(document, ensure_ascii=ascii_only)) == document
 
 
 @given(st.text(alphabet='[]{},:"\\ 1ae\n'))
-def test_a_text_is_json_or_not(text):
-    """As Python's own reader has it."""
+def test_json_validity_agrees_with_standard_library(text):
     try:
         expected = json.loads(text)
     except ValueError:
@@ -194,12 +184,11 @@ def test_a_text_is_json_or_not(text):
         assert json_of(text) == expected
 
 
-@pytest.mark.parametrize("build", [json_lists, json_ld])
-def test_a_json_text_nests_so_deep(build):
-    """And brackets in strings do not count."""
+@pytest.mark.parametrize("build", [nested_json_arrays, nested_json_objects])
+def test_json_deeper_than_limit_is_rejected(build):
     assert json_of(build(MOST_NESTED)) is not None
     assert json_of(json.dumps("[{" * 1000 + '"' + "[{" * 1000))
-    with pytest.raises(QueryTooComplex, match="nested too deeply: 100 levels"):
+    with pytest.raises(QueryTooComplex, match="100 levels"):
         json_of(build(MOST_NESTED + 1))
 
 
@@ -215,8 +204,7 @@ def test_a_json_text_nests_so_deep(build):
     ],
     ids=lambda text: text[:6],
 )
-def test_a_text_that_would_be_much_work_is_not_parsed(text):
-    """The text is refused before any list or string is built from it."""
+def test_json_with_too_many_tokens_is_rejected_before_parsing(text):
     with patch.object(json, "loads") as loads, pytest.raises(QueryTooComplex):
         json_of(text)
     loads.assert_not_called()
@@ -231,13 +219,12 @@ def test_a_text_that_would_be_much_work_is_not_parsed(text):
     ],
     ids=lambda text: text[:6],
 )
-def test_a_long_malformed_text_is_refused(text):
+def test_long_malformed_json_is_rejected_in_linear_time(text):
     """Quadratic work on these texts would hit the test timeout."""
     with pytest.raises((QueryTooComplex, ValueError)):
         json_of(text)
 
 
-def test_a_long_string_is_no_work():
-    """A query has a megabyte."""
+def test_long_json_string_counts_as_one_token():
     assert json_of(json.dumps({"sparql": "ASK { ?s ?p 'x' }, " * 100_000}))["sparql"].startswith("ASK")
     assert json_of(json.dumps([""] * (MOST_MARKS // 2 - 2))) is not None

@@ -1,4 +1,4 @@
-"""RDF documents of a request's body, in each format, alone and several in a multipart form."""
+"""Tests for parsing the RDF documents of a request body, alone or in a multipart form."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ RDF_XML = (
     '<?xml version="1.0"?><rdf:RDF xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#" xmlns:x="http://x/">'
     '<rdf:Description rdf:about="a"><x:p xml:lang="de">é\n</x:p></rdf:Description></rdf:RDF>'
 )
-SAME = {
+DOCUMENT_BY_MEDIA_TYPE = {
     "text/turtle": '@prefix x: <http://x/> . <a> x:p """é\n"""@de .',
     "application/n-triples": TRIPLE,
     "application/rdf+xml": RDF_XML,
@@ -31,7 +31,7 @@ SAME = {
     "application/trig": '{ <a> <http://x/p> "é\\n"@de }',
     "application/n-quads": TRIPLE,
 }
-NAMED = {
+NAMED_GRAPH_DOCUMENTS = {
     "application/trig": "<http://x/g> { <a> <b> 1 }",
     "application/n-quads": "<http://x/a> <http://x/b> <http://x/c> <http://x/g> .",
     "application/ld+json": '{"@id":"http://x/g","@graph":[{"@id":"a","http://x/p":1}]}',
@@ -39,12 +39,12 @@ NAMED = {
 
 
 def ntriples(body, content_type):
-    """What becomes of a body."""
+    """Convert a request body to N-Triples."""
     return to_ntriples(documents_of(body, content_type), BASE, NESTING)
 
 
 def multipart(*parts, boundary="cut"):
-    """A form of `(content type, data)` parts, and its own type."""
+    """Return the body and the Content-Type of a form with the given `(content type, data)` parts."""
     body = b"".join(
         f'--{boundary}\r\nContent-Disposition: form-data; name="graph"; filename="f"\r\n{kind}\r\n'.encode()
         + data
@@ -54,55 +54,56 @@ def multipart(*parts, boundary="cut"):
     return body + f"--{boundary}--\r\n".encode(), f'multipart/form-data; boundary="{boundary}"'
 
 
-def test_the_samples_are_all_there():
-    """One for each format that is read."""
-    assert set(SAME) == {format_.media_type for format_ in GRAPHS}
+def test_samples_cover_every_supported_format():
+    assert set(DOCUMENT_BY_MEDIA_TYPE) == {format_.media_type for format_ in GRAPHS}
 
 
-@pytest.mark.parametrize("media_type", SAME)
-def test_each_format_is_read(media_type):
-    """Relative IRIs against the base, texts in UTF-8."""
-    assert ntriples(SAME[media_type].encode(), media_type) == TRIPLE
-    assert ntriples(SAME[media_type].encode(), f"{media_type.upper()}; charset=utf-8") == TRIPLE
+@pytest.mark.parametrize("media_type", DOCUMENT_BY_MEDIA_TYPE)
+def test_each_format_is_converted_to_ntriples(media_type):
+    assert ntriples(DOCUMENT_BY_MEDIA_TYPE[media_type].encode(), media_type) == TRIPLE
+    assert (
+        ntriples(DOCUMENT_BY_MEDIA_TYPE[media_type].encode(), f"{media_type.upper()}; charset=utf-8")
+        == TRIPLE
+    )
 
 
-@pytest.mark.parametrize("media_type", SAME)
-def test_an_empty_document(media_type):
-    """No triples where the format allows it, else an error; never anything else."""
+@pytest.mark.parametrize("media_type", DOCUMENT_BY_MEDIA_TYPE)
+def test_empty_document_gives_no_triples_or_request_error(media_type):
     with suppress(RequestError):
         assert ntriples(b"", media_type) == ""
 
 
-def test_a_form_holds_documents_of_several_formats():
-    """Each part is read by its own media type, byte for byte."""
-    body, kind = multipart(*((media_type, text.encode()) for media_type, text in SAME.items()))
-    assert [document.data.decode() for document in documents_of(body, kind)] == list(SAME.values())
+def test_multipart_form_may_mix_formats():
+    body, kind = multipart(
+        *((media_type, text.encode()) for media_type, text in DOCUMENT_BY_MEDIA_TYPE.items())
+    )
+    assert [document.data.decode() for document in documents_of(body, kind)] == list(
+        DOCUMENT_BY_MEDIA_TYPE.values()
+    )
     assert set(ntriples(body, kind).splitlines(keepends=True)) == {TRIPLE}
 
 
 @given(st.binary())
-def test_a_part_is_taken_byte_for_byte(data):
-    """Whatever its bytes are: control characters, line ends of all kinds, no UTF-8."""
+def test_multipart_part_preserves_arbitrary_bytes(data):
     body, kind = multipart(("text/turtle", data), boundary="3f1c9a77")
     assert documents_of(body, kind) == [Document(data, RdfFormat.TURTLE)]
 
 
 def test_blank_nodes_of_two_documents_stay_different():
-    """The same label in two parts is two nodes; in one part it is one."""
     one = b"_:x <http://x/p> 1 . _:x <http://x/q> 2 ."
     body, kind = multipart(("text/turtle", one), ("text/turtle", one))
-    found = list(pyoxigraph.parse(ntriples(body, kind), format=RdfFormat.N_TRIPLES))
-    assert len(found) == 4
-    assert len({triple.subject for triple in found}) == 2
+    results = list(pyoxigraph.parse(ntriples(body, kind), format=RdfFormat.N_TRIPLES))
+    assert len(results) == 4
+    assert len({triple.subject for triple in results}) == 2
     again = list(pyoxigraph.parse(ntriples(one, "text/turtle"), format=RdfFormat.N_TRIPLES))
-    assert not {triple.subject for triple in again} & {triple.subject for triple in found}
+    assert not {triple.subject for triple in again} & {triple.subject for triple in results}
 
 
-@pytest.mark.parametrize("media_type", NAMED)
-def test_named_graphs_are_refused(media_type):
-    """A request writes one graph, which its URL names."""
+@pytest.mark.parametrize("media_type", NAMED_GRAPH_DOCUMENTS)
+def test_named_graphs_are_rejected(media_type):
+    """A request writes the one graph that its URL names."""
     with pytest.raises(MalformedRequest, match="named graphs"):
-        ntriples(NAMED[media_type].encode(), media_type)
+        ntriples(NAMED_GRAPH_DOCUMENTS[media_type].encode(), media_type)
 
 
 @pytest.mark.parametrize(
@@ -120,37 +121,36 @@ def test_named_graphs_are_refused(media_type):
         ("text/turtle", "<a> <b> ex:c .", "line 1, column 9"),
     ],
 )
-def test_bad_bytes_are_told_with_their_place(media_type, text, place):
-    """Where the reader tells one."""
+def test_syntax_error_reports_line_and_column(media_type, text, place):
     with pytest.raises(RequestError, match="the body is not") as caught:
         ntriples(text.encode(), media_type)
     assert place in caught.value.description
     assert caught.value.status == 400
 
 
-@pytest.mark.parametrize("media_type", SAME)
-def test_what_is_not_utf_8_is_refused(media_type):
-    """In each format."""
+@pytest.mark.parametrize("media_type", DOCUMENT_BY_MEDIA_TYPE)
+def test_invalid_utf8_is_rejected(media_type):
     with pytest.raises(RequestError):
-        ntriples(SAME[media_type].encode("latin-1"), media_type)
+        ntriples(DOCUMENT_BY_MEDIA_TYPE[media_type].encode("latin-1"), media_type)
 
 
-def test_a_remote_context_is_not_fetched():
-    """The broker goes nowhere on a sender's behalf."""
+def test_remote_json_ld_context_is_not_fetched():
     with pytest.raises(RequestError, match="context"):
         ntriples(b'{"@context":"http://127.0.0.1:9/c","name":"x"}', "application/ld+json")
 
 
 @settings(max_examples=examples(200))
-@given(st.sampled_from(list(SAME)), st.binary() | st.text('<>:"{}[]()@_.\\ab1 \n^&;').map(str.encode))
-def test_any_bytes_are_triples_or_a_request_error(media_type, data):
-    """In any format; what comes out is N-Triples."""
+@given(
+    st.sampled_from(list(DOCUMENT_BY_MEDIA_TYPE)),
+    st.binary() | st.text('<>:"{}[]()@_.\\ab1 \n^&;').map(str.encode),
+)
+def test_arbitrary_bytes_give_triples_or_request_error(media_type, data):
     with suppress(RequestError):
         text = ntriples(data, media_type)
         list(pyoxigraph.parse(text, format=RdfFormat.N_TRIPLES))
 
 
-# --- forms that are none ------------------------------------------------------------------------------------------
+# Invalid forms
 
 
 @pytest.mark.parametrize(
@@ -173,14 +173,13 @@ def test_any_bytes_are_triples_or_a_request_error(media_type, data):
         ("multipart/mixed; boundary=cut", b"", UnsupportedMediaType),
     ],
 )
-def test_forms_that_can_not_be_taken_apart_are_refused(content_type, body, error):
-    """No boundary, no parts, or a part that is no document."""
+def test_malformed_multipart_form_is_rejected(content_type, body, error):
     with pytest.raises(error):
         documents_of(body, content_type)
 
 
-def test_a_form_may_lack_its_last_boundary():
-    """What has come is read; the length of the body is the gate's affair."""
+def test_multipart_form_may_lack_final_boundary():
+    """The gate, not the parser, checks that the body is complete."""
     body, kind = multipart(("text/turtle", b"<a> <b> 1 ."))
     assert documents_of(body.replace(b"--cut--\r\n", b""), kind)
 
@@ -191,8 +190,7 @@ def test_a_form_may_lack_its_last_boundary():
     st.text(st.characters(exclude_categories=["Cs"], max_codepoint=255), max_size=20),
     st.text(st.characters(exclude_categories=["Cs"], max_codepoint=255), max_size=20),
 )
-def test_any_form_is_documents_or_a_request_error(data, boundary, kind):
-    """Whatever the headers and the body are."""
+def test_arbitrary_form_gives_documents_or_request_error(data, boundary, kind):
     with suppress(RequestError):
         documents_of(data, f"multipart/form-data; boundary={boundary}")
     body, content_type = multipart((kind, data))
@@ -200,8 +198,7 @@ def test_any_form_is_documents_or_a_request_error(data, boundary, kind):
         documents_of(body, content_type)
 
 
-def test_terms_survive():
-    """A blank node, a datatype and a triple term come through as they are."""
+def test_blank_nodes_datatypes_and_triple_terms_are_preserved():
     text = ntriples(b"_:b <http://x/p> <<( <http://x/s> <http://x/p> 1 )>> .", "text/turtle")
     (triple,) = pyoxigraph.parse(text, format=RdfFormat.N_TRIPLES)
     assert isinstance(triple.subject, BlankNode)

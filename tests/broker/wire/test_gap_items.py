@@ -1,4 +1,4 @@
-"""The marker of a gap, written and read."""
+"""Tests for creating and parsing gap markers."""
 
 import json
 
@@ -13,8 +13,7 @@ from triplewire.broker.wire.items import Item, encode_item
 MISSING = Missing("0011223344556677", "client-1", 7, 9)
 
 
-def test_a_marker_on_the_wire():
-    """It is an item like others; its id is the same wherever it is made."""
+def test_gap_marker_has_documented_wire_format():
     wire = encode_item(gap_item(MISSING, "stream-1"))
     head, _, body = wire.partition(b"\r\n\r\n")
     assert head.split(b"\r\n")[:-1] == [
@@ -29,8 +28,7 @@ def test_a_marker_on_the_wire():
 
 
 @given(st.text("0123456789abcdef", min_size=1), st.text(), st.integers(1), st.integers(0))
-def test_what_is_written_is_read(chain, publisher, first, more):
-    """Whatever it says."""
+def test_gap_marker_round_trips(chain, publisher, first, more):
     missing = Missing(chain, publisher, first, first + more)
     assert missing_of(gap_item(missing, "s")) == missing
     assert missing_of(ItemReader().feed(encode_item(gap_item(missing, "s")))[0]) == missing
@@ -56,13 +54,12 @@ def test_what_is_written_is_read(chain, publisher, first, more):
         b"[" * 4000,
     ],
 )
-def test_what_is_no_marker_is_an_item(body):
-    """Anybody can publish an item of that type."""
+def test_invalid_marker_body_is_not_a_gap_marker(body):
+    """Any publisher can use the marker's event type."""
     assert missing_of(Item("e", "s", "application/json", body, event_type=GAP)) is None
 
 
-def test_another_type_or_syntax_is_none():
-    """Both belong to it."""
+def test_gap_marker_requires_both_event_type_and_syntax():
     body = gap_item(MISSING, "s").body
     assert missing_of(Item("e", "s", "application/json", body)) is None
     assert missing_of(Item("e", "s", "text/plain", body, event_type=GAP)) is None

@@ -1,4 +1,4 @@
-"""Bodies that end Ztreamy's client for Python are refused; all others pass, and none is changed."""
+"""Tests for rejecting the event bodies that would break Ztreamy's Python client."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from triplewire.broker.wire.item_bodies import check_body, json_value
 from triplewire.broker.wire.items import TEST, Item, ItemError, encode_item
 
 
-def item(syntax, body):
-    """An item with this body."""
+def event_with_body(syntax, body):
+    """Create an event with the given syntax and body."""
     return Item("e", "s", syntax, body)
 
 
-def why_not(said):
-    """Where the mistake is; nothing where there is none."""
+def error_location(event):
+    """Return the location of the error in an event's body, or "" if the body is valid."""
     try:
-        check_body(said)
+        check_body(event)
     except ItemError as error:
         return error.where
     return ""
@@ -43,12 +43,12 @@ def why_not(said):
         ("ztreamy-command", b"Test-Connection"),
     ],
 )
-def test_what_clients_can_read_or_don_t_parse_passes(syntax, body):
-    """Turtle, too: Ztreamy knows two syntaxes of RDF, and no other."""
-    said = item(syntax, body)
-    wire = encode_item(said)
-    check_body(said)
-    assert encode_item(said) is wire
+def test_valid_or_unchecked_body_passes_unchanged(syntax, body):
+    """Turtle is unchecked, because Ztreamy's client does not parse it."""
+    value = event_with_body(syntax, body)
+    wire = encode_item(value)
+    check_body(value)
+    assert encode_item(value) is wire
     assert wire.endswith(b"\r\n\r\n" + body)
 
 
@@ -70,29 +70,28 @@ def test_what_clients_can_read_or_don_t_parse_passes(syntax, body):
         ("application/ld+json", b"{", "body: is not JSON"),
     ],
 )
-def test_what_would_end_a_client_is_refused(syntax, body, why):
-    """By a sentence that can be sent."""
+def test_body_that_would_break_ztreamy_client_is_rejected(syntax, body, why):
     with pytest.raises(ItemError, match=why) as caught:
-        check_body(item(syntax, body))
+        check_body(event_with_body(syntax, body))
     assert len(str(caught.value).encode()) < 400
 
 
 @pytest.mark.parametrize("nested", [b"[<p> %b]", b"{%b}", b"(%b)", b"{%b <b> <c>}"])
-def test_n3_that_is_nested_deeply_harms_nobody(nested):
-    """A hundred thousand levels."""
+def test_deeply_nested_n3_does_not_crash(nested):
     before, after = (part * 100_000 for part in nested.split(b"%b"))
-    assert why_not(item("text/n3", b"<a> <b> " + before + b"<c>" + after + b" .")) in {"", "body"}
+    assert error_location(event_with_body("text/n3", b"<a> <b> " + before + b"<c>" + after + b" .")) in {
+        "",
+        "body",
+    }
 
 
-def test_json_is_what_it_says():
-    """And no more than that."""
+def test_json_body_is_parsed_to_its_value():
     assert json_value(b'{"a": [1, "\xc3\xa9"]} \r\n') == {"a": [1, "é"]}
 
 
 @given(items())
-def test_any_body_passes_or_is_an_item_error(said):
-    """Nothing else leaves."""
+def test_arbitrary_body_passes_or_raises_item_error(said):
     if said.syntax in {"text/n3", "application/json", "application/ld+json"}:
-        assert why_not(said) in {"", "body"}
+        assert error_location(said) in {"", "body"}
     else:
-        assert why_not(said) == ""
+        assert error_location(said) == ""

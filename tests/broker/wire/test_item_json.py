@@ -1,4 +1,4 @@
-"""Items as JSON and as lines of it, both ways: what Ztreamy's consumers split and what its publishers send."""
+"""Tests for encoding and decoding events as JSON and as line-delimited JSON."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ GOLDEN = (
 )
 SMALL = {"Event-Id": "e", "Source-Id": "s", "Syntax": "text/plain", "Body": ""}
 LIMITS = ItemLimits(header_bytes=90, headers=5, body_bytes=20)
-# Bodies that JSON brings back as they were: text, and JSON as Python writes it.
+# Bodies that survive a round trip through JSON: text, and JSON as Python writes it.
 text_bodies = st.text(max_size=20, alphabet=st.characters(exclude_categories=["Cs"])).map(str.encode)
 json_bodies = st.recursive(
     st.one_of(
@@ -53,20 +53,20 @@ same_in_json = st.one_of(
 )
 
 
-def small(**members):
-    """A small object with these members, names with _ for -, those that are ... left out."""
+def small_object(**members):
+    """Return a minimal event object with extra fields. `_` in a name becomes `-`, and `...` removes a field."""
     named = {name.replace("_", "-"): value for name, value in members.items()}
     return {name: value for name, value in (SMALL | named).items() if value is not ...}
 
 
-def one(said):
-    """The item that an object is."""
+def decode_one(said):
+    """Decode a JSON object into its single event."""
     (item,) = decode_json(json.dumps(said).encode())
     return item
 
 
-def outcome(parts, limits=PUBLISHED):
-    """The items of these pieces of lines, and the error that there was at last, if any."""
+def feed_chunks(parts, limits=PUBLISHED):
+    """Feed chunks to a line reader, and return the events and the final error message, if any."""
     reader, items = LineReader(limits), []
     try:
         for part in parts:
@@ -78,20 +78,18 @@ def outcome(parts, limits=PUBLISHED):
 
 
 def read_lines(data, limits=PUBLISHED):
-    """What the lines say, whole and byte by byte, which is the same."""
-    whole = outcome([data], limits)
-    assert outcome([data[place : place + 1] for place in range(len(data))], limits) == whole
+    """Parse lines both whole and byte by byte, check that the results agree, and return them."""
+    whole = feed_chunks([data], limits)
+    assert feed_chunks([data[place : place + 1] for place in range(len(data))], limits) == whole
     return whole
 
 
-def test_an_object_has_the_headers_and_the_body():
-    """Strings but for the list of aggregators; ASCII; no Body-Length; no end of line within."""
+def test_event_encodes_as_single_line_ascii_object():
     assert encode_object(ITEM) == GOLDEN
     assert decode_json(GOLDEN) == [ITEM]
 
 
-def test_an_array_and_lines_are_objects():
-    """Each line ends in CRLF, as consumers split at it."""
+def test_events_encode_as_array_and_as_crlf_lines():
     assert encode_array([ITEM, ITEM]) == b"[" + GOLDEN + b"," + GOLDEN + b"]"
     assert encode_array([]) == b"[]"
     assert encode_lines([ITEM, ITEM]) == GOLDEN + b"\r\n" + GOLDEN + b"\r\n"
@@ -119,11 +117,10 @@ def test_an_array_and_lines_are_objects():
         ("image/png", b"\x89PNG\xff", '"\\ufffdPNG\\ufffd"'),
     ],
 )
-def test_a_body_is_json_where_its_syntax_says_so(syntax, body, expected):
-    """RDF stays the text that it is, and so does what only says that it is JSON; the Syntax is never another."""
-    said = encode_object(Item("e", "s", syntax, body))
-    assert said.endswith(f',"Body":{expected}}}'.encode())
-    assert json.loads(said)["Syntax"] == syntax
+def test_body_is_embedded_as_json_only_for_valid_application_json(syntax, body, expected):
+    value = encode_object(Item("e", "s", syntax, body))
+    assert value.endswith(f',"Body":{expected}}}'.encode())
+    assert json.loads(value)["Syntax"] == syntax
 
 
 @pytest.mark.parametrize(
@@ -141,9 +138,8 @@ def test_a_body_is_json_where_its_syntax_says_so(syntax, body, expected):
         (COMMAND, "Test-Connection", b"Test-Connection"),
     ],
 )
-def test_a_body_is_a_string_or_json(syntax, said, body):
-    """What is no string becomes compact JSON, with nothing behind it."""
-    assert one(small(Syntax=syntax, Body=said)).body == body
+def test_body_field_decodes_from_string_or_json_value(syntax, said, body):
+    assert decode_one(small_object(Syntax=syntax, Body=said)).body == body
 
 
 @pytest.mark.parametrize(
@@ -159,50 +155,48 @@ def test_a_body_is_a_string_or_json(syntax, said, body):
         ({"X": "1", "@context": "2"}, {"headers": (("X", "1"), ("@context", "2"))}),
     ],
 )
-def test_what_is_tolerated_in_an_object(members, expected):
-    """Space around values, members that are null as if they were absent, ids in one string."""
-    assert one(small(**members)) == Item("e", "s", "text/plain", **expected)
+def test_decoder_tolerates_whitespace_null_fields_and_joined_ids(members, expected):
+    assert decode_one(small_object(**members)) == Item("e", "s", "text/plain", **expected)
 
 
 @pytest.mark.parametrize(
     ("said", "why"),
     [
-        (small(Event_Id=...), "Event-Id: is missing"),
-        (small(Source_Id=None), "Source-Id: is missing"),
-        (small(Syntax=...), "Syntax: is missing"),
-        (small(Body=...), "Body: is missing"),
-        (small(Body=..., body="x"), "Body: is missing: names are case-sensitive, and there is 'body'"),
-        (small(Event_Id=1), "Event-Id: must be a string; it is 1"),
-        (small(X=["a"]), "X: must be a string"),
-        (small(Aggregator_Ids=[1]), "Aggregator-Ids: must be a list of strings"),
-        (small(Aggregator_Ids={"a": "b"}), "Aggregator-Ids: must be a list of strings"),
-        (small(Aggregator_Ids=["a,b"]), "Aggregator-Ids: each must be an id without a comma"),
-        (small(Body_Length="0"), "Body-Length: can't be an extension"),
-        (small(event_id="e"), "event-id: must be written Event-Id"),
-        (small(Body=1), "Body: must be a string where Syntax is 'text/plain'"),
-        (small(Body=None), "Body: must be a string"),
-        (small(Body="\ud800"), "Body: a lone surrogate"),
-        (small(Syntax="application/json", Body=float("nan")), "Body: is not JSON"),
-        (small(Syntax=COMMAND, Body="Set-Compression"), "none of the commands"),
-        (small(Event_Id="e\r\nX-Evil: 1"), "Event-Id: must have no '\\r'"),
-        (small(X="a\nb"), "X: must have no '\\n'"),
-        (small(X="\ud800"), "X: must have no '\\ud800'"),
-        (small(**{"X: 1\r\nY": "a"}), "is no name of a header"),
-        (small(**{"\ud800": "a"}), "is no name of a header"),
-        (small(Aggregator_Ids=["a", "b\r\nX: 1"]), "Aggregator-Ids: must have no '\\r'"),
+        (small_object(Event_Id=...), "Event-Id: is missing"),
+        (small_object(Source_Id=None), "Source-Id: is missing"),
+        (small_object(Syntax=...), "Syntax: is missing"),
+        (small_object(Body=...), "Body: is missing"),
+        (small_object(Body=..., body="x"), "Body: is missing: names are case-sensitive, and there is 'body'"),
+        (small_object(Event_Id=1), "Event-Id: must be a string; it is 1"),
+        (small_object(X=["a"]), "X: must be a string"),
+        (small_object(Aggregator_Ids=[1]), "Aggregator-Ids: must be a list of strings"),
+        (small_object(Aggregator_Ids={"a": "b"}), "Aggregator-Ids: must be a list of strings"),
+        (small_object(Aggregator_Ids=["a,b"]), "Aggregator-Ids: each must be an id without a comma"),
+        (small_object(Body_Length="0"), "Body-Length: can't be an extension"),
+        (small_object(event_id="e"), "event-id: must be written Event-Id"),
+        (small_object(Body=1), "Body: must be a string if Syntax is 'text/plain'"),
+        (small_object(Body=None), "Body: must be a string"),
+        (small_object(Body="\ud800"), "Body: a lone surrogate"),
+        (small_object(Syntax="application/json", Body=float("nan")), "Body: is not JSON"),
+        (small_object(Syntax=COMMAND, Body="Set-Compression"), "one of the commands"),
+        (small_object(Event_Id="e\r\nX-Evil: 1"), "Event-Id: must have no '\\r'"),
+        (small_object(X="a\nb"), "X: must have no '\\n'"),
+        (small_object(X="\ud800"), "X: must have no '\\ud800'"),
+        (small_object(**{"X: 1\r\nY": "a"}), "header name"),
+        (small_object(**{"\ud800": "a"}), "header name"),
+        (small_object(Aggregator_Ids=["a", "b\r\nX: 1"]), "Aggregator-Ids: must have no '\\r'"),
         (1, "must be a JSON object"),
         ("x", "must be a JSON object"),
         (None, "must be a JSON object"),
     ],
 )
-def test_what_is_refused(said, why):
-    """As one object, in an array with its place, and on a line with its number."""
+def test_invalid_object_is_rejected_with_its_position(said, why):
     with pytest.raises(ItemError) as alone:
-        one(said)
+        decode_one(said)
     assert why in str(alone.value)
     with pytest.raises(ItemError) as second:
         decode_json(json.dumps([SMALL, said]).encode())
-    assert str(second.value) == f"item 2, {alone.value}"
+    assert str(second.value) == f"event 2, {alone.value}"
     items, error = read_lines(json.dumps(SMALL).encode() + b"\r\n" + json.dumps(said).encode() + b"\r\n")
     assert len(items) == 1
     assert error == f"line 2, {alone.value}"
@@ -218,17 +212,15 @@ def test_what_is_refused(said, why):
         (b"\xef\xbb\xbf{}", "is not JSON"),
         (b"[" * 5000, "nested too deeply"),
         (b"[" + b"[]," * 60_000 + b"[]]", "more than 50000"),
-        (b"[[]]", "item 1, object: must be a JSON object"),
+        (b"[[]]", "event 1, object: must be a JSON object"),
     ],
 )
-def test_what_is_not_json_is_refused(data, why):
-    """And what would be much work."""
+def test_malformed_or_too_complex_json_is_rejected(data, why):
     with pytest.raises(ItemError, match=why):
         decode_json(data)
 
 
-def test_what_could_not_be_read_again_as_an_item_is_refused():
-    """The same limits as for items: their headers, how many, and the body."""
+def test_json_events_obey_native_format_limits():
     item = Item("e", "s", "text/plain", b"x" * 20)
     length = len(encode_head(item))
     fits = ItemLimits(header_bytes=length, headers=4, body_bytes=20)
@@ -236,31 +228,28 @@ def test_what_could_not_be_read_again_as_an_item_is_refused():
     for limits, why in (
         (ItemLimits(length - 1, 4, 20), f"headers: longer than {length - 1} bytes"),
         (ItemLimits(length, 3, 20), "headers: more than 3"),
-        (ItemLimits(length, 4, 19), "Body: 20 bytes; 19 are read"),
+        (ItemLimits(length, 4, 19), "Body: 20 bytes.* 19"),
     ):
         with pytest.raises(ItemError, match=why):
             decode_json(encode_object(item), limits)
 
 
-def test_lines_may_end_in_lf_or_be_empty():
-    """An empty one is no item, and the last needs no end."""
+def test_reader_accepts_lf_empty_lines_and_unterminated_last_line():
     line = json.dumps(SMALL).encode()
-    expected = [one(SMALL)] * 3
+    expected = [decode_one(SMALL)] * 3
     assert read_lines(line + b"\n\r\n\n" + line + b"\r\n \r\n" + line) == (expected, None)
     assert read_lines(line + b"\r\n" + line + b"\r\n" + line + b"\r\n") == (expected, None)
     assert read_lines(b"") == ([], None)
 
 
-def test_a_line_that_was_cut_is_no_item():
-    """As that of a publisher that died within it."""
+def test_truncated_last_line_is_an_error():
     line = json.dumps(SMALL).encode()
     items, error = read_lines(line + b"\r\n" + line[:-1])
     assert len(items) == 1
     assert error.startswith("line 2, object: is not JSON")
 
 
-def test_a_line_is_bounded():
-    """Before its end has come."""
+def test_overlong_line_is_rejected_before_it_ends():
     most = LIMITS.header_bytes + LIMITS.body_bytes
     with pytest.raises(ItemError, match=f"line 1, object: longer than {most} bytes"):
         LineReader(LIMITS).feed(b" " * (most + 1))
@@ -271,8 +260,7 @@ def test_a_line_is_bounded():
     )
 
 
-def test_a_line_in_many_pieces_is_kept_once():
-    """What is kept is not much more than what came."""
+def test_line_in_many_chunks_is_buffered_once():
     item = Item("e", "s", "text/plain", b"x" * 1_000_000)
     line = encode_lines([item])
     reader, items = LineReader(), []
@@ -283,8 +271,7 @@ def test_a_line_in_many_pieces_is_kept_once():
     assert reader.finish() == []
 
 
-def test_a_reader_of_lines_that_refused_stays_refused():
-    """Items before the mistake are given first, `error` tells it at once."""
+def test_line_reader_keeps_raising_after_an_error():
     reader = LineReader()
     assert len(reader.feed(json.dumps(SMALL).encode() + b"\n{\n")) == 1
     assert "line 2" in str(reader.error)
@@ -293,33 +280,30 @@ def test_a_reader_of_lines_that_refused_stays_refused():
             again()
 
 
-def test_whoever_follows_can_leave_out_lines_that_are_unfit():
-    """They are told with their number; one that is too long stops the reader."""
-    told = []
-    reader = LineReader(LIMITS, on_unfit=told.append)
+def test_on_invalid_callback_skips_invalid_lines():
+    reported = []
+    reader = LineReader(LIMITS, on_unfit=reported.append)
     line = json.dumps(SMALL).encode() + b"\r\n"
     assert len(reader.feed(line + b"{\r\n" + line + b"[]\r\n" + line)) == 3
-    assert [error.where for error in told] == ["line 2, object", "line 4, object"]
+    assert [error.where for error in reported] == ["line 2, object", "line 4, object"]
     with pytest.raises(ItemError, match="line 6, object: longer than"):
         reader.feed(b" " * 111)
 
 
 @given(st.lists(same_in_json, max_size=3))
-def test_what_is_written_as_json_is_read(said):
-    """The same items, in an array and on lines, where their bodies can be said in JSON as they are."""
+def test_events_round_trip_through_json(said):
     assert decode_json(encode_array(said)) == said
     assert read_lines(encode_lines(said)) == (said, None)
 
 
 @given(items(body=bodies))
-def test_any_item_can_be_said_in_json(item):
-    """Whatever its body is; all but the body is the same again, and no line is cut."""
+def test_any_event_encodes_as_one_json_line_with_its_headers(item):
     line = encode_object(item)
     assert b"\n" not in line
     assert b"\r" not in line
-    said = json.loads(line)
-    assert list(said)[-1] == "Body"
-    assert "Body-Length" not in said
+    value = json.loads(line)
+    assert list(value)[-1] == "Body"
+    assert "Body-Length" not in value
     (again,) = decode_json(line)
     assert {name: getattr(again, name) for name in KNOWN.values() if name != "body_length"} == {
         name: getattr(item, name) for name in KNOWN.values() if name != "body_length"
@@ -328,10 +312,9 @@ def test_any_item_can_be_said_in_json(item):
 
 
 @given(st.data(), st.lists(same_in_json, max_size=3))
-def test_any_cut_of_lines_gives_the_same_items(data, said):
-    """And the same error, where something is wrong."""
+def test_line_reader_result_is_independent_of_chunking(data, said):
     lines = encode_lines(said)
-    assert outcome(data.draw(pieces(lines))) == (said, None)
+    assert feed_chunks(data.draw(pieces(lines))) == (said, None)
     spoilt = data.draw(st.sampled_from([b"{\r\n", b"x", b" " * 111 + b"\n", b"[]\n", b""]))
     parts = data.draw(pieces(lines + spoilt + lines))
-    assert outcome(parts, LIMITS) == outcome([lines + spoilt + lines], LIMITS)
+    assert feed_chunks(parts, LIMITS) == feed_chunks([lines + spoilt + lines], LIMITS)

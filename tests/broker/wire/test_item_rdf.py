@@ -1,4 +1,4 @@
-"""Bodies of items as RDF."""
+"""Tests for extracting quads and IRIs from event bodies."""
 
 from __future__ import annotations
 
@@ -8,15 +8,13 @@ from pyoxigraph import RdfFormat
 from triplewire.broker.wire.item_bodies import iris_of, quads_in
 
 
-def test_all_iris_of_a_triple():
-    """Those of a datatype, and of a term that is a triple itself."""
+def test_iris_include_datatypes_and_triple_terms():
     text = b'<urn:s> <urn:p> <<( <urn:a> <urn:b> "1"^^<urn:t> )>> .'
     (quad,) = quads_in(text, RdfFormat.TURTLE)
     assert set(iris_of(quad)) == {"urn:s", "urn:p", "urn:a", "urn:b", "urn:t"}
 
 
-def test_relative_iris_are_read():
-    """Against a base that is the same on both sides."""
+def test_relative_iris_resolve_against_localhost():
     (quad,) = quads_in(b"<s> <p> 1 .", RdfFormat.TURTLE)
     assert quad.subject.value == "http://localhost/s"
 
@@ -30,6 +28,5 @@ def test_relative_iris_are_read():
         (b"<a><b></a>", RdfFormat.RDF_XML),
     ],
 )
-def test_what_is_not_well_formed_says_nothing(body, format_):
-    """Neither does what is nested too deep."""
+def test_malformed_or_too_deep_body_has_no_quads(body, format_):
     assert quads_in(body, format_) == ()

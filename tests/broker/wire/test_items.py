@@ -1,4 +1,4 @@
-"""Items: their bytes as Ztreamy's clients read them, and what can't become one."""
+"""Tests for validating events and encoding them in Ztreamy's native format."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ FULL_WIRE = (
     b"\r\n"
     b"<a> <b> <c> ."
 )
-# What would be a header of its own, end the item, or cut a line in some reader; and what has no UTF-8.
-UNFIT = [
+# Characters that would start a header, end the head or break a line in some parser, and surrogates.
+FORBIDDEN_CHARACTERS = [
     "\r",
     "\n",
     "\r\n",
@@ -68,25 +68,22 @@ FIELDS = ["event_id", "source_id", "syntax", "application_id", "event_type", "ti
 
 
 def item(**fields):
-    """A small item."""
+    """Create a minimal event with the given fields."""
     return Item(**({"event_id": "e", "source_id": "s", "syntax": "text/plain"} | fields))
 
 
-def test_an_item_is_written_in_the_order_of_the_format():
-    """Every header, then the length in bytes, then the body and nothing."""
+def test_headers_are_encoded_in_documented_order():
     assert encode_item(FULL) == FULL_WIRE
     assert encode_head(FULL) == FULL_WIRE[:-13]
 
 
-def test_what_is_absent_is_not_written():
-    """Three headers are mandatory; the length is always said."""
+def test_absent_optional_headers_are_not_encoded():
     assert (
         encode_item(item()) == b"Event-Id: e\r\nSource-Id: s\r\nSyntax: text/plain\r\nBody-Length: 0\r\n\r\n"
     )
 
 
-def test_the_keep_alive_is_what_ztreamy_sends():
-    """Its Source-Id is empty, and behind the colon there is a space."""
+def test_heartbeat_encoding_matches_ztreamy():
     keep_alive = command_item(TEST_CONNECTION, "id", timestamp="now")
     assert encode_item(keep_alive) == (
         b"Event-Id: id\r\nSource-Id: \r\nSyntax: ztreamy-command\r\nTimestamp: now\r\nBody-Length: 15\r\n\r\n"
@@ -95,8 +92,7 @@ def test_the_keep_alive_is_what_ztreamy_sends():
     assert keep_alive.command == TEST_CONNECTION
 
 
-def test_a_body_is_measured_in_bytes_and_never_touched():
-    """UTF-8 in values and in bodies; bytes that are no text."""
+def test_body_length_counts_bytes_and_body_is_unchanged():
     text = "<a> <b> 'é😀\r\n\r\n' .".encode()
     wire = encode_item(item(body=text, event_type="Årsta"))
     assert f"Body-Length: {len(text)}\r\n\r\n".encode() + text in wire
@@ -104,8 +100,7 @@ def test_a_body_is_measured_in_bytes_and_never_touched():
     assert encode_item(item(body=b"\xff\0")).endswith(b"Body-Length: 2\r\n\r\n\xff\0")
 
 
-def test_an_item_is_encoded_once():
-    """The same bytes object for whoever asks, and another for an item made of it."""
+def test_encoding_is_cached_per_event():
     one = item(body=b"x" * 100)
     assert encode_item(one) is encode_item(one)
     relayed = replace(one, aggregator_ids=("here",))
@@ -113,8 +108,7 @@ def test_an_item_is_encoded_once():
     assert b"Aggregator-Ids" not in encode_item(one)
 
 
-def test_items_are_values():
-    """Equal where they say the same, whether encoded or not, and not to be changed."""
+def test_events_are_immutable_and_compare_by_value():
     one, other = item(), item()
     encode_item(one)
     assert one == other
@@ -125,8 +119,7 @@ def test_items_are_values():
 
 
 @pytest.mark.parametrize("name", sorted(COMMANDS))
-def test_the_four_commands_are_commands(name):
-    """Others are no items, and an item is no command."""
+def test_command_property_recognizes_only_commands(name):
     assert command_item(name, "id", "src").command == name
     assert FULL.command is None
     assert item(syntax=TEST, body=name.encode()).command is None
@@ -135,27 +128,25 @@ def test_the_four_commands_are_commands(name):
 @pytest.mark.parametrize(
     "name", ["Set-Compression", "test-connection", "Test-Connection\r\n", "Test-Connection ", ""]
 )
-def test_no_other_command_can_be_made(name):
-    """It would end every client."""
-    with pytest.raises(ItemError, match="none of the commands"):
+def test_unknown_command_is_rejected(name):
+    """It would break every Ztreamy client."""
+    with pytest.raises(ItemError, match="commands"):
         command_item(name, "id")
 
 
 @pytest.mark.parametrize("field", FIELDS)
-@pytest.mark.parametrize("unfit", UNFIT, ids=ascii)
-def test_no_value_can_be_a_header_of_its_own(field, unfit):
-    """At its start, within, and at its end."""
+@pytest.mark.parametrize("unfit", FORBIDDEN_CHARACTERS, ids=ascii)
+def test_header_value_cannot_inject_a_header(field, unfit):
     for value in (f"{unfit}X-Evil: 1", f"a{unfit}X-Evil: 1", f"a{unfit}"):
         with pytest.raises(ItemError):
             item(**{field: value})
 
 
-@pytest.mark.parametrize("unfit", [*UNFIT, " ", ":", "\t"], ids=ascii)
-def test_no_extension_can_be_another_header(unfit):
-    """Neither by its name nor by its value."""
-    with pytest.raises(ItemError, match="no name of a header"):
+@pytest.mark.parametrize("unfit", [*FORBIDDEN_CHARACTERS, " ", ":", "\t"], ids=ascii)
+def test_extension_header_cannot_inject_a_header(unfit):
+    with pytest.raises(ItemError, match="header name"):
         item(headers=((f"X{unfit}Y", "a"),))
-    if unfit in UNFIT:
+    if unfit in FORBIDDEN_CHARACTERS:
         with pytest.raises(ItemError, match="X-Y: must have no"):
             item(headers=(("X-Y", f"a{unfit}b"),))
         with pytest.raises(ItemError, match="Aggregator-Ids: must have no"):
@@ -181,15 +172,14 @@ def test_no_extension_can_be_another_header(unfit):
         "\\r\\n",
     ],
 )
-def test_what_is_unusual_but_harmless_passes(value):
-    """Tabs within, spaces beside bars, what Python calls not printable, and escapes that nobody reads."""
+def test_unusual_but_harmless_values_are_accepted(value):
     said = item(event_id=value, event_type=value, headers=(("X", value),))
     assert f"Event-Type: {value}\r\n".encode() in encode_item(said)
 
 
 @pytest.mark.parametrize("value", [" a", "a ", "\ta", "a\t", " ", "a |  "])
-def test_space_around_a_value_is_refused(value):
-    """Readers strip it, and then it would not be the same item."""
+def test_whitespace_around_value_is_rejected(value):
+    """Parsers strip it, so the event would change in transit."""
     with pytest.raises(ItemError, match="no space around it"):
         item(event_type=value)
     with pytest.raises(ItemError, match="no space around it"):
@@ -199,8 +189,7 @@ def test_space_around_a_value_is_refused(value):
 
 
 @pytest.mark.parametrize("name", [*KNOWN, "Body"])
-def test_known_names_are_no_extensions_in_any_case(name):
-    """Other cases end Ztreamy's clients, so the sentence says how it is written."""
+def test_standard_header_names_are_rejected_as_extensions_in_any_case(name):
     with pytest.raises(ItemError, match="can't be an extension"):
         item(headers=((name, "a"),))
     for variant in (name.lower(), name.upper(), name.swapcase()):
@@ -208,23 +197,20 @@ def test_known_names_are_no_extensions_in_any_case(name):
             item(headers=((variant, "a"),))
 
 
-def test_an_extension_is_there_once():
-    """Names that differ in case are two: there is no other rule for them."""
-    with pytest.raises(ItemError, match="X-A: must be there once"):
+def test_repeated_extension_header_is_rejected():
+    with pytest.raises(ItemError, match=r"X-A: .*once"):
         item(headers=(("X-A", "1"), ("X-A", "2")))
     assert item(headers=(("X-A", "1"), ("x-a", "2"))).headers == (("X-A", "1"), ("x-a", "2"))
-    assert item(headers=(("Aggregator-Id", "1"),)).headers  # the plural is the known one
+    assert item(headers=(("Aggregator-Id", "1"),)).headers  # Only the plural is a standard header.
 
 
 @pytest.mark.parametrize("ids", [("",), ("a", ""), ("a,b",), (",",)])
-def test_aggregator_ids_can_be_split_again(ids):
-    """By the comma that joins them."""
+def test_empty_aggregator_id_or_one_with_comma_is_rejected(ids):
     with pytest.raises(ItemError, match="an id without a comma"):
         item(aggregator_ids=ids)
 
 
-def test_an_id_is_not_empty_but_a_command_s_source_may_be():
-    """As that of the keep-alive."""
+def test_ids_must_not_be_empty_except_source_of_command():
     with pytest.raises(ItemError, match=r"^Event-Id: must not be empty"):
         item(event_id="")
     for syntax in ("text/plain", TEST):
@@ -246,8 +232,7 @@ def test_an_id_is_not_empty_but_a_command_s_source_may_be():
         TEST,
     ],
 )
-def test_a_syntax_is_a_media_type(syntax):
-    """With parameters or without, or Ztreamy's own for tests."""
+def test_media_types_are_accepted_as_syntax(syntax):
     assert item(syntax=syntax).syntax == syntax
 
 
@@ -275,21 +260,18 @@ def test_a_syntax_is_a_media_type(syntax):
         "text/turtle\n",
     ],
 )
-def test_what_is_no_media_type_is_refused(syntax):
-    """A malformed one ends Ztreamy's clients."""
+def test_malformed_syntax_is_rejected(syntax):
     with pytest.raises(ItemError, match=r"^Syntax: "):
         item(syntax=syntax)
 
 
-def test_a_syntax_is_looked_at_in_linear_time():
-    """Whatever is repeated in it."""
+def test_syntax_is_validated_in_linear_time():
     for evil in ("a/a" + ";a=a" * 4000 + ";", "a/a" + " " * 16000, 'a/a;a="' + "\\\\" * 8000, "a" * 16000):
         with pytest.raises(ItemError):
             item(syntax=evil)
 
 
-def test_an_error_says_what_and_where_and_is_bounded():
-    """Long values are cut; it is an error of the protocol."""
+def test_item_error_has_problem_location_and_bounded_length():
     with pytest.raises(ProtocolError) as caught:
         item(event_type="x" * 10_000 + "\n")
     error = caught.value
@@ -301,8 +283,7 @@ def test_an_error_says_what_and_where_and_is_bounded():
 
 
 @given(items())
-def test_every_item_has_one_head(item):
-    """Nothing that can be said in an item ends its head early, and each header is a line."""
+def test_no_valid_event_can_end_its_head_early(item):
     head, _, body = encode_item(item).partition(b"\r\n\r\n")
     assert body == item.body
     lines = head.decode().splitlines()

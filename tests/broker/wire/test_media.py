@@ -1,4 +1,4 @@
-"""Which format an Accept header gets, and which reader a media type."""
+"""Tests for content negotiation and for choosing a parser by media type."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,*/*;
         ("text/n3", None, N3),
         ("application/trig", None, TRIG),
         ("application/n-quads", None, N_QUADS),
-        # qualities: the most wanted, ours first among equals
+        # The highest quality wins, and the server's order breaks ties.
         ("text/csv, application/sparql-results+json", JSON, None),
         ("text/csv, application/sparql-results+json;q=0.9", CSV, None),
         ("text/csv;q=0.5, text/tab-separated-values;q=0.6", TSV, None),
@@ -83,7 +83,7 @@ BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,*/*;
         ("text/turtle;q=0, text/*;q=0, */*", JSON, N_TRIPLES),
         ("application/*;q=0, */*", CSV, TURTLE),
         ("*/*;q=0, text/csv;q=0.1, text/turtle;q=0.1", CSV, TURTLE),
-        # odd ones
+        # Unusual headers
         (BROWSER, XML, RDF_XML),
         ("text/csv,,", CSV, None),
         (";q=1, text/csv", CSV, None),
@@ -91,11 +91,11 @@ BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,*/*;
         ("application/json;q=nonsense, text/csv;q=0.1", CSV, None),
         ("application/json;q=nan, text/csv;q=0.1", CSV, None),
         ("application/json;q=-1, text/csv;q=0.1", CSV, None),
-        # what stands in quotes separates nothing
+        # Separators in quoted strings are ignored.
         ('application/ld+json;profile="a,b";q=0.1, text/turtle;q=0.5, text/csv', CSV, TURTLE),
         ('application/ld+json;profile="a;q=0", */*;q=0.1', JSON, JSON_LD),
         ('application/ld+json;profile="\\",text/turtle', None, JSON_LD),
-        # none
+        # No acceptable format
         ("text/html", None, None),
         ("image/*", None, None),
         ("*/*;q=0", None, None),
@@ -103,11 +103,11 @@ BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,*/*;
         ("nonsense", None, None),
     ],
 )
-def test_the_format_an_accept_header_gets(accept, result, graph):
-    """RFC 9110, 12.5.1; None is NotAcceptable."""
+def test_accept_header_selects_expected_format(accept, result, graph):
+    """RFC 9110, 12.5.1. None stands for NotAcceptable."""
     for formats, wanted in ((RESULTS, result), (GRAPHS, graph)):
         if wanted is None:
-            with pytest.raises(NotAcceptable, match="there are") as caught:
+            with pytest.raises(NotAcceptable, match="Accept") as caught:
                 negotiate(accept, formats)
             assert formats[0].media_type in caught.value.description
         else:
@@ -115,8 +115,7 @@ def test_the_format_an_accept_header_gets(accept, result, graph):
 
 
 @given(st.text() | st.text('*/;=,q.0159aptexcsv+ \t"-'))
-def test_any_header_is_a_format_or_not_acceptable(accept):
-    """Nothing else comes of it."""
+def test_arbitrary_accept_header_gives_format_or_not_acceptable(accept):
     for formats in (RESULTS, GRAPHS):
         try:
             assert negotiate(accept, formats) in formats
@@ -125,24 +124,22 @@ def test_any_header_is_a_format_or_not_acceptable(accept):
 
 
 @pytest.mark.parametrize("format_", [*RESULTS, *GRAPHS])
-def test_each_format_is_had_by_its_own_name(format_):
-    """With or without the parameters that we send ourselves."""
+def test_each_format_is_selected_by_its_own_media_type(format_):
     for formats in (RESULTS, GRAPHS):
         if format_ in formats:
             assert negotiate(format_.media_type, formats) is format_
             assert negotiate(format_.content_type, formats) is format_
 
 
-def test_text_formats_say_their_charset():
-    """JSON and XML tell it themselves (RFC 8259, RFC 7303)."""
+def test_only_text_formats_declare_a_charset():
+    """JSON and XML define their own encoding (RFC 8259, RFC 7303)."""
     assert [format_.charset for format_ in RESULTS] == [False, False, True, True]
     assert CSV.content_type == "text/csv; charset=utf-8"
     assert JSON.content_type == "application/sparql-results+json"
 
 
 @pytest.mark.parametrize("form", list(QueryForm))
-def test_the_formats_of_each_form(form):
-    """CONSTRUCT and DESCRIBE give graphs, SELECT and ASK rows."""
+def test_query_form_determines_available_formats(form):
     assert formats_of(form) is (GRAPHS if form.name in {"CONSTRUCT", "DESCRIBE"} else RESULTS)
 
 
@@ -161,8 +158,7 @@ def test_the_formats_of_each_form(form):
         ("text/x-nquads", RdfFormat.N_QUADS),
     ],
 )
-def test_the_reader_of_a_media_type(content_type, format_):
-    """By its essence, in any case, whatever its parameters."""
+def test_content_type_selects_rdf_parser(content_type, format_):
     assert rdf_format(content_type) == format_
 
 
@@ -172,15 +168,14 @@ def test_the_reader_of_a_media_type(content_type, format_):
         (None, "needs a Content-Type"),
         ("", "needs a Content-Type"),
         ("; charset=utf-8", "needs a Content-Type"),
-        ("text/plain", "'text/plain' is not read here"),
-        ("application/json", "'application/json' is not read here"),
+        ("text/plain", "'text/plain'"),
+        ("application/json", "'application/json'"),
         ("text/csv", "text/turtle"),
-        ("*/*", "not read"),
+        ("*/*", "*/*"),
     ],
 )
-def test_what_has_no_reader_is_refused(content_type, said):
-    """Types that are absent, too vague or not RDF; the sentence lists those that are read."""
-    with pytest.raises(UnsupportedMediaType, match="there are text/turtle") as caught:
+def test_missing_vague_or_non_rdf_content_type_is_rejected(content_type, said):
+    with pytest.raises(UnsupportedMediaType, match="text/turtle") as caught:
         rdf_format(content_type)
     assert said in caught.value.description
 
@@ -198,6 +193,5 @@ def test_what_has_no_reader_is_refused(content_type, said):
         ('a/b; boundary="x;charset=y"; charset=z', "a/b", "z"),
     ],
 )
-def test_a_media_type_and_its_parameters(content_type, kind, charset):
-    """The essence in lower case; a parameter unquoted."""
+def test_content_type_is_split_into_media_type_and_parameters(content_type, kind, charset):
     assert (essence(content_type), parameter(content_type, "charset")) == (kind, charset)

@@ -1,4 +1,4 @@
-"""What an update changed, as JSON in the shape of SEPA's engine."""
+"""Tests for encoding the quads that an update changed, in the JSON format of SEPA's engine."""
 
 from __future__ import annotations
 
@@ -26,13 +26,11 @@ def decoded(value):
     return Quad(*(decode_term(value[name]) for name in ("subject", "predicate", "object")), graph)
 
 
-def test_nothing():
-    """Both lists are there."""
+def test_empty_delta_encodes_two_empty_lists():
     assert encode_quad_delta(delta()) == '{"added":[],"removed":[]}'
 
 
-def test_a_change_of_one_value():
-    """Terms as in Results JSON; the default graph has Jena's name, a named one its own."""
+def test_replaced_value_encodes_as_added_and_removed_quad():
     encoded = encode_quad_delta(delta([Quad(S, P, Literal("new"), G)], [Quad(S, P, Literal(1))]))
     assert json.loads(encoded) == {
         "added": [
@@ -54,8 +52,8 @@ def test_a_change_of_one_value():
     }
 
 
-def test_the_graph_stands_first():
-    """Readers that stream get it before the triple, as SEPA sends it."""
+def test_graph_is_encoded_before_the_triple():
+    """SEPA uses this order, and streaming parsers may rely on it."""
     encoded = encode_quad_delta(delta([Quad(S, P, S, BlankNode("g"))]))
     (quad,) = json.loads(encoded, object_pairs_hook=list)[0][1]
     assert [name for name, _ in quad] == ["graph", "subject", "predicate", "object"]
@@ -71,14 +69,12 @@ def test_the_graph_stands_first():
         Triple(S, P, Triple(S, P, Literal("deep"))),
     ],
 )
-def test_every_kind_of_object(value):
-    """It comes back as the term that it was."""
+def test_every_kind_of_object_round_trips(value):
     (quad,) = json.loads(encode_quad_delta(delta([Quad(S, P, value)])))["added"]
     assert decode_term(quad["object"]) == value
 
 
-def test_graphs_without_quads_are_not_told():
-    """SEPA's shape has no place for them."""
+def test_created_and_dropped_empty_graphs_are_not_encoded():
     assert encode_quad_delta(delta(created=frozenset([G]), dropped=frozenset([S]))) == encode_quad_delta(
         delta()
     )
@@ -86,8 +82,7 @@ def test_graphs_without_quads_are_not_told():
 
 @given(st.frozensets(quads, max_size=5), st.frozensets(quads, max_size=5))
 @examples(200)
-def test_all_of_a_change_comes_back(inserted, deleted):
-    """Each quad once, on its side; the text is one line of JSON."""
+def test_quad_delta_round_trips_as_one_line_of_json(inserted, deleted):
     encoded = encode_quad_delta(delta(inserted, deleted))
     sides = json.loads(encoded)
     assert list(sides) == ["added", "removed"]

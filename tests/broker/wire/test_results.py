@@ -1,4 +1,4 @@
-"""Results JSON as notifications carry it, held against Oxigraph's own reader and writer of the format."""
+"""Tests for the Results JSON codec of notifications, compared with Oxigraph's parser and writer."""
 
 from __future__ import annotations
 
@@ -81,15 +81,13 @@ json_values = st.recursive(
 
 
 @given(row_lists)
-def test_rows_come_back_as_they_were(rows):
-    """Whatever terms are in them, in their order, the unbound left unbound."""
+def test_rows_round_trip_through_results_json(rows):
     assert parse_results(encode_rows(VARS, rows)) == Bindings(VARS, tuple(rows))
     assert parse_results(encode_rows(VARS, rows).encode()).rows == tuple(rows)
 
 
 @given(row_lists)
-def test_oxigraph_reads_the_same_rows_and_writes_the_same_document(rows):
-    """Its reader and its writer are the judges of the format."""
+def test_encoding_agrees_with_oxigraph_parser_and_writer(rows):
     text = encode_rows(VARS, rows)
     read = pyoxigraph.parse_query_results(text, format=QueryResultsFormat.JSON)
     assert [variable.value for variable in read.variables] == list(VARS)
@@ -99,14 +97,12 @@ def test_oxigraph_reads_the_same_rows_and_writes_the_same_document(rows):
 
 
 @given(row_lists, row_lists)
-def test_a_delta_comes_back_as_it_was(added, removed):
-    """Both bags, with their multiplicities."""
+def test_delta_round_trips_with_multiplicities(added, removed):
     delta = BindingsDelta.between(VARS, Counter(removed), Counter(added))
     assert decode_delta(json.loads(b"{%b}" % encode_delta(delta))) == delta
 
 
-def test_a_delta_is_encoded_once():
-    """Many subscribers, the same bytes."""
+def test_delta_encoding_is_cached():
     delta = BindingsDelta(("x",), Counter([(Literal("1"),)]), Counter())
     first, kept = encode_delta(delta), delta.encoded
     assert encode_delta(delta) is first
@@ -133,33 +129,29 @@ def test_a_delta_is_encoded_once():
         ),
     ],
 )
-def test_the_spelling_of_each_kind_of_term(term, text):
-    """As Results JSON 3.2.2 has it, nothing more escaped than must be."""
+def test_each_kind_of_term_has_specified_encoding(term, text):
     assert encode_term(term) == text
     assert decode_term(json.loads(text)) == term
 
 
-def test_the_old_name_of_typed_literals_is_read():
-    """`typed-literal` is what SPARQL 1.0 called them."""
+def test_legacy_typed_literal_is_decoded():
+    """SPARQL 1.0 used this type name."""
     assert decode_term({"type": "typed-literal", "value": "7", "datatype": f"{XSD}integer"}) == Literal(7)
 
 
-def test_an_empty_answer_has_its_shape():
-    """Head and bindings are there even when nothing is in them."""
+def test_empty_results_still_have_head_and_bindings():
     assert encode_rows(("x", "y"), []) == '{"head":{"vars":["x","y"]},"results":{"bindings":[]}}'
     assert encode_rows((), [(), ()]) == '{"head":{"vars":[]},"results":{"bindings":[{},{}]}}'
 
 
 @pytest.mark.parametrize("value", [True, False])
-def test_ask_is_one_row(value):
-    """Over the variable `boolean`."""
+def test_ask_result_decodes_to_one_boolean_row(value):
     assert decode_bindings({"head": {}, "boolean": value}) == Bindings(("boolean",), ((Literal(value),),))
 
 
 @settings(max_examples=examples(300))
 @given(json_values)
-def test_any_json_value_is_rows_or_a_protocol_error(value):
-    """Nothing else comes out of the reader, whatever a broker sends."""
+def test_arbitrary_json_gives_rows_or_protocol_error(value):
     for read in (
         decode_bindings,
         decode_term,
@@ -170,8 +162,7 @@ def test_any_json_value_is_rows_or_a_protocol_error(value):
 
 
 @given(st.binary() | st.text(st.characters()))
-def test_any_bytes_are_rows_or_a_protocol_error(data):
-    """Not JSON, not UTF-8, not Results JSON: one kind of error."""
+def test_arbitrary_bytes_give_rows_or_protocol_error(data):
     with suppress(ProtocolError):
         parse_results(data)
 
@@ -222,15 +213,13 @@ def test_any_bytes_are_rows_or_a_protocol_error(data):
         },
     ],
 )
-def test_malformed_documents_are_refused(document):
-    """A member is missing or of the wrong kind, or a term is none."""
+def test_malformed_results_raise_protocol_error(document):
     with pytest.raises(ProtocolError):
         decode_bindings(document)
 
 
 @pytest.mark.parametrize("member", ["addedResults", "removedResults"])
-def test_a_notification_needs_both_sides(member):
-    """An empty object is an empty bag; an absent one is an error."""
+def test_notification_requires_added_and_removed_results(member):
     empty = {"addedResults": {}, "removedResults": {}}
     assert not decode_delta(empty)
     with pytest.raises(ProtocolError, match=member):
@@ -238,7 +227,6 @@ def test_a_notification_needs_both_sides(member):
 
 
 @pytest.mark.parametrize("text", ["[" * 100_000, '{"head":' * 100_000])
-def test_nesting_without_end_is_a_protocol_error(text):
-    """The JSON reader's recursion limit is the broker's fault no more than any other malformed text."""
+def test_extreme_nesting_raises_protocol_error(text):
     with pytest.raises(ProtocolError):
         parse_results(text)

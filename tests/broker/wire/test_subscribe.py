@@ -1,4 +1,4 @@
-"""The Secure Event Protocol's messages: what real clients send, what they are sent, and both codecs face to face."""
+"""Tests for the Secure Event Protocol's messages: transcripts of real clients, round trips, and invalid input."""
 
 from __future__ import annotations
 
@@ -37,13 +37,13 @@ INTEGER = "^^<http://www.w3.org/2001/XMLSchema#integer>"
 
 
 def golden(name):
-    """The transcripts of a file, each a test of its own."""
-    found = json.loads((GOLDEN / f"{name}.json").read_text(encoding="utf-8"))
-    return [pytest.param(entry, id=entry["name"]) for entry in found]
+    """Load the transcripts in a golden file as pytest parameters."""
+    results = json.loads((GOLDEN / f"{name}.json").read_text(encoding="utf-8"))
+    return [pytest.param(entry, id=entry["name"]) for entry in results]
 
 
-def term(text):
-    """A term from its N-Triples form, as far as the transcripts need it."""
+def parse_term(text):
+    """Parse the subset of N-Triples terms that the transcripts use."""
     if text is None:
         return None
     if text.startswith("<"):
@@ -54,40 +54,40 @@ def term(text):
     return Literal(int(value)) if tag == INTEGER else Literal(value, language=tag[1:])
 
 
-def client_noun(entry):
-    """The message that a transcript of a client means."""
+def expected_client_message(entry):
+    """Build the message that a client's transcript should decode to."""
     if "unsubscribe" in entry:
         return UnsubscribeMessage(**entry["unsubscribe"])
-    said = entry["subscribe"]
-    query = Query(said["sparql"], tuple(said["default_graphs"]), tuple(said["named_graphs"]))
-    return SubscribeMessage(query, said["alias"], said["authorization"])
+    value = entry["subscribe"]
+    query = Query(value["sparql"], tuple(value["default_graphs"]), tuple(value["named_graphs"]))
+    return SubscribeMessage(query, value["alias"], value["authorization"])
 
 
-def broker_noun(entry):
-    """The message that a transcript of a broker means."""
+def expected_broker_message(entry):
+    """Build the message that a broker's transcript should decode to."""
     if "unsubscribed" in entry:
         return Unsubscribed(**entry["unsubscribed"])
     if "failure" in entry:
         return Failure(**entry["failure"])
-    told = entry["notification"]
+    reported = entry["notification"]
     added, removed = (
-        Counter(tuple(term(text) for text in row) for row in told[side]) for side in ("added", "removed")
+        Counter(tuple(parse_term(text) for text in row) for row in reported[side])
+        for side in ("added", "removed")
     )
-    delta = BindingsDelta(tuple(told["vars"]), added, removed)
-    return Notification(told["spuid"], told["alias"], told["sequence"], delta)
+    delta = BindingsDelta(tuple(reported["vars"]), added, removed)
+    return Notification(reported["spuid"], reported["alias"], reported["sequence"], delta)
 
 
 @pytest.mark.parametrize("entry", golden("client"))
-def test_what_real_clients_say_is_understood(entry):
-    """The variants that sepy, sepa-js and the Java clients send, and what they mean."""
-    noun = client_noun(entry)
+def test_messages_of_real_clients_are_decoded(entry):
+    """The transcripts are from sepy, sepa-js and the Java clients."""
+    noun = expected_client_message(entry)
     assert decode_client(entry["text"]) == noun
     assert decode_client(encode_client(noun)) == noun
 
 
 @pytest.mark.parametrize("entry", golden("refused"))
-def test_what_is_no_message_is_refused_with_sepas_code(entry):
-    """And with the request's alias where one can be read, so that its sender knows what failed."""
+def test_invalid_client_message_is_rejected_with_sepa_code_and_alias(entry):
     with pytest.raises(MessageError) as caught:
         decode_client(entry["text"])
     assert (caught.value.code, caught.value.alias) == (entry["code"], entry["alias"])
@@ -95,24 +95,22 @@ def test_what_is_no_message_is_refused_with_sepas_code(entry):
 
 
 @pytest.mark.parametrize("entry", golden("broker"))
-def test_what_the_broker_says_byte_for_byte(entry):
-    """Both members in full shape, `alias` only where there is one, the error flat."""
-    noun = broker_noun(entry)
+def test_broker_messages_match_golden_bytes(entry):
+    noun = expected_broker_message(entry)
     assert encode_broker(noun) == entry["text"]
     assert decode_broker(entry["text"]) == noun
     assert decode_broker(entry["text"].encode()) == noun
 
 
-def test_older_brokers_are_understood():
-    """The TR leaves an empty side an empty object."""
+def test_empty_object_from_older_brokers_means_no_rows():
     full = '{"head":{"vars":["x"]},"results":{"bindings":[{"x":{"type":"bnode","value":"b"}}]}}'
     for added, removed in ((full, "{}"), ("{}", full)):
-        told = decode_broker(
+        reported = decode_broker(
             f'{{"notification":{{"spuid":"s","sequence":1,"addedResults":{added},"removedResults":{removed}}}}}'
         )
-        assert isinstance(told, Notification)
-        assert told.delta.vars == ("x",)
-        assert sum((told.delta.added + told.delta.removed).values()) == 1
+        assert isinstance(reported, Notification)
+        assert reported.delta.vars == ("x",)
+        assert sum((reported.delta.added + reported.delta.removed).values()) == 1
 
 
 @pytest.mark.parametrize(
@@ -127,14 +125,12 @@ def test_older_brokers_are_understood():
         ),
     ],
 )
-def test_an_error_with_missing_members_is_still_an_error(document, failure):
-    """What is absent or of another kind is filled in."""
+def test_error_with_missing_fields_gets_defaults(document, failure):
     assert decode_failure(document) == failure
     assert decode_broker(json.dumps(document)) == failure
 
 
-def test_a_failure_becomes_our_clients_exception():
-    """With the broker's own code, status and sentence."""
+def test_failure_converts_to_broker_refused():
     error = refusal(Failure("parsing failed", 400, "line 1"))
     assert isinstance(error, BrokerRefused)
     assert (error.code, error.status, error.description) == ("parsing failed", 400, "line 1")
@@ -161,19 +157,17 @@ def test_a_failure_becomes_our_clients_exception():
         '{"unsubscribed":{}}',
     ],
 )
-def test_what_no_broker_says_is_a_protocol_error(text):
-    """Members that are missing or of the wrong kind."""
+def test_malformed_broker_message_raises_protocol_error(text):
     with pytest.raises(ProtocolError):
         decode_broker(text)
 
 
-def test_a_sequence_without_end_is_a_protocol_error():
-    """JSON's numbers can be larger than any float."""
+def test_infinite_sequence_number_raises_protocol_error():
     with pytest.raises(ProtocolError):
         decode_broker('{"notification":{"spuid":"s","sequence":1e999,"addedResults":{},"removedResults":{}}}')
 
 
-# --- face to face -----------------------------------------------------------------------------------------------
+# Round trips
 
 words = st.text(min_size=1)
 graphs = st.lists(words, max_size=2).map(tuple)
@@ -204,14 +198,12 @@ broker_messages = st.one_of(
 
 
 @given(client_messages)
-def test_the_broker_understands_our_clients(message):
-    """Whatever the query, graphs, alias and token are."""
+def test_client_messages_round_trip(message):
     assert decode_client(encode_client(message)) == message
 
 
 @given(broker_messages)
-def test_our_clients_understand_the_broker(message):
-    """Whatever the message is; its text is JSON and UTF-8."""
+def test_broker_messages_round_trip(message):
     text = encode_broker(message)
     assert decode_broker(text) == message
     assert decode_broker(text.encode()) == message
@@ -231,8 +223,7 @@ def test_our_clients_understand_the_broker(message):
         ("[]", False, None),
     ],
 )
-def test_what_a_client_says_of_resuming(said, resumable, resume):
-    """An object is a client that can; what is in it and not understood is one that begins."""
+def test_resume_field_sets_resumable_and_position(said, resumable, resume):
     message = decode_client(f'{{"subscribe":{{"sparql":"ASK {{}}","resume":{said}}}}}')
     assert isinstance(message, SubscribeMessage)
     assert (message.resumable, message.resume) == (resumable, resume)
@@ -247,22 +238,21 @@ def test_what_a_client_says_of_resuming(said, resumable, resume):
         ('{"alias":"é\udfffé"}', '{"alias":"é\\udfffé"}'.encode()),
     ],
 )
-def test_a_lone_surrogate_leaves_as_the_escape_it_came_as(text, data):
-    """UTF-8 has no bytes for it, and a client that sent one must know its own alias again."""
+def test_lone_surrogate_is_encoded_as_json_escape(text, data):
+    """A client must recognize its own alias, which UTF-8 cannot encode."""
     assert utf8(text) == data
 
 
 @pytest.mark.parametrize("message", [Unsubscribed("\ud800"), Failure("c", 400, "\ud800", "\udfff")])
-def test_half_a_pair_passes_in_any_message(message):
-    """Also around rows, which are bytes already."""
+def test_lone_surrogate_round_trips_in_every_message_type(message):
     delta = BindingsDelta(("x",), Counter([(Literal("é"),)]), Counter())
-    told = Notification("s", "\ud800", 1, delta)
+    reported = Notification("s", "\ud800", 1, delta)
 
     assert decode_broker(broker_bytes(message)) == message
-    assert decode_broker(broker_bytes(told)) == told
+    assert decode_broker(broker_bytes(reported)) == reported
 
 
-# --- what is not of the protocol -----------------------------------------------------------------------------------
+# Invalid input
 
 MEMBERS = [
     "subscribe",
@@ -296,16 +286,14 @@ json_texts = st.recursive(
 
 @settings(max_examples=examples(300))
 @given(st.text(st.characters()) | json_texts)
-def test_any_text_is_a_message_or_a_message_error(text):
-    """Of a client; lone surrogates included."""
+def test_arbitrary_client_text_gives_message_or_message_error(text):
     with suppress(MessageError):
         assert isinstance(decode_client(text), SubscribeMessage | UnsubscribeMessage)
 
 
 @settings(max_examples=examples(300))
 @given(st.text(st.characters()) | st.binary() | json_texts.filter(lambda text: "Infinity" not in text))
-def test_any_text_of_a_broker_is_a_message_or_a_protocol_error(text):
-    """Our clients meet brokers that are not ours."""
+def test_arbitrary_broker_text_gives_message_or_protocol_error(text):
     with suppress(ProtocolError):
         assert isinstance(decode_broker(text), Notification | Unsubscribed | Failure)
 
@@ -313,37 +301,33 @@ def test_any_text_of_a_broker_is_a_message_or_a_protocol_error(text):
 @pytest.mark.parametrize(
     "text", ["[" * 100_000, '{"subscribe":' * 100_000, '{"subscribe":{"sparql":"x","y":' + "[" * 100_000]
 )
-def test_nesting_without_end_is_refused(text):
-    """The reader's recursion limit is told, not met."""
+def test_deeply_nested_client_message_is_rejected(text):
     with pytest.raises(MessageError, match="nested too deeply") as caught:
         decode_client(text)
     assert caught.value.code == "JsonParseException"
 
 
-def test_a_broker_that_nests_without_end_misbehaves():
-    """As any other text that is no message."""
+def test_deeply_nested_broker_message_raises_protocol_error():
     with pytest.raises(ProtocolError):
         decode_broker('{"notification":' * 100_000)
 
 
-def test_lone_surrogates_are_read_as_they_stand():
-    """JSON may hold them escaped; what can't take them refuses them later, by their request's alias."""
-    said = decode_client('{"subscribe":{"sparql":"ASK {} # \\ud800","alias":"\\udc00"}}')
-    assert said == SubscribeMessage(Query("ASK {} # \ud800"), "\udc00")
+def test_lone_surrogates_are_decoded_unchanged():
+    value = decode_client('{"subscribe":{"sparql":"ASK {} # \\ud800","alias":"\\udc00"}}')
+    assert value == SubscribeMessage(Query("ASK {} # \ud800"), "\udc00")
     with pytest.raises(MessageError) as caught:
         decode_client('{"\\ud800":{},"alias":"\\udc00"}')
     assert caught.value.alias == "\udc00"
     assert str(caught.value).encode(), "the description can be sent"
 
 
-def test_a_whole_surrogate_pair_is_one_character():
-    """Escaped, as many writers of JSON do."""
-    said = decode_client('{"subscribe":{"sparql":"ASK {} # \\ud83d\\uDE00","alias":"\\ud83d\\ude00"}}')
-    assert said == SubscribeMessage(Query("ASK {} # \U0001f600"), "\U0001f600")
+def test_escaped_surrogate_pair_decodes_to_one_character():
+    value = decode_client('{"subscribe":{"sparql":"ASK {} # \\ud83d\\uDE00","alias":"\\ud83d\\ude00"}}')
+    assert value == SubscribeMessage(Query("ASK {} # \U0001f600"), "\U0001f600")
 
 
-def test_a_long_number_is_refused():
-    """Python reads no integer of more than 4,300 digits."""
+def test_overlong_integer_is_rejected():
+    """Python does not parse integers with more than 4,300 digits."""
     with pytest.raises(MessageError, match="not JSON"):
         decode_client('{"subscribe":{"sparql":"ASK {}","timeout":' + "9" * 5000 + "}}")
 
@@ -357,14 +341,12 @@ def test_a_long_number_is_refused():
         ('{"renew":{}}', None, None),
     ],
 )
-def test_a_renew_is_read(text, token, alias):
-    """Its token is at either place, as that of a subscribe."""
+def test_renew_token_is_found_inside_or_beside_the_request(text, token, alias):
     assert decode_client(text) == RenewMessage(token, alias)
 
 
 @pytest.mark.parametrize("body", ["7", "null", '"Bearer x"', "[]"])
-def test_a_renew_is_an_object(body):
-    """Otherwise it is told with its alias."""
+def test_renew_that_is_not_an_object_is_rejected_with_its_alias(body):
     with pytest.raises(MessageError) as refused:
         decode_client(f'{{"renew":{body},"alias":"x"}}')
 
@@ -372,26 +354,22 @@ def test_a_renew_is_an_object(body):
 
 
 @pytest.mark.parametrize("message", [RenewMessage("a.b.c"), RenewMessage("a.b.c", "x"), RenewMessage(None)])
-def test_a_renew_comes_back_as_it_was_written(message):
-    """Client to broker."""
+def test_renew_request_round_trips(message):
     assert decode_client(encode_client(message)) == message
 
 
 @pytest.mark.parametrize("message", [Renewed(5), Renewed(0, 'x"\ud800'), Renewed(None)])
-def test_the_answer_to_a_renew_comes_back_as_it_was_written(message):
-    """Broker to client; in UTF-8 too."""
+def test_renew_response_round_trips(message):
     assert decode_broker(encode_broker(message)) == message
 
 
 @pytest.mark.parametrize("body", ["null", "{}", '{"expires_in":"x"}', '{"expires_in":[]}'])
-def test_an_answer_to_a_renew_that_is_none_is_refused(body):
-    """Rather than taken for one."""
+def test_malformed_renew_response_raises_protocol_error(body):
     with pytest.raises(ProtocolError):
         decode_broker(f'{{"renewed":{body}}}')
 
 
-def test_no_token_is_in_what_a_message_looks_like():
-    """Logs and tracebacks show messages."""
+def test_message_repr_does_not_contain_token():
     messages = (
         RenewMessage("secret"),
         SubscribeMessage(Query("ASK {}"), authorization="secret"),
@@ -404,7 +382,7 @@ def test_no_token_is_in_what_a_message_looks_like():
     ("member", "named"),
     [({}, ("urn:g",)), ({"named-graph-uri": None}, ("urn:g",)), ({"named-graph-uri": []}, ())],
 )
-def test_default_graphs_alone_are_found_by_graph_too(member, named):
-    """As SEPA's applications expect; who says that there are no named ones has none."""
+def test_named_graphs_default_to_the_default_graphs(member, named):
+    """SEPA applications expect this unless they send an empty list."""
     text = json.dumps({"subscribe": {"sparql": "ASK {}", "default-graph-uri": "urn:g", **member}})
     assert decode_client(text).query == Query("ASK {}", ("urn:g",), named)

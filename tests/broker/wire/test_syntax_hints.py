@@ -1,4 +1,4 @@
-"""What people leave in files of settings and profiles is named."""
+"""Tests for the hints about common mistakes in settings files and profiles."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from triplewire.jsap.documents import MalformedProfile, parse
         ('{"host": \u201ca\u201d}', "LEFT DOUBLE QUOTATION MARK"),
     ],
 )
-def test_in_a_profile(text, cause):
+def test_json_profile_error_names_the_likely_mistake(text, cause):
     with pytest.raises(MalformedProfile, match=cause):
         parse(text)
 
 
-def test_in_toml():
+def test_toml_error_names_the_unexpected_character():
     assert toml_of(b"a = 1\rb = 2\r\n") == {"a": 1, "b": 2}
     with pytest.raises(ValueError, match=r"line 2, column 4\); there is U\+00A0 NO-BREAK SPACE"):
         toml_of("a = 1\nb =\xa02".encode())

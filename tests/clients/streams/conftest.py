@@ -14,7 +14,7 @@ def stream():
 
 @pytest.fixture
 def quick():
-    """Settings with which nothing is waited for."""
+    """Return settings with very short retry and buffering delays."""
     return StreamSettings(
         timeout_s=30, backoff_first_s=0.001, backoff_longest_s=0.01, retry_after_max_s=0.01, buffering_s=0.001
     )
@@ -22,7 +22,7 @@ def quick():
 
 @pytest.fixture
 def item():
-    """Makes items by their number."""
+    """Return a factory that creates an event from a number."""
 
     def made(number: int, **fields) -> Item:
         return Item(f"e{number}", "s", "text/plain", f"body {number}".encode(), **fields)

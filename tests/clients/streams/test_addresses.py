@@ -20,14 +20,12 @@ BASE = "http://h:1/events"
         ("http://t/consume/events", "http://t/consume/events/compressed", "http://t/consume/events/publish"),
     ],
 )
-def test_any_url_of_a_stream_leads_to_the_others(given, read, written):
-    """One that can be followed is taken as it is; a single segment is a stream's name, whatever it is."""
+def test_consume_and_publish_urls_derive_from_any_stream_url(given, read, written):
     assert followed_url(given) == read
     assert published_url(given) == written
 
 
-def test_which_access_is_meant_can_be_said():
-    """Where the URL does not say it."""
+def test_endpoint_argument_applies_if_url_has_none():
     assert followed_url(BASE, "priority") == f"{BASE}/priority"
     assert followed_url(f"{BASE}/stream", "priority") == f"{BASE}/stream"
     assert published_url(BASE, "publish-cont") == f"{BASE}/publish-cont"
@@ -36,8 +34,7 @@ def test_which_access_is_meant_can_be_said():
 @pytest.mark.parametrize(
     "url", ["http://h", "http://h/", "ws://h/events", "/events", "events", "http:///events"]
 )
-def test_what_is_no_stream_is_refused(url):
-    """With an example of one."""
+def test_url_without_stream_is_rejected_with_an_example(url):
     with pytest.raises(ValueError, match="like http://localhost:8001/events"):
         followed_url(url)
     with pytest.raises(ValueError, match="like http"):
@@ -59,6 +56,5 @@ def test_what_is_no_stream_is_refused(url):
         ("/events/compressed?x=/consume/events/compressed", False),
     ],
 )
-def test_a_tracker_is_known_by_its_path(path, tracker):
-    """A stream may be called `consume`."""
+def test_tracker_url_is_recognized_by_its_path(path, tracker):
     assert is_at_tracker(f"https://h:1{path}") is tracker

@@ -13,7 +13,7 @@ ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nX-A: b\r\n\r\nok"
 
 @asynccontextmanager
 async def server(work):
-    """A server that does `work(reader, writer)` with each connection."""
+    """Run a server that calls `work(reader, writer)` for each connection, and yield its URL."""
 
     async def connected(reader, writer):
         with suppress(OSError, asyncio.IncompleteReadError):
@@ -37,27 +37,26 @@ async def posting(work):
             await post.close()
 
 
-async def test_head_and_chunks_are_sent_as_they_come():
-    """With their lengths, and the last one when it ends."""
-    heard = []
+async def test_head_and_chunks_are_sent_immediately():
+    received = []
 
     async def work(reader, writer):
-        heard.append(await reader.readuntil(b"\r\n\r\n"))
-        heard.append(await reader.readexactly(len(b"3\r\none\r\n")))
-        heard.append(await reader.readuntil(b"0\r\n\r\n"))
+        received.append(await reader.readuntil(b"\r\n\r\n"))
+        received.append(await reader.readexactly(len(b"3\r\none\r\n")))
+        received.append(await reader.readuntil(b"0\r\n\r\n"))
         writer.write(ANSWER)
 
     async with posting(work) as post:
         await post.send(b"one")
-        await until(lambda: len(heard) == 2)
-        assert heard[1:] == [b"3\r\none\r\n"]
+        await until(lambda: len(received) == 2)
+        assert received[1:] == [b"3\r\none\r\n"]
         await post.send(b"0123456789abcdefg")
         reply = await post.finish(30)
 
-    head = heard[0].split(b"\r\n")
+    head = received[0].split(b"\r\n")
     assert head[0] == b"POST /events/publish-cont?a=b HTTP/1.1"
     assert {b"Transfer-Encoding: chunked", b"X-Token: t"} < set(head)
-    assert heard[2] == b"11\r\n0123456789abcdefg\r\n0\r\n\r\n"
+    assert received[2] == b"11\r\n0123456789abcdefg\r\n0\r\n\r\n"
     assert (reply.status, reply.headers["x-a"], reply.body) == (200, "b", b"ok")
 
 
@@ -67,8 +66,7 @@ async def sending(post):
         await asyncio.sleep(0.001)
 
 
-async def test_an_answer_before_the_end_stops_the_sending():
-    """Also where the server closes the connection behind it."""
+async def test_early_response_stops_sending():
 
     async def work(reader, writer):
         await reader.readuntil(b"\r\n\r\n")
@@ -81,8 +79,7 @@ async def test_an_answer_before_the_end_stops_the_sending():
         assert (await post.finish(30)).status == 401
 
 
-async def test_a_connection_that_breaks_is_a_loss():
-    """In the body, and before the answer."""
+async def test_closed_connection_raises_connection_lost():
 
     async def work(reader, writer):
         await reader.readuntil(b"\r\n\r\n")
@@ -92,8 +89,7 @@ async def test_a_connection_that_breaks_is_a_loss():
             await post.finish(30)
 
 
-async def test_no_answer_in_time_is_a_loss():
-    """The server may be stuck."""
+async def test_response_timeout_raises_connection_lost():
 
     async def work(reader, writer):
         await reader.read()
@@ -104,8 +100,7 @@ async def test_no_answer_in_time_is_a_loss():
 
 
 @pytest.mark.parametrize("said", [b"SSH-2.0\r\n\r\n", b"HTTP/1.1 two\r\n\r\n"])
-async def test_what_is_no_http_is_told(said):
-    """It is no loss: another time would not be better."""
+async def test_non_http_response_raises_broker_misbehaved(said):
 
     async def work(reader, writer):
         await reader.readuntil(b"\r\n\r\n")
@@ -117,8 +112,7 @@ async def test_what_is_no_http_is_told(said):
             await post.finish(30)
 
 
-async def test_an_answer_without_a_length_ends_with_the_connection():
-    """As HTTP/1.0 has it."""
+async def test_response_without_length_ends_with_connection():
 
     async def work(reader, writer):
         await reader.readuntil(b"0\r\n\r\n")
@@ -129,8 +123,7 @@ async def test_an_answer_without_a_length_ends_with_the_connection():
     assert (reply.status, reply.body) == (200, b"well")
 
 
-async def test_an_endless_answer_is_cut():
-    """The status is what counts."""
+async def test_endless_response_body_is_truncated():
 
     async def work(reader, writer):
         await reader.readuntil(b"0\r\n\r\n")
@@ -145,7 +138,6 @@ async def test_an_endless_answer_is_cut():
     assert len(reply.body) <= 64 * 1024
 
 
-async def test_nobody_there_is_told_with_the_url():
-    """As by every client."""
+async def test_unreachable_server_error_includes_url():
     with pytest.raises(ConnectionLost, match=r"can't reach http://127\.0\.0\.1:1/e/publish-cont"):
         await ChunkedPost.open("http://127.0.0.1:1/e/publish-cont", {}, StreamSettings())

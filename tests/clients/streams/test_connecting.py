@@ -1,4 +1,4 @@
-"""Where it asks for a stream, and whom it believes that there is none."""
+"""Tests for the order in which a consumer tries servers, and for which refusals it treats as final."""
 
 import pytest
 from support.followed_by_hand import (
@@ -23,8 +23,7 @@ from triplewire.clients.streams.settings import StreamSettings
 
 
 @pytest.mark.parametrize("status", [400, 403, 404, 406, 410, 429])
-def test_an_error_of_ours_ends_it(status):
-    """Any 4xx."""
+def test_client_error_status_stops_consumer(status):
     flow = following().flow()
     next(flow)
 
@@ -33,8 +32,7 @@ def test_an_error_of_ours_ends_it(status):
     assert caught.value.status == status
 
 
-def test_a_server_that_sheds_load_is_asked_again():
-    """After its Retry-After and a little more."""
+def test_overloaded_server_is_retried_after_retry_after():
     flow = following().flow()
     next(flow)
 
@@ -43,8 +41,7 @@ def test_a_server_that_sheds_load_is_asked_again():
     assert flow.send(Reply(500)).seconds < 1
 
 
-def test_nobody_there_at_first_ends_it():
-    """Later it is tried again, with growing waits."""
+def test_first_connection_failure_is_fatal_and_later_ones_back_off():
     flow = following().flow()
     next(flow)
     with pytest.raises(ConnectionLost):
@@ -60,8 +57,7 @@ def test_nobody_there_at_first_ends_it():
     assert max(waits) <= 30
 
 
-def test_a_refused_token_is_followed_by_another():
-    """Once."""
+def test_rejected_token_is_replaced_once():
 
     class Source:
         def known(self, refused=None):
@@ -77,16 +73,14 @@ def test_a_refused_token_is_followed_by_another():
         flow.send(Reply(401))
 
 
-def test_the_same_token_again_is_the_end():
-    """There is nothing better to try."""
+def test_rejected_token_without_replacement_is_fatal():
     flow = following(authorization=lambda: "only").flow()
     next(flow)
     with pytest.raises(BrokerRefused):
         flow.send(Reply(401, {}, b"no"))
 
 
-def test_a_tracker_sends_it_to_a_relay(item):
-    """It asks there as it asked the tracker, but for what only trackers are told."""
+def test_consumer_follows_tracker_redirect_to_relay(item):
     flow = tracked(settings=StreamSettings(region="eu"))[0].flow()
 
     step = next(flow)
@@ -102,10 +96,9 @@ def test_a_tracker_sends_it_to_a_relay(item):
     [ConnectionLost("dead"), Reply(503, {"retry-after": "7"}), Reply(502)],
     ids=["dead", "503", "502"],
 )
-def test_where_the_tracker_does_not_answer_it_goes_to_the_relay_that_it_had(item, silence):
-    """Then to the other places, and when all have failed it waits."""
-    follower, clock = tracked("http://plain/events/stream")
-    flow = follower.flow()
+def test_failed_tracker_falls_back_to_previous_relay_then_other_urls(item, silence):
+    consumer, clock = tracked("http://plain/events/stream")
+    flow = consumer.flow()
     followed_for(60, flow, clock, item)
     flow.send(b"")
 
@@ -124,10 +117,9 @@ def test_where_the_tracker_does_not_answer_it_goes_to_the_relay_that_it_had(item
     assert next(flow).url == TRACKER
 
 
-def test_a_relay_that_has_just_left_is_left_out(item):
-    """A tracker learns of it some seconds later; what is no stream from the beginning is an error of ours."""
-    follower, clock = tracked()
-    flow = follower.flow()
+def test_relay_that_left_the_stream_is_avoided(item):
+    consumer, clock = tracked()
+    flow = consumer.flow()
     followed_for(60, flow, clock, item, node="r1")
     flow.send(b""), next(flow), flow.send(sent_to(TWO, "r2"))
     assert flow.send(Reply(404)).url == ONE
@@ -141,10 +133,9 @@ def test_a_relay_that_has_just_left_is_left_out(item):
 
 
 @pytest.mark.parametrize("status", [401, 403, 404])
-def test_a_relay_that_refuses_us_may_be_alone_with_that(status):
-    """The tracker knows another; when that says the same, it is so."""
-    follower, _ = tracked(authorization=lambda: "secret")
-    flow = follower.flow()
+def test_refusal_is_fatal_only_after_second_relay_confirms_it(status):
+    consumer, _ = tracked(authorization=lambda: "secret")
+    flow = consumer.flow()
     next(flow), flow.send(sent_to(ONE, "r1"))
     assert isinstance(flow.send(Reply(status)), Wait)
     assert next(flow).params == (("avoid", "r1"),)
@@ -158,19 +149,17 @@ def test_a_relay_that_refuses_us_may_be_alone_with_that(status):
     flow.send(sent_to(TWO, "r2"))
     assert flow.send(OK) == Read(OK)
     flow.send(b""), next(flow), flow.send(sent_to(ONE, "r1"))
-    assert flow.send(Reply(403)) != Read(OK), "it is forgotten when another was followed"
+    assert flow.send(Reply(403)) != Read(OK), "a successful connection clears earlier refusals"
 
 
-def test_a_tracker_that_refuses_us_is_believed():
-    """Also when a relay did, for another reason."""
+def test_refusal_by_tracker_is_fatal():
     flow = tracked(authorization=lambda: "secret")[0].flow()
     next(flow), flow.send(sent_to(ONE, "r1")), flow.send(Reply(404)), next(flow)
     with pytest.raises(BrokerRefused):
         flow.send(Reply(403))
 
 
-def test_the_only_relay_that_refuses_us_is_believed_when_it_says_so_again():
-    """As soon as the tracker has no other."""
+def test_repeated_refusal_by_only_relay_is_fatal():
     flow = tracked(authorization=lambda: "secret")[0].flow()
     next(flow), flow.send(sent_to(ONE, "r1")), flow.send(Reply(403))
     assert next(flow).params == (("avoid", "r1"),)
@@ -181,12 +170,11 @@ def test_the_only_relay_that_refuses_us_is_believed_when_it_says_so_again():
         flow.send(Reply(403))
 
 
-def test_the_relay_that_we_had_can_not_say_it_twice(item):
-    """Nobody but it says so, until a tracker does, or another relay, or the tracker has no other."""
+def test_previous_relay_alone_cannot_confirm_its_refusal(item):
 
     def refused_twice():
-        follower, clock = tracked(authorization=lambda: "secret")
-        flow = follower.flow()
+        consumer, clock = tracked(authorization=lambda: "secret")
+        flow = consumer.flow()
         followed_for(3, flow, clock, item, node="r1")
         flow.send(b"")
         for _ in range(3):
@@ -216,8 +204,7 @@ def test_the_relay_that_we_had_can_not_say_it_twice(item):
         flow.send(Reply(403))
 
 
-def test_without_reconnecting_a_relay_that_refuses_us_is_the_end():
-    """There is no second one."""
+def test_relay_refusal_is_fatal_without_reconnect():
     flow = tracked(settings=StreamSettings(reconnect=False))[0].flow()
     next(flow), flow.send(sent_to(ONE, "r1"))
     with pytest.raises(BrokerRefused):
@@ -227,28 +214,25 @@ def test_without_reconnecting_a_relay_that_refuses_us_is_the_end():
 @pytest.mark.parametrize(
     "location", ["http://two/events/compressed", "https://tracker/consume/events/compressed"]
 )
-def test_a_relay_that_nobody_can_go_to_is_left_out(location):
-    """It said to the tracker that it is somewhere else, or sends us back: others are well."""
+def test_relay_with_unusable_redirect_is_avoided(location):
     url = "https://tracker/consume/events/compressed"
     flow = tracked(url=url)[0].flow()
     next(flow)
     assert isinstance(flow.send(sent_to(location, "r1")), Wait)
     assert next(flow).params == (("avoid", "r1"),)
     flow.send(sent_to("https://two/events/compressed", "r2"))
-    with pytest.raises(BrokerRefused, match="in a circle"):
+    with pytest.raises(BrokerRefused, match="circular"):
         flow.send(sent_to(url))
 
 
-def test_a_relay_that_sends_us_to_a_dead_one_is_left_out():
-    """And not only where it sends us to, of which the tracker may know nothing."""
+def test_relay_that_redirects_to_dead_server_is_avoided():
     flow = tracked()[0].flow()
     next(flow), flow.send(sent_to(ONE, "r1")), flow.send(sent_to(TWO))
     assert isinstance(flow.throw(ConnectionLost("dead")), Wait)
     assert next(flow).params == (("avoid", "r1"),)
 
 
-def test_when_no_relay_is_left_none_is_avoided():
-    """Each was slow once: a tracker that knows no other would never name one again."""
+def test_avoid_list_is_cleared_when_no_relay_is_left():
     flow = tracked()[0].flow()
     next(flow)
     for node in ("r1", "r2"):
@@ -260,8 +244,7 @@ def test_when_no_relay_is_left_none_is_avoided():
     assert next(flow).params == ()
 
 
-def test_while_another_tracker_names_relays_those_that_failed_are_avoided():
-    """Or it would name the same one for ever."""
+def test_avoid_list_persists_while_another_tracker_offers_relays():
     other = "http://other/consume/events/compressed"
     flow = tracked(other)[0].flow()
     next(flow)
@@ -272,8 +255,7 @@ def test_while_another_tracker_names_relays_those_that_failed_are_avoided():
         flow.throw(ConnectionLost("dead")), next(flow)
 
 
-def test_a_dead_relay_at_the_beginning_is_left_out(item):
-    """The tracker is there; without one nobody is."""
+def test_dead_relay_on_first_connection_is_avoided(item):
     flow = tracked()[0].flow()
     next(flow), flow.send(sent_to(ONE))
     assert isinstance(flow.throw(ConnectionLost("dead")), Wait)
@@ -286,8 +268,7 @@ def test_a_dead_relay_at_the_beginning_is_left_out(item):
         flow.throw(ConnectionLost("second"))
 
 
-def test_of_several_trackers_one_may_not_know_the_stream():
-    """The others are asked; it is an error where none does."""
+def test_tracker_404_is_fatal_only_if_all_trackers_return_it():
     flow = tracked("http://other/consume/events/compressed")[0].flow()
     next(flow)
     assert flow.send(Reply(404)).url == "http://other/consume/events/compressed"
@@ -295,8 +276,7 @@ def test_of_several_trackers_one_may_not_know_the_stream():
         flow.send(Reply(404))
 
 
-def test_without_reconnecting_the_first_failure_is_told():
-    """After all places were tried."""
+def test_first_failure_is_raised_without_reconnect():
     flow = tracked("http://plain/events", settings=StreamSettings(reconnect=False))[0].flow()
     next(flow), flow.send(Reply(503))
     with pytest.raises(BrokerRefused) as caught:
@@ -304,8 +284,7 @@ def test_without_reconnecting_the_first_failure_is_told():
     assert caught.value.status == 503
 
 
-def test_the_token_goes_to_the_relay_that_the_tracker_names():
-    """And no further; what the server there says of it tells why."""
+def test_token_is_forwarded_to_trackers_relay_and_no_further():
     flow = tracked(authorization=lambda: "secret")[0].flow()
     assert next(flow).headers["authorization"] == "Bearer secret"
     assert flow.send(sent_to(ONE)).headers["authorization"] == "Bearer secret"
@@ -315,8 +294,7 @@ def test_the_token_goes_to_the_relay_that_the_tracker_names():
         flow.send(Reply(401))
 
 
-def test_a_server_that_is_no_tracker_can_not_send_a_token_on():
-    """Unless its user trusts the other one."""
+def test_redirect_by_ordinary_server_drops_token_unless_trusted():
     url = "http://host/events/compressed"
     flow = tracked(url=url, authorization=lambda: "secret")[0].flow()
     next(flow)
@@ -327,8 +305,7 @@ def test_a_server_that_is_no_tracker_can_not_send_a_token_on():
     assert flow.send(sent_to(ONE)).headers["authorization"] == "Bearer secret"
 
 
-def test_a_token_that_a_relay_refuses_is_followed_by_another():
-    """Once, and at the relay."""
+def test_token_rejected_by_relay_is_replaced_at_that_relay():
 
     class Source:
         def known(self, refused=None):

@@ -15,8 +15,8 @@ def numbers(items):
     return [int(item.event_id[1:]) for item in items]
 
 
-class Following:
-    """A consumer on a thread, and what it gave."""
+class ThreadedConsumer:
+    """A consumer that runs on a thread and collects its events."""
 
     def __init__(self, stream, settings, **options):
         self.items = []
@@ -40,7 +40,7 @@ def follow(stream, quick):
     opened = []
 
     def opens(**options):
-        opened.append(Following(stream, quick, **options))
+        opened.append(ThreadedConsumer(stream, quick, **options))
         return opened[-1]
 
     yield opens
@@ -52,8 +52,7 @@ def follow(stream, quick):
     ("access", "coding"),
     [("", "deflate"), ("/compressed", "deflate"), ("/stream", "deflate"), ("/priority", None)],
 )
-def test_items_are_given_as_they_come(stream, follow, item, access, coding):
-    """From each of a stream's URLs, compressed where the server does it."""
+def test_events_are_delivered_from_every_endpoint(stream, follow, item, access, coding):
     following = follow(url=stream.url + access)
     stream.publish(item(1))
     stream.until(lambda: following.items)
@@ -67,8 +66,7 @@ def test_items_are_given_as_they_come(stream, follow, item, access, coding):
     assert "authorization" not in headers
 
 
-def test_without_compression_it_asks_for_none(stream, follow, item):
-    """At /stream."""
+def test_uncompressed_consumer_requests_identity_encoding(stream, follow, item):
     following = follow(compressed=False)
     stream.publish(item(1))
     stream.until(lambda: following.items)
@@ -78,8 +76,7 @@ def test_without_compression_it_asks_for_none(stream, follow, item):
 
 
 @pytest.mark.parametrize("end", ["cut", "end"])
-def test_nothing_is_lost_and_nothing_comes_twice(stream, follow, item, end):
-    """Over connections that break, or end, at any moment, with publishers going on."""
+def test_reconnects_neither_lose_nor_duplicate_events(stream, follow, item, end):
     gaps = []
     following = follow(on_gap=gaps.append)
     rng = random.Random(3)
@@ -98,8 +95,7 @@ def test_nothing_is_lost_and_nothing_comes_twice(stream, follow, item, end):
     assert gaps == []
 
 
-def test_a_server_that_sheds_load_is_asked_again(stream, follow, item):
-    """From the first request on."""
+def test_first_request_is_retried_after_server_errors(stream, follow, item):
     stream.replies.extend([(503, {"Retry-After": "0"}, b"busy"), (500, {}, b"")])
     following = follow()
     stream.publish(item(1))
@@ -107,8 +103,7 @@ def test_a_server_that_sheds_load_is_asked_again(stream, follow, item):
     assert len(stream.requests) == 3
 
 
-def test_an_error_of_ours_ends_the_iteration(stream, quick):
-    """With what the server said."""
+def test_client_error_ends_iteration_with_servers_description(stream, quick):
     stream.replies.append(
         (403, {}, b'{"error": "forbidden", "status_code": 403, "error_description": "not you"}')
     )
@@ -120,9 +115,8 @@ def test_an_error_of_ours_ends_the_iteration(stream, quick):
         list(consumer)
 
 
-def test_what_is_no_stream_ends_it(stream, quick, item):
-    """After the items before it."""
-    given = []
+def test_invalid_data_ends_iteration_after_earlier_events(stream, quick, item):
+    delivered = []
     with StreamConsumer(f"{stream.url}/priority", settings=quick) as consumer:
 
         def publish():
@@ -133,14 +127,13 @@ def test_what_is_no_stream_ends_it(stream, quick, item):
         thread = threading.Thread(target=publish)
         thread.start()
         with pytest.raises(BrokerMisbehaved):
-            given.extend(consumer)
+            delivered.extend(consumer)
         thread.join()
-    assert given == [item(1)]
+    assert delivered == [item(1)]
     assert consumer.last_seen == "e1"
 
 
-def test_nobody_there_is_told_at_once():
-    """At first."""
+def test_unreachable_server_fails_first_connection_immediately():
     with (
         StreamConsumer("http://127.0.0.1:1/events") as consumer,
         pytest.raises(ConnectionLost, match="can't reach"),
@@ -148,8 +141,7 @@ def test_nobody_there_is_told_at_once():
         next(iter(consumer))
 
 
-def test_a_token_goes_with_each_request(stream, follow, item):
-    """Another one after a refusal."""
+def test_token_is_sent_and_replaced_after_401(stream, follow, item):
     tokens = iter(["one", "two", "two"])
     stream.replies.append((401, {}, b""))
     follow(authorization=lambda: next(tokens))
@@ -157,25 +149,23 @@ def test_a_token_goes_with_each_request(stream, follow, item):
     assert [headers["authorization"] for _, _, headers in stream.requests] == ["Bearer one", "Bearer two"]
 
 
-def test_another_start_goes_on_where_the_state_ends(stream, quick, item, tmp_path):
-    """What was broken off comes again, but where `done` was called."""
+def test_new_consumer_resumes_from_state_file(stream, quick, item, tmp_path):
     state = tmp_path / "seen"
     stream.publish(*map(item, range(1, 9)))
 
     def some(count, *, done=False, **options):
         with StreamConsumer(stream.url, settings=quick, state=state, **options) as consumer:
-            given = list(islice(consumer, count))
+            delivered = list(islice(consumer, count))
             if done:
                 consumer.done()
-            return numbers(given)
+            return numbers(delivered)
 
     assert some(3, last_seen="e0") == [1, 2, 3]
     assert some(2, done=True, last_seen="e0") == [3, 4]
     assert some(2) == [5, 6]
 
 
-def test_filters_are_asked_in_turn(stream, follow, item):
-    """What one refuses the next does not see."""
+def test_event_rejected_by_one_filter_skips_later_filters(stream, follow, item):
     seen = []
     following = follow(
         filters=[lambda item: item.source_id == "s", lambda item: seen.append(item) or item.event_type == "T"]
@@ -190,39 +180,36 @@ def test_filters_are_asked_in_turn(stream, follow, item):
     assert numbers(seen) == [1, 2]
 
 
-def test_loss_and_return_are_told(stream, follow):
-    """None is a clean end."""
-    told = []
-    follow(on_disconnect=told.append, on_reconnect=lambda: told.append("back"))
+def test_disconnect_and_reconnect_callbacks_are_called(stream, follow):
+    reported = []
+    follow(on_disconnect=reported.append, on_reconnect=lambda: reported.append("back"))
     stream.end()
-    stream.until(lambda: len(told) == 2)
+    stream.until(lambda: len(reported) == 2)
 
-    assert told == [None, "back"]
+    assert reported == [None, "back"]
 
 
-async def test_it_is_the_same_under_asyncio(stream, quick, item):
-    """In one task; `async with` closes the connection."""
-    given = []
+async def test_async_consumer_delivers_events_across_reconnects(stream, quick, item):
+    delivered = []
     async with AsyncStreamConsumer(stream.url, settings=quick) as consumer:
 
         async def follow():
             async for each in consumer:
-                given.append(each)  # noqa: PERF401 - it must be seen while it goes on
+                delivered.append(each)  # noqa: PERF401 - the test reads the list during the iteration
 
         task = asyncio.create_task(follow())
         for number in range(1, 6):
-            await reached(lambda: stream.followers)
+            await wait_until(lambda: stream.followers)
             stream.publish(item(number))
             stream.cut()
-        await reached(lambda: len(given) == 5)
+        await wait_until(lambda: len(delivered) == 5)
         assert consumer.last_seen == "e5"
     await task
-    assert numbers(given) == [1, 2, 3, 4, 5]
+    assert numbers(delivered) == [1, 2, 3, 4, 5]
 
 
 @pytest.mark.parametrize("there", [True, False])
-async def test_to_close_it_ends_an_iteration_in_another_task(stream, quick, there):
-    """Whether it reads, or waits for its next attempt."""
+async def test_close_ends_iteration_in_another_task(stream, quick, there):
     consumer = AsyncStreamConsumer(
         stream.url, settings=dataclasses.replace(quick, backoff_longest_s=60, backoff_first_s=50)
     )
@@ -231,7 +218,7 @@ async def test_to_close_it_ends_an_iteration_in_another_task(stream, quick, ther
         return [each async for each in consumer]
 
     task = asyncio.create_task(follow())
-    await reached(lambda: stream.followers)
+    await wait_until(lambda: stream.followers)
     if not there:
         stream.cut()
         await asyncio.sleep(0.05)
@@ -240,33 +227,31 @@ async def test_to_close_it_ends_an_iteration_in_another_task(stream, quick, ther
         assert await task == []
 
 
-async def test_batches_are_what_has_come(stream, quick, item):
-    """To ask for another says that all of it was dealt with."""
+async def test_requesting_next_batch_marks_previous_batch_processed(stream, quick, item):
     stream.publish(item(1), item(2))
     async with AsyncStreamConsumer(stream.url, settings=quick, last_seen="none") as consumer:
         batches = consumer.batches()
         assert await anext(batches) == (item(1), item(2))
         assert consumer.last_seen == "none"
         waiting = asyncio.create_task(anext(batches))
-        await reached(lambda: consumer.last_seen == "e2")
+        await wait_until(lambda: consumer.last_seen == "e2")
         stream.publish(item(3))
         assert await waiting == (item(3),)
 
 
-async def reached(condition):
+async def wait_until(condition):
     async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110 - what is waited for is on another thread
+        while not condition():  # noqa: ASYNC110 - another thread changes the condition
             await asyncio.sleep(0.005)
 
 
-def test_a_wrong_url_is_refused_at_once():
-    """Before anything is opened."""
+def test_invalid_url_is_rejected_by_constructor():
     with pytest.raises(ValueError, match="a stream's URL"):
         StreamConsumer("http://localhost:8001")
 
 
-def test_blocks_of_other_compressors_are_read(stream, follow, item):
-    """As a server moves its consumers from one group to another."""
+def test_deflate_blocks_from_another_compressor_are_decoded(stream, follow, item):
+    """The server moves consumers between compression groups."""
     from triplewire.broker.wire.items import encode_item
 
     following = follow()

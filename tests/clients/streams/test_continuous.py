@@ -14,8 +14,7 @@ def posted(stream):
     return [item for post in stream.posts for item in post]
 
 
-async def test_what_is_published_goes_in_one_post(stream, quick, item):
-    """Which is answered at a flush."""
+async def test_events_share_one_post_until_flush(stream, quick, item):
     async with AsyncContinuousPublisher(stream.url, settings=quick) as publisher:
         for number in range(1, 51):
             await publisher.publish(item(number))
@@ -30,21 +29,19 @@ async def test_what_is_published_goes_in_one_post(stream, quick, item):
     assert headers["transfer-encoding"] == "chunked"
 
 
-async def test_a_post_ends_by_time_and_by_number(stream, quick, item):
-    """So that little has to be sent again."""
+async def test_post_ends_at_event_count_or_time_limit(stream, quick, item):
     settings = dataclasses.replace(quick, post_items=10, post_s=0.05)
     async with AsyncContinuousPublisher(stream.url, settings=settings) as publisher:
         await publisher.publish(*map(item, range(25)))
         async with asyncio.timeout(30):
-            while publisher.unanswered:  # noqa: ASYNC110 - there is nothing to be told by
+            while publisher.unanswered:  # noqa: ASYNC110 - there is no event to wait for
                 await asyncio.sleep(0.005)
 
     assert [len(post) for post in stream.posts] == [10, 10, 5]
     assert posted(stream) == [item(number) for number in range(25)]
 
 
-async def test_a_post_without_an_answer_is_sent_again_as_a_whole(stream, quick, item):
-    """Under the same ids, so that nothing comes twice."""
+async def test_unacknowledged_post_is_resent_with_same_ids(stream, quick, item):
     stream.cuts_posts = 2
     async with AsyncContinuousPublisher(stream.url, settings=quick) as publisher:
         await publisher.publish(item(1), item(2))
@@ -54,8 +51,7 @@ async def test_a_post_without_an_answer_is_sent_again_as_a_whole(stream, quick, 
     assert list(stream.items) == [item(1), item(2)]
 
 
-async def test_a_server_that_sheds_load_is_tried_again(stream, quick, item):
-    """Also where it is too busy in a 4xx."""
+async def test_post_is_retried_after_5xx_and_429(stream, quick, item):
     stream.replies.extend([(503, {"Retry-After": "0"}, b""), (500, {}, b""), (429, {}, b"")])
     async with AsyncContinuousPublisher(stream.url, settings=quick) as publisher:
         await publisher.publish(item(1))
@@ -65,8 +61,7 @@ async def test_a_server_that_sheds_load_is_tried_again(stream, quick, item):
     assert len(stream.requests) == 4
 
 
-async def test_a_refusal_ends_it(stream, quick, item):
-    """For all who wait, and all who come later."""
+async def test_rejection_is_raised_by_all_later_calls(stream, quick, item):
     stream.replies.append((403, {}, b"not you"))
     publisher = AsyncContinuousPublisher(stream.url, settings=quick)
     await publisher.publish(item(1))
@@ -75,8 +70,7 @@ async def test_a_refusal_ends_it(stream, quick, item):
             await work
 
 
-async def test_a_refused_token_is_followed_by_another(stream, quick, item):
-    """Once."""
+async def test_rejected_token_is_replaced_once(stream, quick, item):
 
     class Source:
         def known(self, refused=None):
@@ -95,20 +89,18 @@ async def test_a_refused_token_is_followed_by_another(stream, quick, item):
     assert posted(stream) == [item(1)]
 
 
-async def test_publishing_waits_while_too_much_waits(quick, item):
-    """And goes on when somebody is there to take it."""
+async def test_publish_waits_while_queue_is_full(quick, item):
     settings = dataclasses.replace(quick, waiting_items=3)
     publisher = AsyncContinuousPublisher("http://127.0.0.1:1/events", settings=settings)
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(publisher.publish(*map(item, range(20))), 0.1)
-    assert publisher.unanswered <= 3 + 3, "what waits, and what was taken for the POST that fails"
+    assert publisher.unanswered <= 3 + 3, "the queue plus the failing POST"
     await until(lambda: publisher._lost)
-    with pytest.raises(ConnectionLost, match="items were not taken in time: can't reach"):
+    with pytest.raises(ConnectionLost, match="in time: can't reach"):
         await publisher.close(0.05)
 
 
-async def test_nobody_there_is_waited_for(stream, quick, item):
-    """What was published before the server came is taken."""
+async def test_events_queued_while_server_is_down_are_delivered_later(stream, quick, item):
     publisher = AsyncContinuousPublisher(stream.url, settings=quick)
     right, publisher._url = publisher._url, "http://127.0.0.1:1/events/publish-cont"
     await publisher.publish(item(1))
@@ -118,15 +110,13 @@ async def test_nobody_there_is_waited_for(stream, quick, item):
     assert posted(stream) == [item(1)]
 
 
-async def test_one_that_was_never_used_closes(stream):
-    """Nothing is opened."""
+async def test_unused_publisher_closes_without_connecting(stream):
     async with AsyncContinuousPublisher(stream.url) as publisher:
         await publisher.flush(1)
     assert stream.requests == []
 
 
-def test_blocking_code_has_it_too(stream, quick, item):
-    """Threads may share it."""
+def test_blocking_publisher_can_be_shared_by_threads(stream, quick, item):
     with ContinuousPublisher(stream.url, settings=quick) as publisher:
         threads = [threading.Thread(target=publisher.publish, args=[item(number)]) for number in range(8)]
         for thread in threads:
@@ -140,7 +130,6 @@ def test_blocking_code_has_it_too(stream, quick, item):
     assert sorted(item.event_id for item in posted(stream)) == [f"e{number}" for number in range(9)]
 
 
-def test_a_wrong_url_is_refused_at_once():
-    """On the thread that gave it."""
+def test_invalid_url_is_rejected_by_constructor():
     with pytest.raises(ValueError, match="a stream's URL"):
         ContinuousPublisher("http://localhost")

@@ -19,10 +19,10 @@ CALL = Call("GET", "http://h/events/stream?source=a", (("last-seen", "é&1"),), 
 
 
 def steps(*before):
-    """A flow that does these steps and gives what came of them."""
+    """Perform each step, and yield its result as a batch."""
     for step in before:
-        came = yield step
-        yield (came,)
+        received = yield step
+        yield (received,)
 
 
 def run(flow, transport, settings=None):
@@ -36,7 +36,7 @@ def run(flow, transport, settings=None):
 async def run_async(flow, transport, settings=None):
     driver = AsyncFollowDriver(settings or StreamSettings(), transport)
     try:
-        return [came async for batch in driver.items(flow) for came in batch]
+        return [received async for batch in driver.items(flow) for received in batch]
     finally:
         await driver.close()
 
@@ -56,8 +56,7 @@ def reading(read):
         yield ((yield Read(reply)),)
 
 
-async def test_a_body_is_read_as_it_is(runs):
-    """Not decoded, without its empty pieces, with empty bytes at the end and behind it."""
+async def test_body_chunks_are_returned_raw_without_empty_chunks(runs):
     seen = []
 
     def answer(request):
@@ -83,8 +82,7 @@ class Pieces(httpx.SyncByteStream, httpx.AsyncByteStream):
             yield piece
 
 
-async def test_the_body_of_an_error_comes_with_it(runs):
-    """Only the first of a long one."""
+async def test_error_body_is_read_up_to_size_limit(runs):
     pieces = Pieces(*[b"x" * 30_000] * 100)
 
     (reply,) = await runs(steps(CALL), httpx.MockTransport(lambda _: httpx.Response(404, stream=pieces)))
@@ -104,8 +102,7 @@ class Trickle(httpx.SyncByteStream, httpx.AsyncByteStream):
             yield b"x"
 
 
-async def test_the_body_of_an_error_is_not_waited_for_for_ever(runs):
-    """No longer than its head would have been: some server may send it byte by byte."""
+async def test_trickling_error_body_is_read_up_to_time_limit(runs):
     seen = []
 
     def answer(request):
@@ -120,8 +117,7 @@ async def test_the_body_of_an_error_is_not_waited_for_for_ever(runs):
     assert [request.extensions["timeout"]["read"] for request in seen] == [0.2, 0.4]
 
 
-async def test_errors_of_httpx_are_ours(runs):
-    """With the URL."""
+async def test_httpx_error_becomes_connection_lost_with_url(runs):
 
     def answer(_):
         raise httpx.ConnectError("nobody")
@@ -130,8 +126,7 @@ async def test_errors_of_httpx_are_ours(runs):
         await runs(steps(CALL), httpx.MockTransport(answer))
 
 
-async def test_waits_and_tokens_are_done(runs):
-    """As in every flow."""
+async def test_driver_performs_wait_and_authorize_steps(runs):
 
     class Source:
         def token(self, refused):
@@ -143,8 +138,7 @@ async def test_waits_and_tokens_are_done(runs):
     assert await runs(steps(Wait(0.001), Authorize(Source(), "t")), None) == [None, Token("t")]
 
 
-def test_silence_is_a_loss(stream, quick):
-    """After the time that the settings have."""
+def test_idle_timeout_raises_connection_lost(stream, quick):
     settings = dataclasses.replace(quick, silence_s=0.05)
     call = Call("GET", f"{stream.url}/stream", streamed=True)
 
@@ -155,8 +149,7 @@ def test_silence_is_a_loss(stream, quick):
         run(flow(), None, settings)
 
 
-async def test_the_head_of_an_answer_can_be_hurried(runs):
-    """`head_s` applies instead of the timeouts of the settings, with which the test would hang."""
+async def test_head_timeout_overrides_timeouts_in_settings(runs):
     settings = StreamSettings(timeout_s=3600, silence_s=3600)
     with FakeTracker() as server:
         server.speaks.clear()
@@ -180,8 +173,7 @@ async def test_the_head_of_an_answer_can_be_hurried(runs):
         ("9" * 400, 900.0, 900.0),
     ],
 )
-async def test_who_promises_signs_of_life_is_waited_for_less(runs, promised, silence_s, waited_s):
-    """Three times as long as it promises, five seconds at least, never longer than the settings have."""
+async def test_announced_heartbeat_interval_shortens_idle_timeout(runs, promised, silence_s, waited_s):
     seen = []
 
     def answer(request):
@@ -194,8 +186,8 @@ async def test_who_promises_signs_of_life_is_waited_for_less(runs, promised, sil
     assert seen[0].extensions["timeout"]["read"] == waited_s
 
 
-def test_it_can_be_stopped_before_there_is_an_answer():
-    """There are servers that hold their heads back until there is an item; also on a connection that was there."""
+def test_close_interrupts_wait_for_response_head():
+    """Some servers delay the head until they have an event."""
     with FakeTracker({"r1": "http://r"}) as server:
         for before in (0, 1):
             driver = FollowDriver(StreamSettings())
@@ -223,8 +215,7 @@ def test_it_can_be_stopped_before_there_is_an_answer():
 
 
 @pytest.mark.parametrize("step", ["read", "wait"])
-def test_it_can_be_stopped_from_another_thread(stream, step):
-    """Whatever it waits for."""
+def test_close_from_another_thread_interrupts_read_and_wait(stream, step):
     driver = FollowDriver(StreamSettings())
 
     def flow():

@@ -41,13 +41,11 @@ def passing(item, *given):
         ("ask", "ASK { ?s <http://example.org/value> ?v FILTER(?v > 3) }", False),
     ],
 )
-def test_each_kind_looks_at_its_own(name, value, passes):
-    """Names as servers have them as parameters."""
+def test_each_filter_kind_checks_its_part_of_the_event(name, value, passes):
     assert passing(turtle(event_type="T", application_id="a"), (name, value)) is passes
 
 
-def test_of_one_name_any_value_counts_and_all_names_must_be_met():
-    """As in a URL."""
+def test_values_of_one_name_are_alternatives_and_all_names_must_match():
     item = turtle(event_type="T")
 
     assert passing(item, ("source", "x"), ("source", "s"))
@@ -67,10 +65,9 @@ def test_of_one_name_any_value_counts_and_all_names_must_be_met():
         turtle(b""),
     ],
 )
-def test_without_rdf_that_can_be_read_nothing_passes(item):
-    """An ASK that is always true is not, either."""
-    for given in (("vocabulary", "http"), ("triple", "* * *"), ("ask", "ASK {}")):
-        assert not passing(item, given)
+def test_event_without_valid_rdf_fails_all_rdf_filters(item):
+    for delivered in (("vocabulary", "http"), ("triple", "* * *"), ("ask", "ASK {}")):
+        assert not passing(item, delivered)
 
 
 @pytest.mark.parametrize(
@@ -83,8 +80,7 @@ def test_without_rdf_that_can_be_read_nothing_passes(item):
         ("application/n-quads", b"<http://e/s> <http://e/p> <http://e/o> <http://e/g> ."),
     ],
 )
-def test_rdf_of_any_syntax_is_read(syntax, body):
-    """Named graphs are looked at like the default one."""
+def test_filters_read_every_rdf_syntax(syntax, body):
     item = turtle(body, syntax=syntax)
 
     assert passing(item, ("triple", "<http://e/s> <http://e/p> <http://e/o>"), ("vocabulary", "http://e/"))
@@ -94,21 +90,19 @@ def test_rdf_of_any_syntax_is_read(syntax, body):
 @pytest.mark.parametrize(
     ("name", "value", "why"),
     [
-        ("sources", "s", "there are source, application"),
+        ("sources", "s", "source, application"),
         ("triple", "a b", "not a triple's pattern"),
         ("triple", "* * * } SELECT * {", "not a triple's pattern"),
         ("ask", "ASK {", "not SPARQL"),
         ("ask", "SELECT * {}", "must be an ASK"),
     ],
 )
-def test_what_is_no_filter_is_refused(name, value, why):
-    """At once, not at the first item."""
+def test_invalid_filter_is_rejected_when_built(name, value, why):
     with pytest.raises(ValueError, match=why):
         filters_of([(name, value)])
 
 
-def test_a_filter_may_have_a_memory():
-    """Any function is one."""
+def test_filter_may_keep_state():
     known = set()
 
     def first(item):
@@ -120,16 +114,14 @@ def test_a_filter_may_have_a_memory():
     assert [passes(turtle(source=source)) for source in "aab"] == [True, False, True]
 
 
-def test_a_body_is_read_once_for_all_filters():
-    """Of an item; another one that is equal is another one."""
+def test_body_is_parsed_once_for_all_filters():
     item = turtle()
     assert quads_of(item) is quads_of(item)
     assert len(quads_of(turtle(b""))) == 0
     assert len(quads_of(item)) == 4
 
 
-def test_filters_may_be_asked_on_any_thread():
-    """What is remembered belongs to the thread."""
+def test_filters_work_on_several_threads():
     item, results = turtle(), []
     passes = with_triple("* * 3")
     threads = [threading.Thread(target=lambda: results.append(passes(item))) for _ in range(4)]

@@ -1,4 +1,4 @@
-"""What a follower asks for, gives and tells, told by hand what the servers answer."""
+"""Tests for the consumer's flow, driven step by step with scripted server responses."""
 
 import pytest
 from support.followed_by_hand import KNOWN, OK, ONE, TWO, URL, followed_for, following, sent_to, tracked, wire
@@ -12,8 +12,7 @@ from triplewire.clients.streams.last_seen import LastSeen, LastSeenFile
 from triplewire.clients.streams.settings import StreamSettings
 
 
-def test_it_asks_reads_and_gives(item):
-    """A call, reads of its reply, and a batch for each."""
+def test_flow_requests_stream_reads_chunks_and_yields_batches(item):
     flow = following().flow()
 
     call = next(flow)
@@ -24,8 +23,7 @@ def test_it_asks_reads_and_gives(item):
 
 
 @pytest.mark.parametrize("end", [b"", ConnectionLost("broken")])
-def test_after_an_end_or_a_loss_it_goes_on_behind_what_was_had(item, end):
-    """By the item before the last, so that the last comes again first."""
+def test_reconnect_resumes_after_second_to_last_event(item, end):
     lost = []
     flow = following(Told(on_disconnect=lost.append)).flow()
     next(flow), flow.send(OK), flow.send(wire(item(1), item(2), item(3))), flow.send(None)
@@ -38,8 +36,7 @@ def test_after_an_end_or_a_loss_it_goes_on_behind_what_was_had(item, end):
     assert flow.send(wire(item(3), item(4))) == (item(4),)
 
 
-def test_half_an_item_comes_again(item):
-    """What was cut off is no item, and no error."""
+def test_truncated_event_is_delivered_after_reconnect(item):
     flow = following().flow()
     next(flow), flow.send(OK), flow.send(wire(item(1)) + wire(item(2))[:20]), flow.send(None)
     flow.send(b""), next(flow), flow.send(OK)
@@ -47,8 +44,7 @@ def test_half_an_item_comes_again(item):
     assert flow.send(wire(item(2))) == (item(2),)
 
 
-def test_a_gap_is_told_where_something_else_comes_first(item):
-    """And the items are given."""
+def test_gap_is_reported_if_resumed_stream_starts_with_new_event(item):
     gaps = []
     flow = following(Told(on_gap=gaps.append)).flow()
     next(flow), flow.send(OK), flow.send(wire(item(1), item(2))), flow.send(None)
@@ -58,8 +54,7 @@ def test_a_gap_is_told_where_something_else_comes_first(item):
     assert [(gap.last_seen, gap.first.event_id) for gap in gaps] == [("e2", "e7")]
 
 
-def test_a_history_that_reaches_back_is_no_gap(item):
-    """Also where the server knew none of the ids and sent all that it has."""
+def test_no_gap_is_reported_if_history_reaches_back(item):
     gaps = []
     flow = following(Told(on_gap=gaps.append)).flow()
     next(flow), flow.send(OK), flow.send(wire(*map(item, range(1, 6)))), flow.send(None)
@@ -69,8 +64,7 @@ def test_a_history_that_reaches_back_is_no_gap(item):
     assert gaps == []
 
 
-def test_with_one_item_a_gap_can_not_be_known(item):
-    """So none is told; what comes after it is asked for."""
+def test_no_gap_is_reported_if_only_one_id_is_known(item):
     gaps = []
     flow = following(Told(on_gap=gaps.append), last_seen="e1").flow()
 
@@ -79,8 +73,7 @@ def test_with_one_item_a_gap_can_not_be_known(item):
     assert gaps == []
 
 
-def test_a_keep_alive_is_neither_given_nor_remembered(item):
-    """It is in no history; nor does it answer whether there is a gap."""
+def test_heartbeat_is_neither_delivered_nor_used_as_position(item):
     gaps = []
     alive = encode_item(command_item("Test-Connection", "k"))
     flow = following(Told(on_gap=gaps.append, commands=True)).flow()
@@ -95,8 +88,7 @@ def test_a_keep_alive_is_neither_given_nor_remembered(item):
 
 
 @pytest.mark.parametrize("wanted", [True, False])
-def test_commands_of_sources_are_given_on_demand(item, wanted):
-    """In their place among the items, past the filters."""
+def test_source_commands_are_delivered_only_if_requested(item, wanted):
     started = command_item("Event-Source-Started", "c", "s")
     flow = following(Told(filters=(lambda item: item.event_id == "e1",), commands=wanted)).flow()
     next(flow), flow.send(OK)
@@ -104,8 +96,7 @@ def test_commands_of_sources_are_given_on_demand(item, wanted):
     assert flow.send(wire(started, item(1))) == ((started, item(1)) if wanted else (item(1),))
 
 
-def test_what_a_filter_refuses_counts_as_had(item):
-    """It is not asked for again, and is no gap when it comes."""
+def test_filtered_out_event_counts_as_processed(item):
     gaps = []
     even = Told(filters=(lambda item: int(item.event_id[1:]) % 2 == 0,), on_gap=gaps.append)
     flow = following(even).flow()
@@ -119,38 +110,35 @@ def test_what_a_filter_refuses_counts_as_had(item):
     assert gaps == []
 
 
-def test_what_was_interrupted_comes_again(item):
-    """An item counts as had when the next is asked for, or by `done`."""
-    follower = following()
-    flow = follower.flow()
+def test_interrupted_event_is_delivered_again(item):
+    consumer = following()
+    flow = consumer.flow()
     next(flow), flow.send(OK)
-    follower.gives(flow.send(wire(item(1), item(2), item(3)))[0])
+    consumer.gives(flow.send(wire(item(1), item(2), item(3)))[0])
     flow.close()
-    assert follower.last_seen is None
+    assert consumer.last_seen is None
 
-    flow = follower.flow()
+    flow = consumer.flow()
     next(flow), flow.send(OK)
     one, _, _ = flow.send(wire(item(1), item(2), item(3)))
-    follower.gives(one)
-    follower.done()
+    consumer.gives(one)
+    consumer.done()
     flow.close()
-    assert follower.last_seen == "e1"
+    assert consumer.last_seen == "e1"
 
-    flow = follower.flow()
+    flow = consumer.flow()
     next(flow), flow.send(OK)
     assert flow.send(wire(item(1), item(2))) == (item(2),)
 
 
-def test_only_so_many_ids_are_remembered(item):
-    """The oldest are forgotten."""
+def test_oldest_ids_are_evicted_beyond_remembered_ids(item):
     flow = following(settings=StreamSettings(remembered_ids=2)).flow()
     next(flow), flow.send(OK), flow.send(wire(item(1), item(2), item(3))), flow.send(None)
 
     assert flow.send(wire(item(1), item(3))) == (item(1),)
 
 
-def test_the_state_is_kept_for_each_piece_and_read_at_the_start(item, tmp_path):
-    """With the id before, so that a gap can be known."""
+def test_state_file_is_saved_after_each_chunk_and_read_at_start(item, tmp_path):
     state = LastSeenFile(tmp_path / "seen")
     flow = following(state=state).flow()
     next(flow), flow.send(OK), flow.send(wire(item(1), item(2)))
@@ -166,23 +154,21 @@ def test_the_state_is_kept_for_each_piece_and_read_at_the_start(item, tmp_path):
     assert gaps[0].last_seen == "e2"
 
 
-def test_what_was_had_is_kept_when_it_is_broken_off(item, tmp_path):
-    """Not what is being dealt with."""
+def test_closing_flow_saves_only_processed_events(item, tmp_path):
     state = LastSeenFile(tmp_path / "seen")
-    follower = following(state=state)
-    flow = follower.flow()
+    consumer = following(state=state)
+    flow = consumer.flow()
     next(flow), flow.send(OK)
     batch = flow.send(wire(item(1), item(2), item(3)))
     for each in batch[:2]:
-        follower.gives(each)
-        follower.had()
-    follower.gives(batch[2])
+        consumer.gives(each)
+        consumer.had()
+    consumer.gives(batch[2])
     flow.close()
     assert state.read() == LastSeen("e2", "e1")
 
 
-def test_without_reconnecting_it_ends_with_the_stream():
-    """A loss is an error, an end is none."""
+def test_without_reconnect_stream_end_returns_and_loss_raises():
     settings = StreamSettings(reconnect=False)
     flow = following(settings=settings).flow()
     next(flow), flow.send(OK)
@@ -195,31 +181,28 @@ def test_without_reconnecting_it_ends_with_the_stream():
         flow.throw(ConnectionLost("broken"))
 
 
-def test_what_is_no_item_ends_it(item):
-    """After the items before it."""
+def test_invalid_data_raises_after_earlier_events(item):
     flow = following().flow()
     next(flow), flow.send(OK)
 
     assert flow.send(wire(item(1)) + b"\r\n") == (item(1),)
-    with pytest.raises(BrokerMisbehaved, match="no stream of items"):
+    with pytest.raises(BrokerMisbehaved, match="stream of events"):
         flow.send(None)
 
 
-def test_a_reconnect_is_told():
-    """Not the first connect."""
-    told = []
-    flow = following(Told(on_reconnect=lambda: told.append(1))).flow()
+def test_on_reconnect_is_not_called_for_first_connection():
+    reported = []
+    flow = following(Told(on_reconnect=lambda: reported.append(1))).flow()
     next(flow), flow.send(OK)
-    assert told == []
+    assert reported == []
     flow.send(b""), next(flow), flow.send(OK)
-    assert told == [1]
+    assert reported == [1]
 
 
-def test_what_a_relay_sends_that_is_no_stream_may_be_its_own_fault(item):
-    """Another one of the stream is tried; when that sends nothing new before it does the same, it is told."""
+def test_invalid_data_from_one_relay_is_retried_at_another(item):
     lost = []
-    follower, clock = tracked(told=Told(on_disconnect=lost.append))
-    flow = follower.flow()
+    consumer, clock = tracked(told=Told(on_disconnect=lost.append))
+    flow = consumer.flow()
     followed_for(5, flow, clock, item, node="r1")
     assert isinstance(flow.send(b"\r\n"), Wait)
     assert isinstance(lost[0], BrokerMisbehaved)
@@ -237,36 +220,33 @@ MISSING = Missing("0011223344556677", "client-1", 7, 9)
 
 
 @pytest.mark.parametrize("commands", [False, True])
-def test_a_marker_of_a_gap_is_told_in_its_place(item, commands):
-    """When what stands before it has been dealt with; it is an item only where commands are."""
+def test_gap_marker_is_reported_after_preceding_events(item, commands):
     marker = gap_item(MISSING, "stream-1")
-    told = []
-    follower = following(Told(filters=(lambda _: True,), on_gap=told.append, commands=commands))
-    flow = follower.flow()
+    reported = []
+    consumer = following(Told(filters=(lambda _: True,), on_gap=reported.append, commands=commands))
+    flow = consumer.flow()
     next(flow), flow.send(OK)
 
     assert flow.send(wire(item(1), marker, item(2))) == (item(1),)
-    assert told == []
+    assert reported == []
     assert flow.send(None) == ((marker, item(2)) if commands else (item(2),))
-    assert told == [Gap("e1", marker, MISSING)]
+    assert reported == [Gap("e1", marker, MISSING)]
     flow.send(None), flow.send(b"")
-    assert next(flow).params == (("last-seen", "e1"),), "a marker is nothing to go on from"
+    assert next(flow).params == (("last-seen", "e1"),), "a marker is not a resume position"
     flow.send(OK)
     assert flow.send(wire(marker, item(2), item(3))) == (item(3),)
-    assert len(told) == 1, "it is told once, and shows nothing of the history's reach"
+    assert len(reported) == 1, "a repeated marker is not reported again"
 
 
-def test_a_marker_can_be_the_first_that_comes():
-    """Nothing was had before it then."""
-    told = []
-    flow = following(Told(on_gap=told.append)).flow()
+def test_gap_marker_as_first_event_has_empty_last_seen():
+    reported = []
+    flow = following(Told(on_gap=reported.append)).flow()
     next(flow), flow.send(OK)
     flow.send(wire(gap_item(MISSING, "s")))
-    assert [(gap.last_seen, gap.missing) for gap in told] == [("", MISSING)]
+    assert [(gap.last_seen, gap.missing) for gap in reported] == [("", MISSING)]
 
 
-def test_what_only_looks_like_a_marker_is_an_item():
-    """Anybody can publish items of any type."""
+def test_invalid_gap_marker_is_delivered_as_ordinary_event():
     other = Item("e", "s", "application/json", b'{"gap": "of the teeth"}', event_type=GAP)
     flow = following().flow()
     next(flow), flow.send(OK)

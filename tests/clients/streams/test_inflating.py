@@ -23,8 +23,7 @@ def inflated(coding, *data):
 @pytest.mark.parametrize(
     ("coding", "wbits"), [("deflate", 15), ("DEFLATE", 15), ("gzip", 31), ("x-gzip", 31), ("deflate", -15)]
 )
-def test_each_flush_is_read_at_once(coding, wbits):
-    """With a zlib header, a gzip header, and without the one that there should be."""
+def test_each_flushed_block_is_decompressed_immediately(coding, wbits):
     one, two = deflated(TEXT, b"more", wbits=wbits)
     inflating = Decompressor(coding)
 
@@ -33,8 +32,7 @@ def test_each_flush_is_read_at_once(coding, wbits):
 
 
 @given(st.lists(st.binary(max_size=200), max_size=5), st.data())
-def test_any_split_gives_the_same(blocks, data):
-    """Whatever pieces the bytes come in; the first has the header."""
+def test_decompression_is_independent_of_chunking(blocks, data):
     wire = b"".join(deflated(*blocks))
     cuts = sorted(data.draw(st.lists(st.integers(2, max(2, len(wire))), max_size=6)))
     pieces = [wire[a:b] for a, b in zip([0, *cuts], [*cuts, len(wire)], strict=True)]
@@ -42,48 +40,41 @@ def test_any_split_gives_the_same(blocks, data):
     assert inflated("deflate", *pieces) == b"".join(blocks)
 
 
-def test_blocks_of_several_compressors_behind_one_header_are_one_stream():
-    """As servers stitch them together."""
+def test_blocks_of_several_compressors_decode_as_one_stream():
     header = b"\x78\x9c"
     blocks = [deflated(text, wbits=-15)[0] for text in (TEXT, b"other " * 50)]
 
     assert inflated("deflate", header, *blocks) == TEXT + b"other " * 50
 
 
-def test_the_header_may_come_alone():
-    """And its two bytes, too."""
+def test_zlib_header_may_arrive_byte_by_byte():
     wire = deflated(TEXT)[0]
 
     assert inflated("deflate", wire[:1], wire[1:2], wire[2:]) == TEXT
 
 
-def test_a_little_does_not_become_too_much_at_once():
-    """16 MB of zeros come in pieces."""
+def test_highly_compressed_data_is_yielded_in_bounded_chunks():
     pieces = list(Decompressor("deflate").pieces(deflated(bytes(16_000_000))[0]))
 
     assert sum(map(len, pieces)) == 16_000_000
     assert max(map(len, pieces)) <= 256 * 1024
 
 
-def test_a_second_stream_behind_the_end_of_the_first_is_read():
-    """As gzip members."""
+def test_concatenated_gzip_members_are_decompressed():
     assert inflated("gzip", zlib.compress(b"one", wbits=31) + zlib.compress(b"two", wbits=31)) == b"onetwo"
 
 
 @pytest.mark.parametrize("coding", ["", "identity"])
-def test_without_a_coding_bytes_are_as_they_are(coding):
-    """Nothing is looked at."""
+def test_identity_encoding_passes_bytes_through(coding):
     assert inflated(coding, b"\xff\xff") == b"\xff\xff"
 
 
-def test_what_was_not_asked_for_is_refused():
-    """As br."""
+def test_unrequested_encoding_is_rejected():
     with pytest.raises(BrokerMisbehaved, match="'br'"):
         Decompressor("br")
 
 
 @pytest.mark.parametrize("data", [(b"plain text, no deflate",), (deflated(TEXT)[0], b"\xff" * 20)])
-def test_what_is_not_of_the_coding_is_refused(data):
-    """At the beginning and later."""
-    with pytest.raises(BrokerMisbehaved, match="not what its encoding says"):
+def test_corrupt_compressed_data_raises_broker_misbehaved(data):
+    with pytest.raises(BrokerMisbehaved, match="Content-Encoding"):
         inflated("deflate", *data)

@@ -4,14 +4,12 @@ import sys
 from triplewire.clients import streams
 
 
-def test_every_public_name_is_there():
-    """In order, each once, with a docstring."""
+def test_public_names_are_sorted_and_documented():
     assert sorted(streams.__all__, key=lambda name: (name.islower(), name)) == streams.__all__
     assert all(getattr(streams, name).__doc__ for name in streams.__all__)
 
 
-def test_a_sensor_that_publishes_loads_no_engine():
-    """Nor a gate."""
+def test_importing_stream_clients_loads_no_server_code():
     code = (
         "import sys, triplewire.clients.streams;"
         "print([n for n in sys.modules if n.startswith(('triplewire.gates', 'triplewire.broker.core', 'fastapi'))])"

@@ -7,8 +7,7 @@ from triplewire.broker.wire.items import FOLLOWED
 from triplewire.clients.streams.last_seen import LastSeen, LastSeenFile
 
 
-def test_what_is_kept_is_read(tmp_path):
-    """Also ids that are no ASCII, and none before."""
+def test_saved_position_round_trips(tmp_path):
     file = LastSeenFile(tmp_path / "seen")
 
     assert file.read() is None
@@ -23,16 +22,15 @@ def test_what_is_kept_is_read(tmp_path):
         assert file.read() == seen
 
 
-def test_the_longest_ids_are_read(tmp_path):
-    """Or an item with such a one would be the last that its consumers ever had."""
+def test_position_with_longest_ids_round_trips(tmp_path):
+    """Otherwise one event with such an ID would stop a consumer for good."""
     seen = LastSeen("é" * (FOLLOWED.header_bytes // 2), "\U0001f600" * (FOLLOWED.header_bytes // 4))
     file = LastSeenFile(tmp_path / "seen")
     file.keep(seen)
     assert file.read() == seen
 
 
-def test_nobody_else_can_read_it_and_nothing_is_left_beside_it(tmp_path):
-    """It may tell what somebody follows."""
+def test_state_file_is_private_and_leaves_no_temporary_file(tmp_path):
     file = LastSeenFile(tmp_path / "seen")
     file.keep(LastSeen("a"))
 
@@ -40,8 +38,7 @@ def test_nobody_else_can_read_it_and_nothing_is_left_beside_it(tmp_path):
     assert list(tmp_path.iterdir()) == [file.path]
 
 
-def test_a_file_that_can_not_be_replaced_stays_as_it_is(tmp_path, monkeypatch):
-    """And no half of another is left."""
+def test_failed_save_keeps_old_state_file(tmp_path, monkeypatch):
     file = LastSeenFile(tmp_path / "seen")
     file.keep(LastSeen("a"))
 
@@ -68,17 +65,16 @@ def test_a_file_that_can_not_be_replaced_stays_as_it_is(tmp_path, monkeypatch):
         "\xff",
     ],
 )
-def test_what_is_no_file_of_ours_is_refused(tmp_path, text):
-    """Rather than begun anew: its owner may want it."""
+def test_invalid_state_file_is_rejected(tmp_path, text):
+    """Overwriting it could destroy another program's file."""
     path = tmp_path / "seen"
     path.write_text(text)
 
-    with pytest.raises(ClientError, match="last item's id"):
+    with pytest.raises(ClientError, match="state file"):
         LastSeenFile(path).read()
 
 
-def test_a_file_of_before_there_were_relays_is_read(tmp_path):
-    """And one server's has the same form still."""
+def test_state_file_without_relay_keeps_original_format(tmp_path):
     path = tmp_path / "seen"
     path.write_text('{"last_seen": "b", "before": "a"}\n')
     assert LastSeenFile(path).read() == LastSeen("b", "a")

@@ -1,4 +1,4 @@
-"""Consumers that a tracker sends to relays, over real sockets: relays and trackers die, and nothing is lost."""
+"""Tests over real sockets that consumers lose no events when relays and trackers fail."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ from triplewire.clients.streams import AsyncStreamConsumer, StreamConsumer, Stre
 QUICK = StreamSettings(backoff_first_s=0.01, backoff_longest_s=0.1, tracker_s=30, retry_after_max_s=0.1)
 
 
-class Overlay:
-    """Two publishers, whose items all relays get, each at its own moment: no two relays have one order."""
+class FakeOverlay:
+    """Two publishers whose events reach all relays, in a different order at neighboring relays."""
 
     def __init__(self, relays):
         self.relays = list(relays)
@@ -40,7 +40,7 @@ class Overlay:
         self._http.close()
 
     def publish(self, rounds=1):
-        """An item of each publisher, so many times; where it came from has it first, the others get it later."""
+        """Publish one event of each publisher to every relay, `rounds` times."""
         for _ in range(rounds):
             number = self.published
             items = [
@@ -60,16 +60,16 @@ class Overlay:
             assert answer.status_code == 200
 
     def orders(self):
-        """The ids of all that each relay has, as it has them."""
-        found = []
+        """Return the event IDs in each relay's history, in that relay's order."""
+        results = []
         for relay in self.relays:
             answer = self._http.get(f"{relay.url}/long-polling?last-seen=none")
-            found.append([item.event_id for item in ItemReader().feed(answer.content)])
-        return found
+            results.append([item.event_id for item in ItemReader().feed(answer.content)])
+        return results
 
 
-class Followed:
-    """A consumer of either kind on a thread, and what it gave and told."""
+class BackgroundConsumer:
+    """A blocking or asyncio consumer on a thread, with the events, gaps and errors that it reported."""
 
     def __init__(self, kind, *urls, settings=QUICK, **options):
         self.items, self.gaps, self.lost, self.error = [], [], [], None
@@ -109,7 +109,7 @@ class Followed:
             self._made.close()
         elif self._thread.is_alive():
             until(lambda: self._stop is not None or not self._thread.is_alive())
-            with suppress(RuntimeError):  # it may have ended by now
+            with suppress(RuntimeError):  # The loop may have stopped already.
                 self._loop.call_soon_threadsafe(self._stop.set)
         self._thread.join(30)
         assert not self._thread.is_alive()
@@ -125,7 +125,7 @@ class Followed:
         return [item.event_id for item in self.items]
 
     def of(self, source):
-        """The numbers of one publisher's items, in the order in which they came."""
+        """Return the numbers of one publisher's events, in the order of delivery."""
         return [int(item.body) for item in self.items if item.source_id == source]
 
 
@@ -135,14 +135,13 @@ def kind(request):
 
 
 @pytest.mark.slow
-def test_relays_that_are_killed_lose_nothing(kind):
-    """Each item once, and in its publisher's order, though no two relays agree; the dead one is avoided."""
+def test_consumer_loses_no_events_when_relays_are_killed(kind):
     with LoneStream() as one, LoneStream() as two, LoneStream() as three:
         relays = {"one": one, "two": two, "three": three}
         with (
             FakeTracker({name: relay.base for name, relay in relays.items()}) as tracker,
-            Overlay(relays.values()) as overlay,
-            Followed(kind, tracker.url) as followed,
+            FakeOverlay(relays.values()) as overlay,
+            BackgroundConsumer(kind, tracker.url) as followed,
         ):
             until(lambda: overlay.publish() or followed.items)
             began = followed.of("left")[0]
@@ -161,7 +160,7 @@ def test_relays_that_are_killed_lose_nothing(kind):
 
     for source in ("left", "right"):
         numbers = followed.of(source)
-        # Of the moment in which it began the other publisher's item may have been before it.
+        # The other publisher's first event may have preceded the connection.
         assert numbers == list(range(numbers[0], last + 1))
         assert numbers[0] in {began, began + 1}
     assert followed.gaps == []
@@ -171,13 +170,12 @@ def test_relays_that_are_killed_lose_nothing(kind):
 
 
 @pytest.mark.slow
-def test_items_that_a_dead_relay_alone_had(kind):
-    """Nothing is lost but what no other has, and nothing comes again."""
+def test_event_known_only_to_dead_relay_causes_no_loss_or_duplicates(kind):
     with LoneStream() as one, LoneStream() as two:
         with (
             FakeTracker({"one": one.base, "two": two.base}) as tracker,
-            Overlay([one, two]) as overlay,
-            Followed(kind, tracker.url) as followed,
+            FakeOverlay([one, two]) as overlay,
+            BackgroundConsumer(kind, tracker.url) as followed,
             StreamPublisher(one.url) as alone,
         ):
             until(lambda: overlay.publish() or followed.items)
@@ -197,7 +195,7 @@ def test_items_that_a_dead_relay_alone_had(kind):
 
 
 def deliver_first_item(stream, followed):
-    """Send the item e1 until the consumer has it, even if its first attempts to connect time out."""
+    """Send the event e1 until the consumer has it, even if its first connection attempts time out."""
     item = Item("e1", "s", "text/plain")
     stream.until(lambda: stream.followers)
     stream.publish(item)
@@ -205,12 +203,14 @@ def deliver_first_item(stream, followed):
 
 
 @pytest.mark.parametrize("silence", ["closed", "silent", "busy"])
-def test_a_tracker_that_does_not_answer(kind, silence):
-    """The relay that it had is followed on, whether the tracker refuses connections, hangs, or has none to offer."""
+def test_consumer_returns_to_its_relay_if_tracker_fails(kind, silence):
     settings = replace(QUICK, tracker_s=0.5) if silence == "silent" else QUICK
     with FakeStream() as stream:
         base = stream.url.removesuffix("/events")
-        with FakeTracker({"r1": base}) as tracker, Followed(kind, tracker.url, settings=settings) as followed:
+        with (
+            FakeTracker({"r1": base}) as tracker,
+            BackgroundConsumer(kind, tracker.url, settings=settings) as followed,
+        ):
             deliver_first_item(stream, followed)
             if silence == "closed":
                 tracker.close()
@@ -225,14 +225,13 @@ def test_a_tracker_that_does_not_answer(kind, silence):
             assert "overlap=" in stream.requests[-1][1]
 
 
-def test_other_trackers_are_asked(kind):
-    """Where the first is dead from the beginning, and where the one that it had dies with the relay."""
+def test_consumer_falls_back_to_other_trackers(kind):
     with FakeTracker() as dead, FakeStream() as stream, FakeStream() as second:
         dead.close()
         with (
             FakeTracker({"r1": stream.url.removesuffix("/events")}) as first,
             FakeTracker({"r2": second.url.removesuffix("/events")}) as other,
-            Followed(kind, dead.url, first.url, other.url) as followed,
+            BackgroundConsumer(kind, dead.url, first.url, other.url) as followed,
         ):
             stream.until(lambda: stream.followers)
             for each in (stream, second):
@@ -247,11 +246,10 @@ def test_other_trackers_are_asked(kind):
             assert followed.ids == ["e1", "e2"]
 
 
-def test_a_stream_that_is_silent_for_longer_than_a_tracker_may_be(kind):
-    """It is only the head that comes at once."""
+def test_tracker_timeout_does_not_apply_to_idle_stream(kind):
     settings = StreamSettings(backoff_first_s=0.01, backoff_longest_s=0.1, tracker_s=0.3)
     with FakeStream() as stream, FakeTracker({"r1": stream.url.removesuffix("/events")}) as tracker:
-        with Followed(kind, tracker.url, settings=settings) as followed:
+        with BackgroundConsumer(kind, tracker.url, settings=settings) as followed:
             deliver_first_item(stream, followed)
             before = len(followed.lost), len(stream.requests)
             time.sleep(1.0)
@@ -260,13 +258,12 @@ def test_a_stream_that_is_silent_for_longer_than_a_tracker_may_be(kind):
         assert (len(followed.lost), len(stream.requests)) == before
 
 
-def test_relays_that_were_slow_once(kind):
-    """All of them, one after the other: then none is avoided any more, and the best is followed."""
+def test_relays_are_retried_after_all_failed_once(kind):
     with FakeStream() as one, FakeStream() as two:
         relays = {name: each.url.removesuffix("/events") for name, each in (("r1", one), ("r2", two))}
         for each in (one, two):
             each.replies.append((503, {}, b""))
-        with FakeTracker(relays) as tracker, Followed(kind, tracker.url) as followed:
+        with FakeTracker(relays) as tracker, BackgroundConsumer(kind, tracker.url) as followed:
             one.until(lambda: one.followers)
             one.publish(Item("e1", "s", "text/plain"))
             until(lambda: followed.items)
@@ -274,40 +271,37 @@ def test_relays_that_were_slow_once(kind):
 
 
 @pytest.mark.parametrize("status", [401, 403, 404])
-def test_a_relay_that_refuses_its_consumers(kind, status):
-    """Its clock is wrong, or its permissions are old: they go to another; when all do it, that is told."""
+def test_consumer_leaves_refusing_relay_and_fails_if_all_refuse(kind, status):
     with FakeStream() as one, FakeStream() as two:
         relays = {name: each.url.removesuffix("/events") for name, each in (("r1", one), ("r2", two))}
         one.replies.extend([(status, {}, b"")] * 100)
         with FakeTracker(relays) as tracker:
-            with Followed(kind, tracker.url, authorization=lambda: "secret") as followed:
+            with BackgroundConsumer(kind, tracker.url, authorization=lambda: "secret") as followed:
                 two.until(lambda: two.followers)
                 two.publish(Item("e1", "s", "text/plain"))
                 until(lambda: followed.items)
             two.replies.extend([(status, {}, b"")] * 100)
-            with Followed(kind, tracker.url, authorization=lambda: "secret") as followed:
+            with BackgroundConsumer(kind, tracker.url, authorization=lambda: "secret") as followed:
                 until(lambda: followed.error)
             assert followed.error.status == status
 
 
-def test_redirects_without_an_end(kind):
-    """They are an error, soon."""
+def test_endless_or_circular_redirects_fail(kind):
     with FakeTracker() as tracker:
         tracker.replies.extend((307, {"Location": f"/consume/events/stream?n={n}"}) for n in range(20))
-        with Followed(kind, tracker.url) as followed:
+        with BackgroundConsumer(kind, tracker.url) as followed:
             until(lambda: followed.error)
         assert followed.error.code == "bad_redirect"
         assert len(tracker.asked) == 6
 
         tracker.replies.clear()
         tracker.replies.append((308, {"Location": f"{tracker.url}/compressed"}))
-        with Followed(kind, tracker.url) as followed:
+        with BackgroundConsumer(kind, tracker.url) as followed:
             until(lambda: followed.error)
-        assert "in a circle" in followed.error.description
+        assert "circular" in followed.error.description
 
 
-def test_the_token_goes_where_it_may(kind):
-    """From a tracker to its relay; from any other server to nobody, unless that one is trusted."""
+def test_token_is_forwarded_only_by_trackers_or_to_trusted_servers(kind):
     with FakeStream() as stream:
         base = stream.url.removesuffix("/events")
         with FakeTracker({"r1": base}) as tracker:
@@ -320,23 +314,22 @@ def test_the_token_goes_where_it_may(kind):
                     tracker.replies.append((302, {"Location": f"{stream.url}/compressed"}))
                 settings = StreamSettings(trusted_redirects=trusted)
                 stream.requests.clear()
-                with Followed(kind, url, settings=settings, authorization=lambda: "secret"):
+                with BackgroundConsumer(kind, url, settings=settings, authorization=lambda: "secret"):
                     stream.until(lambda: stream.requests)
                 assert stream.requests[0][2].get("authorization") == expected
                 assert tracker.tokens[-1] == "Bearer secret"
 
 
-def test_curl_goes_where_it_is_sent():
-    """As any client that follows redirects; with the overlap where it asks for one."""
-    with LoneStream() as one, FakeTracker({"one": one.base}) as tracker, Overlay([one]) as overlay:
+def test_curl_follows_tracker_redirect_with_overlap():
+    with LoneStream() as one, FakeTracker({"one": one.base}) as tracker, FakeOverlay([one]) as overlay:
         overlay.publish(3)
         url = f"{tracker.url}/long-polling?last-seen=left-2&overlap=60&region=eu"
-        said = subprocess.run(
+        value = subprocess.run(
             [program("curl"), "-s", "-L", url], capture_output=True, timeout=30, check=True
         ).stdout
-    assert [item.event_id for item in ItemReader().feed(said)] == overlay_ids(3)
+    assert [item.event_id for item in ItemReader().feed(value)] == overlay_ids(3)
 
 
 def overlay_ids(rounds):
-    """As the first relay has them."""
+    """Return the event IDs in the order of the first relay."""
     return [f"{name}-{number}" for number in range(rounds) for name in ("right", "left")]

@@ -1,6 +1,6 @@
-"""A consumer that is moved from relay to relay gets what a list says: each item once, in each publisher's order.
+"""Property tests: a consumer that moves between relays gets each event once, in each publisher's order.
 
-The relays are real histories that take the items of each publisher at their own delay, the clock is turned by hand.
+The relays are real histories that receive each publisher's events with their own delay. The clock is simulated.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ from triplewire.gates.stream.history.history import History
 from triplewire.gates.stream.stream import timestamp
 
 TRACKER = "http://tracker/consume/events/compressed"
-# Of two items, each can be so much later at one relay than at the other: together not more than the consumer's margin.
-MOST_DELAY_S = MARGIN_S / 2 - 0.01
+# Two events can each be delayed this much, which together stays within the consumer's margin.
+MAX_DELAY_S = MARGIN_S / 2 - 0.01
 
 
-class Relay:
-    """Takes each publisher's items in their order, so many seconds after they were published; what is `late` then."""
+class SimulatedRelay:
+    """A relay that receives each publisher's events in order after a delay, or at the time given in `late`."""
 
     def __init__(self, url, items, delays, *, dropped=(), late=None, most=100_000):  # noqa: PLR0913
         self.url = url
@@ -40,7 +40,7 @@ class Relay:
             if n not in dropped
         )
         self.coming = [(at, items[n][1], n) for at, n in coming]
-        # What a publisher says of when it was is in every other item
+        # Every second event has a timestamp.
         self._stamps = [None if n % 2 else timestamp(at) for n, (at, _) in enumerate(items)]
         self.now = 0.0
         self.history = History("events", StreamConfig(history_items=most), lambda: self.now)
@@ -48,7 +48,7 @@ class Relay:
         self._numbers = count(1)
 
     def take(self, now):
-        """All that comes up to this moment; the items with when they came."""
+        """Add the events that arrive until `now` to the history, and return them with their arrival times."""
         taken = []
         while self._next < len(self.coming) and self.coming[self._next][0] <= now:
             at, publisher, number = self.coming[self._next]
@@ -61,21 +61,20 @@ class Relay:
         return taken
 
 
-class World:
-    """A consumer, and what it does from one moment to another."""
+class Simulation:
+    """A consumer and its relays, driven by a simulated clock."""
 
     def __init__(self, relays, follower):
         self.relays, self.follower = relays, follower
         self.now = 0.0
         self.got = []
-        self.replayed = []  # how many items each connection began with
+        self.replayed = []  # number of replayed events on each connection
         self._live = None
 
     def run(self, begin, moves):
-        """Follow from `begin` on, each relay of `moves` up to its moment.
+        """Consume from the time `begin`, staying at each relay in `moves` until the given time.
 
-        Where a move has a third part, it is made at that moment only, and the relay dies when it has sent so many of the
-        items that it begins with.
+        A move with a third element happens only at that time, and the relay dies after replaying that many events.
         """
         self.now = begin
         flow = self.follower.flow()
@@ -99,13 +98,13 @@ class World:
         assert isinstance(step, Call)
         relay = self.relays[name]
         step = flow.send(Reply(307, {"location": relay.url}))
-        given = dict(step.params)
+        delivered = dict(step.params)
         relay.take(self.now)
         history = relay.history
-        overlap_s = float(given.get("overlap", 0))
-        away_s = float(given["away"]) if "away" in given else None
-        first = history.replay(given.get("last-seen"), overlap_s=overlap_s, away_s=away_s).entries
-        covered = history.covered_s(given["last-seen"], overlap_s) if "overlap" in given else None
+        overlap_s = float(delivered.get("overlap", 0))
+        away_s = float(delivered["away"]) if "away" in delivered else None
+        first = history.replay(delivered.get("last-seen"), overlap_s=overlap_s, away_s=away_s).entries
+        covered = history.covered_s(delivered["last-seen"], overlap_s) if "overlap" in delivered else None
         step = flow.send(Reply(200, {"triplewire-overlap": f"{covered:.3f}"} if covered is not None else {}))
         self.replayed.append(len(first))
         return self._give(flow, step, [entry.item for entry in first[:cut]])
@@ -122,32 +121,32 @@ class World:
 
 
 PUBLISHERS = 3
-FULL = 400  # items in 40 s
+BUSY_STREAM_EVENTS = 400  # in 40 s
 items_of = st.lists(
     st.tuples(st.floats(0.0, 40.0), st.integers(0, PUBLISHERS - 1)), min_size=1, max_size=120
 ).map(sorted)
-delays_of = st.lists(st.floats(0.0, MOST_DELAY_S), min_size=PUBLISHERS, max_size=PUBLISHERS)
+delays_of = st.lists(st.floats(0.0, MAX_DELAY_S), min_size=PUBLISHERS, max_size=PUBLISHERS)
 
 
-def world(items, delays, *, remembered=32_768, dropped=(), late=None, most=100_000):  # noqa: PLR0913
-    """`late` are items that come to the relay `a` later, `dropped` those that come to no other; each keeps so many."""
+def build_simulation(items, delays, *, remembered=32_768, dropped=(), late=None, most=100_000):  # noqa: PLR0913
+    """Build a simulation. `late` events are delayed at relay `a`, and `dropped` events reach only relay `a`."""
     relays = {
-        name: Relay(f"http://{name}/events/compressed", items, each, dropped=dropped, most=most)
+        name: SimulatedRelay(f"http://{name}/events/compressed", items, each, dropped=dropped, most=most)
         for name, each in zip("abc", delays, strict=True)
     }
-    relays["a"] = Relay(relays["a"].url, items, delays[0], late=late, most=most)
+    relays["a"] = SimulatedRelay(relays["a"].url, items, delays[0], late=late, most=most)
     gaps = []
-    made = {}
-    follower = Following(
+    created = {}
+    consumer = Following(
         [TRACKER],
         StreamSettings(remembered_ids=remembered, backoff_longest_s=0.2),
         told=Told(on_gap=gaps.append),
         rng=random.Random(7),
-        clock=lambda: made["world"].now if made else 0.0,
-        wall_clock=lambda: made["world"].now if made else 0.0,
+        clock=lambda: created["world"].now if created else 0.0,
+        wall_clock=lambda: created["world"].now if created else 0.0,
     )
-    made["world"] = World(relays, follower)
-    return made["world"], gaps
+    created["world"] = Simulation(relays, consumer)
+    return created["world"], gaps
 
 
 def in_order(got):
@@ -164,12 +163,9 @@ def in_order(got):
     st.floats(0.0, 5.0),
     st.lists(st.tuples(st.sampled_from("abc"), st.floats(0.0, 8.0)), max_size=4),
 )
-def test_each_item_once_and_none_lost(items, delays, begin, moves):
-    """From the first connection on: all that the relay where it began would have given, if it had not died.
-
-    Who had nothing there knows nothing to go on from; who had it in the last moment only, may have it from nowhere else.
-    """
-    here, gaps = world(items, delays)
+def test_moving_consumer_gets_each_event_exactly_once(items, delays, begin, moves):
+    """This holds once the consumer has received an event to resume from."""
+    here, gaps = build_simulation(items, delays)
     until = begin + 4.0
     plan = [("a", until)]
     for name, seconds in moves:
@@ -184,18 +180,17 @@ def test_each_item_once_and_none_lost(items, delays, begin, moves):
         assert {n for n, at in there.items() if at > begin} <= set(numbers)
     if any(begin < at <= begin + 3.0 for at in there.values()):
         assert gaps == []
-    # Else what came before the first item that it had may be given, too, where little came since
+    # Otherwise the overlap may also deliver events from before the first connection.
     if begin < min(there.values()) <= begin + 4.0:
         assert in_order(here.got)
 
 
 @settings(max_examples=examples(40), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32), st.floats(3.0, 30.0))
-def test_a_stream_in_full_flow(delays, seed, moved_at):
-    """Ten items a second: all is exact, also what begins in the middle, and nothing is told to be missing."""
+def test_busy_stream_is_delivered_exactly_across_moves(delays, seed, moved_at):
     rng = random.Random(seed)
-    items = sorted((rng.uniform(0.0, 40.0), rng.randrange(PUBLISHERS)) for _ in range(FULL))
-    here, gaps = world(items, delays)
+    items = sorted((rng.uniform(0.0, 40.0), rng.randrange(PUBLISHERS)) for _ in range(BUSY_STREAM_EVENTS))
+    here, gaps = build_simulation(items, delays)
     here.run(1.0, [("a", 1.0 + moved_at), ("b", 20.0 + moved_at), ("a", 120.0)])
 
     numbers = [int(item.event_id[1:]) for item in here.got]
@@ -212,11 +207,10 @@ def test_a_stream_in_full_flow(delays, seed, moved_at):
     st.integers(0, 2**32),
     st.lists(st.tuples(st.sampled_from("abc"), st.floats(0.0, 8.0), st.integers(0, 120)), max_size=5),
 )
-def test_relays_that_die_while_they_send_what_was_missed(delays, seed, deaths):
-    """One after the other, in the middle, with long absences before: what had not come yet comes from another."""
+def test_no_events_are_lost_if_relays_die_during_replay(delays, seed, deaths):
     rng = random.Random(seed)
-    items = sorted((rng.uniform(0.0, 60.0), rng.randrange(PUBLISHERS)) for _ in range(FULL))
-    here, gaps = world(items, delays)
+    items = sorted((rng.uniform(0.0, 60.0), rng.randrange(PUBLISHERS)) for _ in range(BUSY_STREAM_EVENTS))
+    here, gaps = build_simulation(items, delays)
     plan, until = [("a", 9.0)], 9.0
     for name, seconds, cut in deaths:
         until += seconds
@@ -233,11 +227,10 @@ def test_relays_that_die_while_they_send_what_was_missed(delays, seed, deaths):
 
 @settings(max_examples=examples(25), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32), st.integers(60, 250))
-def test_a_stream_that_is_too_fast_for_what_is_remembered(delays, seed, remembered):
-    """Has a shorter overlap, and still nothing comes twice."""
+def test_small_id_memory_shortens_overlap_without_duplicates(delays, seed, remembered):
     rng = random.Random(seed)
-    items = sorted((rng.uniform(0.0, 40.0), rng.randrange(PUBLISHERS)) for _ in range(FULL))
-    here, gaps = world(items, delays, remembered=remembered)
+    items = sorted((rng.uniform(0.0, 40.0), rng.randrange(PUBLISHERS)) for _ in range(BUSY_STREAM_EVENTS))
+    here, gaps = build_simulation(items, delays, remembered=remembered)
     here.run(1.0, [("a", 25.0), ("b", 120.0)])
 
     numbers = [int(item.event_id[1:]) for item in here.got]
@@ -250,12 +243,11 @@ def test_a_stream_that_is_too_fast_for_what_is_remembered(delays, seed, remember
 
 @settings(max_examples=examples(25), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32), st.floats(0.0, 1.5))
-def test_what_died_with_a_relay(delays, seed, alone_s):
-    """Its last items, which no other relay has: the others' come all the same, and none again."""
+def test_events_lost_with_a_relay_do_not_affect_other_events(delays, seed, alone_s):
     rng = random.Random(seed)
-    items = sorted((rng.uniform(0.0, 40.0), rng.randrange(PUBLISHERS)) for _ in range(FULL))
+    items = sorted((rng.uniform(0.0, 40.0), rng.randrange(PUBLISHERS)) for _ in range(BUSY_STREAM_EVENTS))
     dropped = {n for n, (at, publisher) in enumerate(items) if publisher == 0 and 25.0 - alone_s < at < 25.0}
-    here, gaps = world(items, delays, dropped=dropped)
+    here, gaps = build_simulation(items, delays, dropped=dropped)
     here.run(1.0, [("a", 25.0), ("b", 120.0)])
 
     numbers = [int(item.event_id[1:]) for item in here.got]
@@ -266,19 +258,18 @@ def test_what_died_with_a_relay(delays, seed, alone_s):
     assert gaps == []
 
 
-def stalled(seed, since):
-    """Items of which those of the first publisher come to the relay `a` no more after this moment; and which these are."""
+def events_with_stalled_publisher(seed, since):
+    """Return random events, and the indexes of the first publisher's events after the time `since`."""
     rng = random.Random(seed)
-    items = sorted((rng.uniform(0.0, 60.0), rng.randrange(PUBLISHERS)) for _ in range(FULL))
+    items = sorted((rng.uniform(0.0, 60.0), rng.randrange(PUBLISHERS)) for _ in range(BUSY_STREAM_EVENTS))
     return items, {n for n, (at, publisher) in enumerate(items) if publisher == 0 and at > since}
 
 
 @settings(max_examples=examples(25), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32), st.floats(5.0, 50.0))
-def test_a_relay_that_waits_for_one_publisher_dies(delays, seed, since):
-    """All others have had its items meanwhile: they come from there, though others' came long since."""
-    items, late = stalled(seed, since)
-    here, gaps = world(items, delays, late=dict.fromkeys(late, 100.0))
+def test_events_of_stalled_publisher_are_fetched_from_next_relay(delays, seed, since):
+    items, late = events_with_stalled_publisher(seed, since)
+    here, gaps = build_simulation(items, delays, late=dict.fromkeys(late, 100.0))
     here.run(1.0, [("a", 55.0), ("b", 120.0)])
 
     numbers = [int(item.event_id[1:]) for item in here.got]
@@ -291,10 +282,9 @@ def test_a_relay_that_waits_for_one_publisher_dies(delays, seed, since):
 
 @settings(max_examples=examples(25), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32))
-def test_what_the_next_relay_no_longer_has_of_such_a_publisher_is_told(delays, seed):
-    """Before the first item of it that comes, and of nobody else's."""
-    items, late = stalled(seed, 20.0)
-    here, gaps = world(items, delays, late=dict.fromkeys(late, 100.0), most=60)
+def test_gap_is_reported_if_next_relay_evicted_stalled_events(delays, seed):
+    items, late = events_with_stalled_publisher(seed, 20.0)
+    here, gaps = build_simulation(items, delays, late=dict.fromkeys(late, 100.0), most=60)
     here.run(1.0, [("a", 55.0), ("b", 120.0)])
 
     numbers = {int(item.event_id[1:]) for item in here.got}
@@ -302,10 +292,9 @@ def test_what_the_next_relay_no_longer_has_of_such_a_publisher_is_told(delays, s
     assert [gap.first.event_id for gap in gaps] == [f"e{min(late & numbers)}"]
 
 
-def test_a_relay_with_old_items_does_not_give_them():
-    """Where nothing that was had is known there: it was in another part of the stream until now."""
+def test_relay_with_unknown_position_omits_old_events():
     items = [(float(n), n % PUBLISHERS) for n in range(50)]
-    here, gaps = world(items, [[0.0] * PUBLISHERS] * 3, dropped=set(range(20, 45)))
+    here, gaps = build_simulation(items, [[0.0] * PUBLISHERS] * 3, dropped=set(range(20, 45)))
     here.run(30.5, [("a", 42.5), ("b", 120.0)])
 
     assert [int(item.event_id[1:]) for item in here.got] == [*range(31, 43), *range(45, 50)]

@@ -6,8 +6,7 @@ from triplewire.broker.wire.items import ItemError
 from triplewire.clients.streams import new_item
 
 
-def test_each_has_an_id_of_its_own_and_the_time():
-    """With milliseconds and an offset."""
+def test_new_item_has_unique_id_and_current_timestamp():
     before = dt.datetime.now(dt.UTC)
     one, two = (new_item("s", "text/turtle", b"", event_type="T", headers=[("X-A", "b")]) for _ in "ab")
 
@@ -23,7 +22,6 @@ def test_each_has_an_id_of_its_own_and_the_time():
     assert len(one.timestamp.partition(".")[2]) == len("000+00:00")
 
 
-def test_what_would_be_no_item_is_refused():
-    """As by the item itself."""
+def test_new_item_rejects_invalid_header_value():
     with pytest.raises(ItemError, match="Source-Id"):
         new_item("a\r\nX: y", "text/turtle", b"")

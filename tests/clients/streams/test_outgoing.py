@@ -5,87 +5,81 @@ from triplewire.clients.streams.continuous import SendBuffer
 from triplewire.clients.streams.settings import StreamSettings
 
 
-def outgoing(**settings):
+def send_buffer(**settings):
     return SendBuffer(StreamSettings(**settings))
 
 
-def test_what_waits_is_taken_in_order_and_once():
-    """A POST can be sent again as a whole."""
-    waiting = outgoing()
-    waiting.put(b"a")
-    waiting.put(b"b")
+def test_queued_events_enter_post_once_and_in_order():
+    buffer = send_buffer()
+    buffer.put(b"a")
+    buffer.put(b"b")
 
-    assert waiting.take() == b"ab"
-    waiting.put(b"c")
-    assert waiting.take() == b"c"
-    assert waiting.take() == b""
-    assert waiting.again() == b"abc"
-
-
-def test_an_answer_forgets_what_was_posted():
-    """Not what waits."""
-    waiting = outgoing(post_items=1)
-    waiting.put(b"a")
-    waiting.put(b"b")
-    assert waiting.take() == b"a"
-    assert waiting.is_full
-    assert waiting.take() == b""
-
-    waiting.answered()
-    assert (waiting.published, waiting.taken, waiting.is_idle, waiting.is_full) == (2, 1, False, False)
-    assert waiting.take() == b"b"
-    waiting.answered()
-    assert waiting.is_idle
+    assert buffer.take() == b"ab"
+    buffer.put(b"c")
+    assert buffer.take() == b"c"
+    assert buffer.take() == b""
+    assert buffer.again() == b"abc"
 
 
-def test_a_post_ends_when_all_that_somebody_waits_for_is_in_it():
-    """Not before, and not for what was answered."""
-    waiting = outgoing()
-    waiting.put(b"a")
-    waiting.wanted = waiting.published
-    assert not waiting.is_asked
-    waiting.take()
-    assert waiting.is_asked
-    waiting.answered()
-    assert not waiting.is_asked
+def test_acknowledgment_drops_posted_events_but_not_queued_ones():
+    buffer = send_buffer(post_items=1)
+    buffer.put(b"a")
+    buffer.put(b"b")
+    assert buffer.take() == b"a"
+    assert buffer.is_full
+    assert buffer.take() == b""
+
+    buffer.answered()
+    assert (buffer.published, buffer.taken, buffer.is_idle, buffer.is_full) == (2, 1, False, False)
+    assert buffer.take() == b"b"
+    buffer.answered()
+    assert buffer.is_idle
 
 
-def test_it_says_when_too_much_waits():
-    """What is posted does not wait."""
-    waiting = outgoing(waiting_items=2)
-    waiting.put(b"a")
-    assert not waiting.is_crowded
-    waiting.put(b"b")
-    assert waiting.is_crowded
-    assert not waiting.is_hungry
-    waiting.take()
-    assert waiting.is_hungry
-    assert not waiting.is_crowded
+def test_flush_is_ready_when_all_its_events_are_in_the_post():
+    buffer = send_buffer()
+    buffer.put(b"a")
+    buffer.wanted = buffer.published
+    assert not buffer.is_asked
+    buffer.take()
+    assert buffer.is_asked
+    buffer.answered()
+    assert not buffer.is_asked
 
 
-def test_a_post_is_full_by_its_bytes():
-    """Whatever fits not into one by itself still goes."""
-    waiting = outgoing(post_bytes=3)
+def test_queue_limit_does_not_count_posted_events():
+    buffer = send_buffer(waiting_items=2)
+    buffer.put(b"a")
+    assert not buffer.is_crowded
+    buffer.put(b"b")
+    assert buffer.is_crowded
+    assert not buffer.is_hungry
+    buffer.take()
+    assert buffer.is_hungry
+    assert not buffer.is_crowded
+
+
+def test_oversized_event_is_posted_alone():
+    buffer = send_buffer(post_bytes=3)
     for wire in (b"aaaaa", b"b"):
-        waiting.put(wire)
+        buffer.put(wire)
 
-    assert waiting.take() == b"aaaaa"
-    assert waiting.is_full
+    assert buffer.take() == b"aaaaa"
+    assert buffer.is_full
 
 
 @given(st.lists(st.sampled_from(["put", "take", "answered"]), max_size=60), st.integers(1, 4))
-def test_nothing_is_lost_and_nothing_comes_twice(steps, most):
-    """Whatever comes in which order."""
-    waiting, sent = outgoing(post_items=most), b""
+def test_any_operation_sequence_sends_each_event_once(steps, most):
+    buffer, sent = send_buffer(post_items=most), b""
     for number, step in enumerate(steps):
         if step == "put":
-            waiting.put(bytes([number]))
+            buffer.put(bytes([number]))
         elif step == "take":
-            sent += waiting.take()
+            sent += buffer.take()
         else:
-            waiting.answered()
-    while not waiting.is_idle:
-        sent += waiting.take()
-        waiting.answered()
+            buffer.answered()
+    while not buffer.is_idle:
+        sent += buffer.take()
+        buffer.answered()
 
     assert sent == bytes(number for number, step in enumerate(steps) if step == "put")

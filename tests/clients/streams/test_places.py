@@ -1,4 +1,4 @@
-"""In which order it is tried where, and what trackers are told."""
+"""Tests for the order in which servers are tried, and for the parameters sent to trackers."""
 
 from triplewire.clients.protocol.flows import Reply
 from triplewire.clients.streams.places import Places
@@ -14,100 +14,92 @@ def places(*urls, relay=None, **settings):
     return Places(urls, StreamSettings(**settings), relay)
 
 
-def sent_on(of, location=RELAY, **headers):
-    trail = next(of.trails())
-    trail.follow(Reply(307, {"location": location, **headers}), ())
-    return trail
+def redirected_route(servers, location=RELAY, **headers):
+    route = next(servers.trails())
+    route.follow(Reply(307, {"location": location, **headers}), ())
+    return route
 
 
-def urls(of):
-    return [trail.url for trail in of.trails()]
+def urls(servers):
+    return [route.url for route in servers.trails()]
 
 
-def test_the_first_comes_first_and_then_the_relay_that_we_had():
-    """Before the others; each once."""
-    of = places(TRACKER, OTHER, TRACKER, PLAIN)
-    assert urls(of) == [TRACKER, OTHER, PLAIN]
-    of.reached(sent_on(of))
-    assert of.relay == RELAY
-    assert urls(of) == [TRACKER, RELAY, OTHER, PLAIN]
-    of.reached(sent_on(of, PLAIN))
-    assert urls(of) == [TRACKER, OTHER, PLAIN]
+def test_previous_relay_is_tried_after_first_url_and_before_others():
+    servers = places(TRACKER, OTHER, TRACKER, PLAIN)
+    assert urls(servers) == [TRACKER, OTHER, PLAIN]
+    servers.reached(redirected_route(servers))
+    assert servers.relay == RELAY
+    assert urls(servers) == [TRACKER, RELAY, OTHER, PLAIN]
+    servers.reached(redirected_route(servers, PLAIN))
+    assert urls(servers) == [TRACKER, OTHER, PLAIN]
 
 
-def test_the_relay_that_we_had_gets_the_token_as_it_did():
-    """And not more than that."""
-    of = places(TRACKER)
-    of.reached(sent_on(of))
-    assert [trail.shares_token for trail in of.trails()] == [True, True]
-    of = places(PLAIN)
-    of.reached(sent_on(of))
-    assert [trail.shares_token for trail in of.trails()] == [True, False]
+def test_previous_relay_keeps_its_token_permission():
+    servers = places(TRACKER)
+    servers.reached(redirected_route(servers))
+    assert [route.shares_token for route in servers.trails()] == [True, True]
+    servers = places(PLAIN)
+    servers.reached(redirected_route(servers))
+    assert [route.shares_token for route in servers.trails()] == [True, False]
 
 
-def test_a_tracker_is_told_where_we_are_and_what_failed():
-    """By the relay's name, where it said one; until another one is reached."""
-    of = places(TRACKER, PLAIN, region="eu")
-    first, plain = of.trails()
-    assert (of.wishes(first), of.wishes(plain)) == ((("region", "eu"),), ())
-    of.reached(sent_on(of, **{"triplewire-node": "r1"}))
-    of.lost()
-    assert of.wishes(first) == (("region", "eu"), ("avoid", "r1"))
-    of.failed(sent_on(of, "https://two/streams/events/compressed?a=b"))
-    assert of.wishes(first)[1:] == (("avoid", "r1"), ("avoid", "https://two/streams"))
+def test_tracker_receives_region_and_failed_relays():
+    servers = places(TRACKER, PLAIN, region="eu")
+    first, plain = servers.trails()
+    assert (servers.wishes(first), servers.wishes(plain)) == ((("region", "eu"),), ())
+    servers.reached(redirected_route(servers, **{"triplewire-node": "r1"}))
+    servers.lost()
+    assert servers.wishes(first) == (("region", "eu"), ("avoid", "r1"))
+    servers.failed(redirected_route(servers, "https://two/streams/events/compressed?a=b"))
+    assert servers.wishes(first)[1:] == (("avoid", "r1"), ("avoid", "https://two/streams"))
     for number in range(100):
-        of.failed(sent_on(of, **{"triplewire-node": f"n{number}"}))
-    assert [value for _, value in of.wishes(first)[1:]] == [f"n{number}" for number in range(92, 100)]
-    of.reached(sent_on(of, "http://three/events/compressed"))
-    assert of.wishes(first) == (("region", "eu"),)
+        servers.failed(redirected_route(servers, **{"triplewire-node": f"n{number}"}))
+    assert [value for _, value in servers.wishes(first)[1:]] == [f"n{number}" for number in range(92, 100)]
+    servers.reached(redirected_route(servers, "http://three/events/compressed"))
+    assert servers.wishes(first) == (("region", "eu"),)
 
 
-def test_none_is_avoided():
-    """When all that are known have failed once."""
-    of = places(TRACKER)
-    of.failed(sent_on(of))
-    of.avoid_none()
-    assert of.wishes(next(of.trails())) == ()
+def test_avoided_relays_can_be_cleared():
+    servers = places(TRACKER)
+    servers.failed(redirected_route(servers))
+    servers.avoid_none()
+    assert servers.wishes(next(servers.trails())) == ()
 
 
-def test_whether_a_tracker_named_the_relay():
-    """One that a user gave, or to which some server sent us, has no others beside it."""
-    of = places(TRACKER, PLAIN)
-    assert not of.is_named
-    of.reached(sent_on(of))
-    assert not of.is_named
-    of.reached(sent_on(of, **{"triplewire-node": "r1"}))
-    assert of.is_named
-    of.reached([*of.trails()][1])
-    assert of.is_named, "it is the one that we had"
-    of.reached([*of.trails()][2])
-    assert not of.is_named
+def test_relay_counts_as_chosen_by_tracker_only_with_node_header():
+    servers = places(TRACKER, PLAIN)
+    assert not servers.is_named
+    servers.reached(redirected_route(servers))
+    assert not servers.is_named
+    servers.reached(redirected_route(servers, **{"triplewire-node": "r1"}))
+    assert servers.is_named
+    servers.reached([*servers.trails()][1])
+    assert servers.is_named, "this route is the previous relay"
+    servers.reached([*servers.trails()][2])
+    assert not servers.is_named
 
 
-def test_a_place_that_the_user_named_is_not_avoided():
-    """There is nobody to be told."""
-    of = places(PLAIN, TRACKER)
-    plain, tracker = of.trails()
-    of.reached(plain)
-    of.lost()
-    of.failed(plain)
-    assert of.wishes(tracker) == ()
+def test_configured_server_is_never_avoided():
+    servers = places(PLAIN, TRACKER)
+    plain, tracker = servers.trails()
+    servers.reached(plain)
+    servers.lost()
+    servers.failed(plain)
+    assert servers.wishes(tracker) == ()
 
 
-def test_whether_there_are_several():
-    """By what was given, by what happened, and by what a process before this one had."""
+def test_several_servers_are_detected_from_urls_redirects_and_state():
     assert not places(PLAIN).are_several
     assert not places(PLAIN, relay=PLAIN).are_several
     assert places(PLAIN, OTHER).are_several
     assert places(PLAIN, relay=RELAY).are_several
-    of = places(TRACKER)
-    assert not of.are_several
-    of.reached(sent_on(of))
-    assert of.are_several
+    servers = places(TRACKER)
+    assert not servers.are_several
+    servers.reached(redirected_route(servers))
+    assert servers.are_several
 
 
-def test_trackers_and_their_relays_answer_at_once():
-    """Other servers may wait for an item."""
-    of = places(TRACKER, PLAIN, tracker_s=3.0)
-    of.reached(sent_on(of))
-    assert [of.patience_s(trail) for trail in of.trails()] == [3.0, 3.0, None]
+def test_response_timeout_applies_only_to_trackers_and_relays():
+    servers = places(TRACKER, PLAIN, tracker_s=3.0)
+    servers.reached(redirected_route(servers))
+    assert [servers.patience_s(route) for route in servers.trails()] == [3.0, 3.0, None]

@@ -1,4 +1,4 @@
-"""Where it goes on, and when items may be missing."""
+"""Tests for a consumer's resume parameters and for its detection of gaps."""
 
 from collections import deque
 
@@ -29,10 +29,9 @@ from triplewire.gates.stream.entry import Entry
 from triplewire.gates.stream.history.history import History
 
 
-def test_at_another_relay_it_begins_earlier(item):
-    """Behind an item that all have by now, and the overlap before that; the one that failed is avoided."""
-    follower, clock = tracked(settings=StreamSettings(overlap_s=7.5))
-    flow = follower.flow()
+def test_resume_at_another_relay_requests_overlap(item):
+    consumer, clock = tracked(settings=StreamSettings(overlap_s=7.5))
+    flow = consumer.flow()
     followed_for(60, flow, clock, item, node="r1")
     assert isinstance(flow.throw(ConnectionLost("broken")), Wait)
 
@@ -46,40 +45,37 @@ def test_at_another_relay_it_begins_earlier(item):
     assert flow.send(wire(item(57), item(70), item(58), item(60), item(61))) == (item(70), item(61))
 
 
-def test_a_relay_that_has_begun_anew_has_another_order_too(item):
-    """So it begins earlier there as well, where a tracker sent it; what it does not know, it has let go of."""
-    follower, clock = tracked()
-    flow = follower.flow()
+def test_resume_at_same_relay_requests_overlap_without_away(item):
+    """A restarted relay may have a different order of events."""
+    consumer, clock = tracked()
+    flow = consumer.flow()
     followed_for(60, flow, clock, item)
     flow.send(b"")
     assert next(flow).params[:3] == EARLIER
     assert flow.send(sent_to(f"{ONE}?last-seen=e58&overlap=10&away=2")).params == AGAIN
 
 
-def test_a_stream_at_one_server_has_one_order(item):
-    """Nothing is different there."""
+def test_resume_at_single_server_requests_no_overlap(item):
     flow = following().flow()
     next(flow), flow.send(OK), flow.send(wire(item(1), item(2))), flow.send(None)
     flow.send(b"")
     assert next(flow).params == (("last-seen", "e1"),)
 
 
-def test_no_gap_where_the_server_has_the_item(item):
-    """Whatever comes first: it stands there in another order."""
+def test_no_gap_is_reported_if_server_knows_resume_event(item):
     gaps = []
-    follower, clock = tracked(told=Told(on_gap=gaps.append))
-    flow = follower.flow()
+    consumer, clock = tracked(told=Told(on_gap=gaps.append))
+    flow = consumer.flow()
     followed_for(60, flow, clock, item)
     flow.send(b""), next(flow), flow.send(sent_to(TWO)), flow.send(KNOWN)
     assert flow.send(wire(item(70), item(60), item(61))) == (item(70), item(61))
     assert gaps == []
 
 
-def test_a_gap_where_the_server_has_not_got_the_item(item):
-    """Nor another that we had first: it is not known what was between."""
+def test_gap_is_reported_if_server_lacks_resume_event(item):
     gaps = []
-    follower, clock = tracked(told=Told(on_gap=gaps.append))
-    flow = follower.flow()
+    consumer, clock = tracked(told=Told(on_gap=gaps.append))
+    flow = consumer.flow()
     followed_for(60, flow, clock, item)
     flow.send(b""), next(flow), flow.send(sent_to(TWO)), flow.send(OK)
     assert flow.send(wire(item(70), item(71))) == (item(70), item(71))
@@ -90,11 +86,10 @@ def test_a_gap_where_the_server_has_not_got_the_item(item):
     assert len(gaps) == 1
 
 
-def test_the_relay_is_kept_with_the_state(item, tmp_path):
-    """So that a process that goes on at another one begins earlier; at the same one it does not."""
+def test_state_file_relay_decides_whether_restart_uses_overlap(item, tmp_path):
     state = LastSeenFile(tmp_path / "seen")
-    follower, clock = tracked(state=state)
-    followed_for(3, follower.flow(), clock, item)
+    consumer, clock = tracked(state=state)
+    followed_for(3, consumer.flow(), clock, item)
     assert state.read() == LastSeen("e3", "e2", ONE, 1_000_001_003.0)
 
     clock.now += 500.5
@@ -107,8 +102,7 @@ def test_the_relay_is_kept_with_the_state(item, tmp_path):
 
 
 @pytest.mark.parametrize("at", [None, 1e12, float("nan"), float("inf"), float("-inf")])
-def test_where_nobody_knows_when_it_was_had_nothing_is_said_of_it(item, tmp_path, at):
-    """Neither by the process that went on from there, while all may be as old, nor by one after it."""
+def test_away_is_omitted_if_age_of_position_is_unknown(item, tmp_path, at):
     state = LastSeenFile(tmp_path / "seen")
     state.keep(LastSeen("e2", "e1", ONE, at))
     flow = tracked(state=state)[0].flow()
@@ -120,11 +114,11 @@ def test_where_nobody_knows_when_it_was_had_nothing_is_said_of_it(item, tmp_path
     assert "away" not in dict(next(flow).params)
 
 
-def test_what_comes_of_what_a_server_kept_counts_from_when_the_one_before_was_had(item, tmp_path):
-    """Else a third relay, that does not know it, would leave out what had not come yet when the second died."""
+def test_age_of_replayed_events_counts_from_resume_event(item, tmp_path):
+    """Otherwise a third relay would skip events not yet replayed."""
     state = LastSeenFile(tmp_path / "seen")
-    follower, clock = tracked(state=state)
-    flow = follower.flow()
+    consumer, clock = tracked(state=state)
+    flow = consumer.flow()
     followed_for(60, flow, clock, item)
     clock.now += 300.0
     flow.send(b""), next(flow), flow.send(sent_to(TWO)), flow.send(KNOWN)
@@ -137,32 +131,30 @@ def test_what_comes_of_what_a_server_kept_counts_from_when_the_one_before_was_ha
 
 
 @pytest.mark.parametrize("is_stamped", [True, False])
-def test_who_reads_slowly_is_given_all_that_is_kept(item, is_stamped):
-    """What it read last had waited for minutes when it came: whether its own time says that, or nothing does."""
-    follower, clock = tracked()
+def test_slow_consumer_resumes_with_whole_history(item, is_stamped):
+    consumer, clock = tracked()
     history = History("events", StreamConfig(history_items=1000), clock)
-    flow = follower.flow()
+    flow = consumer.flow()
     next(flow), flow.send(sent_to(ONE)), flow.send(OK)
     sent = deque()
     for number in range(2500):
         clock.now += 0.1
-        made = item(number, timestamp=stamp(clock) if is_stamped else "early in the morning")
-        history.add([Entry(number + 1, made, clock.now)])
-        sent.append(made)
+        created = item(number, timestamp=stamp(clock) if is_stamped else "early in the morning")
+        history.add([Entry(number + 1, created, clock.now)])
+        sent.append(created)
         if number % 2:
             flow.send(wire(sent.popleft())), flow.send(None)
     flow.send(b""), next(flow)
-    given = dict(flow.send(sent_to(TWO)).params)
-    assert history.gone == 1500, "what it had ends at 1250"
-    away_s, overlap_s = float(given["away"]), float(given["overlap"])
-    assert history.replay(given["last-seen"], overlap_s=overlap_s, away_s=away_s).first == history.first
+    parameters = dict(flow.send(sent_to(TWO)).params)
+    assert history.gone == 1500, "the consumer has read only up to 1250"
+    away_s, overlap_s = float(parameters["away"]), float(parameters["overlap"])
+    assert history.replay(parameters["last-seen"], overlap_s=overlap_s, away_s=away_s).first == history.first
 
 
 @pytest.mark.parametrize("ahead_s", [0.0, 300.0])
-def test_who_keeps_up_is_not_given_all_that_is_kept(item, ahead_s):
-    """However long it has followed, and whether the publisher's clock is right or not."""
-    follower, clock = tracked()
-    flow = follower.flow()
+def test_current_consumer_resumes_without_whole_history(item, ahead_s):
+    consumer, clock = tracked()
+    flow = consumer.flow()
     next(flow), flow.send(sent_to(ONE)), flow.send(OK)
     for number in range(100):
         clock.now += 60.0
@@ -171,10 +163,9 @@ def test_who_keeps_up_is_not_given_all_that_is_kept(item, ahead_s):
     assert flow.send(sent_to(TWO)).params == (("last-seen", "e98"), ("overlap", "10"), ("away", "60"))
 
 
-def test_a_publisher_s_clock_that_is_ahead_makes_nothing_young(item):
-    """Once that was seen: what comes ten minutes late then is not five minutes old."""
-    follower, clock = tracked()
-    flow = follower.flow()
+def test_publisher_clock_skew_does_not_reduce_event_age(item):
+    consumer, clock = tracked()
+    flow = consumer.flow()
     next(flow), flow.send(sent_to(ONE)), flow.send(OK)
     for number in range(100):
         clock.now += 10.0
@@ -184,11 +175,10 @@ def test_a_publisher_s_clock_that_is_ahead_makes_nothing_young(item):
     assert dict(flow.send(sent_to(TWO)).params)["away"] == "610"
 
 
-def test_less_than_was_asked_of_a_publisher_that_was_silent_is_a_gap(item):
-    """Of no other: their items came, and are in their order everywhere.  It is told once."""
+def test_short_overlap_reports_gap_only_for_idle_publisher(item):
     gaps = []
-    follower, clock = tracked(told=Told(on_gap=gaps.append))
-    flow = follower.flow()
+    consumer, clock = tracked(told=Told(on_gap=gaps.append))
+    flow = consumer.flow()
     next(flow), flow.send(sent_to(ONE)), flow.send(OK)
     for number in range(60):
         clock.now += 1.0
@@ -210,11 +200,10 @@ def test_less_than_was_asked_of_a_publisher_that_was_silent_is_a_gap(item):
 @pytest.mark.parametrize(
     ("covered", "first"), [("40.000", 71), ("39.999", 71), ("28.000", 71), ("much", 71), ("0.000", 30)]
 )
-def test_as_much_as_that_publisher_needs_is_no_gap(item, covered, first):
-    """Nor is it where what was had last of it comes again first, nor what can't be read."""
+def test_sufficient_overlap_for_idle_publisher_reports_no_gap(item, covered, first):
     gaps = []
-    follower, clock = tracked(told=Told(on_gap=gaps.append))
-    flow = follower.flow()
+    consumer, clock = tracked(told=Told(on_gap=gaps.append))
+    flow = consumer.flow()
     next(flow), flow.send(sent_to(ONE)), flow.send(OK)
     for number in range(60):
         clock.now += 1.0

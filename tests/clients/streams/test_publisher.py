@@ -5,8 +5,7 @@ from triplewire.clients.streams import AsyncStreamPublisher, StreamPublisher
 
 
 @pytest.mark.parametrize("options", [{}, {"as_json": True}, {"compressed": True}])
-def test_what_is_published_is_taken(stream, quick, item, options):
-    """In each form, on a connection that is kept."""
+def test_published_events_reach_server_in_every_format(stream, quick, item, options):
     with StreamPublisher(stream.url, settings=quick, **options) as publisher:
         publisher.publish(item(1))
         publisher.publish(item(2), item(3))
@@ -15,8 +14,7 @@ def test_what_is_published_is_taken(stream, quick, item, options):
     assert {target for _, target, _ in stream.requests} == {"/events/publish"}
 
 
-async def test_it_is_the_same_under_asyncio(stream, quick, item):
-    """With a token."""
+async def test_async_publisher_sends_events_with_token(stream, quick, item):
     async with AsyncStreamPublisher(stream.url, settings=quick, authorization=lambda: "t") as publisher:
         await publisher.publish(item(1), item(2))
 
@@ -24,8 +22,7 @@ async def test_it_is_the_same_under_asyncio(stream, quick, item):
     assert stream.requests[0][2]["authorization"] == "Bearer t"
 
 
-def test_a_lost_answer_does_not_make_two_of_one(stream, quick, item):
-    """What is sent again has the same id."""
+def test_lost_response_is_retried_without_duplicating_event(stream, quick, item):
     stream.cuts_posts = 1
     with StreamPublisher(stream.url, settings=quick) as publisher:
         publisher.publish(item(1))
@@ -34,8 +31,7 @@ def test_a_lost_answer_does_not_make_two_of_one(stream, quick, item):
     assert list(stream.items) == [item(1)]
 
 
-def test_a_refusal_is_an_error(stream, quick, item):
-    """With the server's own words."""
+def test_rejection_raises_broker_refused_with_description(stream, quick, item):
     stream.replies.append((403, {}, b"not you"))
     with (
         StreamPublisher(stream.url, settings=quick) as publisher,
@@ -44,7 +40,6 @@ def test_a_refusal_is_an_error(stream, quick, item):
         publisher.publish(item(1))
 
 
-def test_nobody_there_is_an_error(item):
-    """Nothing is kept for later."""
+def test_unreachable_server_raises_connection_lost(item):
     with StreamPublisher("http://127.0.0.1:1/events") as publisher, pytest.raises(ConnectionLost):
         publisher.publish(item(1))

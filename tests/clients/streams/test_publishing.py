@@ -19,8 +19,7 @@ def flow(*items, settings=None, as_json=False, compressed=False):
     return flows.publish(URL, items)
 
 
-def test_items_go_back_to_back(item):
-    """Under their own media type."""
+def test_request_body_is_concatenated_native_events(item):
     call = next(flow(item(1), item(2)))
 
     assert (call.method, call.url, call.headers["content-type"]) == ("POST", URL, "application/ztreamy-event")
@@ -28,30 +27,26 @@ def test_items_go_back_to_back(item):
     assert "content-encoding" not in call.headers
 
 
-def test_they_may_be_json(item):
-    """An array."""
+def test_as_json_sends_a_json_array(item):
     call = next(flow(item(1), as_json=True))
 
     assert call.headers["content-type"] == "application/json"
     assert [each["Event-Id"] for each in json.loads(call.body)] == ["e1"]
 
 
-def test_they_may_be_compressed(item):
-    """As gzip."""
+def test_compressed_option_sends_gzip(item):
     call = next(flow(item(1), compressed=True))
 
     assert call.headers["content-encoding"] == "gzip"
     assert gzip.decompress(call.body) == encode_item(item(1))
 
 
-def test_nothing_is_sent_of_nothing():
-    """There would be nothing to take."""
+def test_publishing_no_events_sends_no_request():
     with pytest.raises(StopIteration):
         next(flow())
 
 
-def test_many_go_in_several_posts(item):
-    """And what was refused stops those behind it."""
+def test_rejected_post_stops_later_posts(item):
     sending = flow(item(1), item(2), item(3), settings=StreamSettings(post_items=1))
     next(sending)
     assert sending.send(Reply(200)).body == encode_item(item(2))
@@ -59,8 +54,7 @@ def test_many_go_in_several_posts(item):
         sending.send(Reply(400))
 
 
-def test_an_answer_that_was_lost_is_asked_for_again(item):
-    """The server passes over ids that it has."""
+def test_request_is_repeated_after_lost_response(item):
     sending = flow(item(1))
     call = next(sending)
     assert sending.throw(Dropped("broken")).body == call.body
@@ -68,20 +62,18 @@ def test_an_answer_that_was_lost_is_asked_for_again(item):
         sending.send(Reply(200))
 
 
-def test_a_server_that_sheds_load_is_left_alone_for_a_while(item):
-    """As long as it says."""
+def test_publisher_waits_for_retry_after(item):
     sending = flow(item(1))
     next(sending)
     assert sending.send(Reply(503, {"retry-after": "2"})) == Wait(2)
 
 
 @given(st.lists(st.binary(max_size=60), max_size=20), st.integers(1, 5), st.integers(1, 400))
-def test_batches_have_all_in_order_and_are_within_their_limits(bodies, most_items, most_bytes):
-    """But for a single item that is larger."""
+def test_batches_keep_order_and_respect_limits(bodies, most_items, most_bytes):
     items = [Item(str(number), "s", "a/b", body) for number, body in enumerate(bodies)]
-    made = list(batches(items, most_items, most_bytes))
+    created = list(batches(items, most_items, most_bytes))
 
-    assert [item for batch in made for item in batch] == items
-    for batch in made:
+    assert [item for batch in created for item in batch] == items
+    for batch in created:
         assert 1 <= len(batch) <= most_items
         assert len(batch) == 1 or sum(len(encode_item(item)) for item in batch) <= most_bytes

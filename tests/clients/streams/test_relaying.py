@@ -14,14 +14,13 @@ def target():
         yield server
 
 
-async def reached(condition):
+async def wait_until(condition):
     async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110 - what is waited for is on another thread
+        while not condition():  # noqa: ASYNC110 - another thread changes the condition
             await asyncio.sleep(0.005)
 
 
-async def test_what_comes_is_published_before_more_is_read(stream, target, quick, item):
-    """Through losses on both sides; it counts as had when it was taken."""
+async def test_mirror_marks_events_processed_only_after_publishing(stream, target, quick, item):
     lost = []
     target.replies.extend([(503, {}, b"")] * 6)
     async with (
@@ -29,15 +28,15 @@ async def test_what_comes_is_published_before_more_is_read(stream, target, quick
         AsyncStreamPublisher(target.url, settings=quick) as publisher,
     ):
         task = asyncio.create_task(copy_items(consumer, publisher, quick, lost.append))
-        await reached(lambda: stream.followers)
+        await wait_until(lambda: stream.followers)
         stream.publish(item(1), item(2))
-        await reached(lambda: lost)
+        await wait_until(lambda: lost)
         assert consumer.last_seen is None
-        await reached(lambda: len(target.items) == 2)
-        await reached(lambda: consumer.last_seen == "e2")
+        await wait_until(lambda: len(target.items) == 2)
+        await wait_until(lambda: consumer.last_seen == "e2")
         stream.cut()
         stream.publish(item(3))
-        await reached(lambda: len(target.items) == 3)
+        await wait_until(lambda: len(target.items) == 3)
         await consumer.close()
         await task
 
@@ -45,8 +44,7 @@ async def test_what_comes_is_published_before_more_is_read(stream, target, quick
     assert {error.status for error in lost} == {503}
 
 
-async def test_a_refusal_ends_it(stream, target, quick, item):
-    """It would be refused again."""
+async def test_mirror_stops_when_target_rejects_events(stream, target, quick, item):
     stream.publish(item(1))
     target.replies.append((403, {}, b"not you"))
     async with (

@@ -1,4 +1,4 @@
-"""The clients of streams and a real broker that asks who they are, over TLS."""
+"""Tests of the stream clients against a real broker with authentication and TLS."""
 
 from __future__ import annotations
 
@@ -41,13 +41,13 @@ def url(secured):
 
 @pytest.fixture(scope="module")
 def secrets(tmp_path_factory):
-    """Where they are kept: an identity is registered once."""
+    """Return the credentials file, shared because an identity can register only once."""
     return tmp_path_factory.mktemp("secrets") / "credentials.json"
 
 
 @pytest.fixture
 def credentials(secured, settings, secrets):
-    """Of an identity: registered and exchanged for tokens at the HTTPS port."""
+    """Return a factory of credentials that register and fetch tokens at the HTTPS port."""
     at = Addresses.of(secured.running.https)
 
     def of(identity):
@@ -56,8 +56,7 @@ def credentials(secured, settings, secrets):
     return of
 
 
-def test_an_identity_publishes_and_follows(url, settings, credentials):
-    """With tokens that it gets by itself."""
+def test_client_credentials_allow_publishing_and_consuming(url, settings, credentials):
     authorization = credentials("all")
     first, second = (new_item("s", "text/plain", body) for body in (b"one", b"two"))
     with StreamPublisher(url, settings=settings, authorization=authorization) as publisher:
@@ -67,8 +66,7 @@ def test_an_identity_publishes_and_follows(url, settings, credentials):
         assert [item.event_id for item in islice(consumer, 1)] == [second.event_id]
 
 
-async def test_it_is_the_same_under_asyncio(url, settings, credentials):
-    """A continuous publisher over TLS, too; a token that is not good is followed by another."""
+async def test_async_clients_work_over_tls_and_replace_invalid_token(url, settings, credentials):
     good = credentials("all")
     tokens = iter(["no.good.token"])
     first, second = (new_item("s", "text/plain", body) for body in (b"one", b"two"))
@@ -87,8 +85,7 @@ async def test_it_is_the_same_under_asyncio(url, settings, credentials):
 
 
 @pytest.mark.parametrize(("identity", "status"), [(None, 401), ("reader", 403), ("some", 403)])
-def test_who_may_not_publish_is_told(url, settings, credentials, identity, status):
-    """Without a token, without the scope."""
+def test_unauthorized_publisher_gets_401_or_403(url, settings, credentials, identity, status):
     authorization = None if identity is None else credentials(identity)
     with (
         StreamPublisher(url, settings=settings, authorization=authorization) as publisher,
@@ -99,8 +96,7 @@ def test_who_may_not_publish_is_told(url, settings, credentials, identity, statu
 
 
 @pytest.mark.parametrize(("identity", "status"), [(None, 401), ("reader", 403)])
-def test_who_may_not_follow_is_told(url, settings, credentials, identity, status):
-    """It is no reason to try again."""
+def test_unauthorized_consumer_gets_401_or_403(url, settings, credentials, identity, status):
     authorization = None if identity is None else credentials(identity)
     with (
         StreamConsumer(url, settings=settings, authorization=authorization) as consumer,
@@ -110,14 +106,12 @@ def test_who_may_not_follow_is_told(url, settings, credentials, identity, status
     assert caught.value.status == status
 
 
-def test_a_certificate_that_is_not_believed_is_no_connection(url):
-    """Without the authority's file."""
+def test_untrusted_certificate_raises_connection_lost(url):
     with StreamConsumer(url) as consumer, pytest.raises(ConnectionLost):
         next(iter(consumer))
 
 
-def test_the_command_line_has_an_identity(secured, url, settings, tmp_path, capsysbinary):
-    """Whose tokens come from the broker's own port."""
+def test_commands_publish_and_consume_with_identity(secured, url, settings, tmp_path, capsysbinary):
     first, second = (new_item("s", "text/plain", body) for body in (b"one", b"two"))
     file = tmp_path / "items"
     file.write_bytes(encode_item(first) + encode_item(second))

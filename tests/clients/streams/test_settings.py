@@ -4,13 +4,11 @@ from triplewire.clients import ClientSettings
 from triplewire.clients.streams import StreamSettings
 
 
-def test_they_are_those_of_every_client_and_more():
-    """With the same defaults."""
+def test_stream_settings_extend_client_settings_with_same_defaults():
     ours, theirs = dataclasses.asdict(StreamSettings()), dataclasses.asdict(ClientSettings())
 
     assert theirs.items() < ours.items()
 
 
-def test_silence_is_longer_than_a_servers_keep_alive():
-    """Which comes after ten minutes."""
+def test_idle_timeout_exceeds_ten_minute_heartbeat_interval():
     assert StreamSettings().silence_s > 600

@@ -10,8 +10,7 @@ def bodies(source, *pieces):
     return [item.body for item in [*items, *source.finish()]]
 
 
-def test_items_are_read_as_they_are_on_the_wire(item):
-    """Byte by byte, too."""
+def test_native_input_is_parsed_byte_by_byte(item):
     wire = encode_item(item(1)) + encode_item(item(2))
     source = ItemReader()
 
@@ -19,23 +18,21 @@ def test_items_are_read_as_they_are_on_the_wire(item):
     assert source.finish() == []
 
 
-def test_an_item_that_is_cut_off_is_an_error(item):
-    """At the end only."""
+def test_truncated_event_fails_at_end_of_input(item):
     source = ItemReader()
     assert source.feed(encode_item(item(1))[:-1]) == []
     with pytest.raises(ItemError, match="missing"):
         source.finish()
 
 
-def test_all_can_be_one_body():
-    """Whose items have the headers that were given."""
+def test_whole_input_becomes_one_event_with_given_headers():
     source = Whole("s", "text/turtle", event_type="T", application_id="a")
     assert source.feed(b"<a> ") == []
     source.feed(b"<b> <c> .\n")
-    (made,) = source.finish()
+    (created,) = source.finish()
 
-    assert made.body == b"<a> <b> <c> .\n"
-    assert (made.source_id, made.syntax, made.event_type, made.application_id) == (
+    assert created.body == b"<a> <b> <c> .\n"
+    assert (created.source_id, created.syntax, created.event_type, created.application_id) == (
         "s",
         "text/turtle",
         "T",
@@ -47,19 +44,16 @@ def test_all_can_be_one_body():
     "pieces",
     [(b"one\ntwo\r\n\nthree",), (b"o", b"ne\nt", b"wo\r", b"\n\n", b"thr", b"ee"), (b"one\ntwo\nthree\n",)],
 )
-def test_each_line_can_be_a_body(pieces):
-    """Whatever pieces they come in; empty ones are none."""
+def test_each_non_empty_line_becomes_an_event(pieces):
     assert bodies(Lines("s", "text/plain"), *pieces) == [b"one", b"two", b"three"]
 
 
-def test_a_line_is_given_when_it_ends():
-    """Not when the next one does."""
+def test_line_is_emitted_as_soon_as_it_ends():
     assert [item.body for item in Lines("s", "text/plain").feed(b"one\ntw")] == [b"one"]
 
 
 @pytest.mark.parametrize("kind", [Lines, Whole])
-def test_a_body_is_not_gathered_for_ever(kind):
-    """It could not be published."""
+def test_input_beyond_body_limit_is_rejected(kind):
     source = kind("s", "text/plain")
     for _ in range(PUBLISHED.body_bytes // 1_000_000):
         source.feed(bytes(1_000_000))
@@ -68,7 +62,6 @@ def test_a_body_is_not_gathered_for_ever(kind):
 
 
 @pytest.mark.parametrize("kind", [Lines, Whole])
-def test_headers_that_no_item_can_have_are_refused_at_once(kind):
-    """Before anything is read."""
+def test_invalid_headers_are_rejected_before_reading_input(kind):
     with pytest.raises(ItemError, match="Syntax"):
         kind("s", "turtle")

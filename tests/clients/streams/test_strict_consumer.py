@@ -1,4 +1,4 @@
-"""The doubles of foreign clients do what the real ones were seen to do; so what passes them passes those."""
+"""Tests that the test doubles of Ztreamy's clients behave as the real clients were observed to."""
 
 import zlib
 
@@ -29,8 +29,7 @@ def item(number, **fields):
         WHOLE.replace(b"Body-Length: 2\r\n", b"").removesuffix(b"ab"),
     ],
 )
-def test_what_the_real_one_reads_is_read(wire):
-    """Byte by byte, too."""
+def test_strict_reader_accepts_what_ztreamy_accepts(wire):
     assert [each.event_id for each in StrictReader().feed(wire + SECOND)] == ["e1", "e2"]
     reader = StrictReader()
     assert len([each for byte in wire + SECOND for each in reader.feed(bytes([byte]))]) == 2
@@ -57,14 +56,12 @@ def test_what_the_real_one_reads_is_read(wire):
         (WHOLE.replace(b"h: 2", b"h: two"), "Body-Length"),
     ],
 )
-def test_what_the_real_one_dies_of_is_deadly(wire, why):
-    """Each row of the facts."""
+def test_strict_reader_fails_on_input_that_breaks_ztreamy(wire, why):
     with pytest.raises(Dies, match=why):
         StrictReader().feed(wire)
 
 
-def test_n3_is_parsed_unless_it_is_told_otherwise():
-    """As by the real one."""
+def test_strict_reader_parses_n3_unless_disabled():
     good = WHOLE.replace(b"text/plain", b"text/n3").replace(b"2\r\n\r\nab", b"13\r\n\r\n<a> <b> <c> .")
 
     assert len(StrictReader().feed(good)) == 1
@@ -77,8 +74,7 @@ def stream():
         yield server
 
 
-def test_it_sends_what_the_real_one_sends(stream):
-    """Exactly its headers; and last-seen as it is."""
+def test_strict_consumer_sends_ztreamy_headers_and_unescaped_last_seen(stream):
     odd = Item("a b&c", "s", "text/plain")
     with StrictConsumer(f"{stream.url}/stream") as consumer:
         stream.until(lambda: stream.followers)
@@ -101,8 +97,7 @@ def test_it_sends_what_the_real_one_sends(stream):
     assert consumer._next_url().endswith("?last-seen=a b&c")
 
 
-def test_it_gives_up_on_a_4xx_and_comes_again_after_a_5xx(stream):
-    """Whatever the 4xx is."""
+def test_strict_consumer_gives_up_on_4xx_and_retries_5xx(stream):
     stream.replies.extend(
         [(503, {}, b""), (302, {"Location": f"{stream.url}/priority"}, b""), (429, {}, b"")]
     )
@@ -114,8 +109,7 @@ def test_it_gives_up_on_a_4xx_and_comes_again_after_a_5xx(stream):
     assert stream.requests[2][1] == "/events/priority"
 
 
-def test_dead_it_hears_nothing_until_the_connection_ends(stream):
-    """Then it comes again."""
+def test_strict_consumer_ignores_data_after_parse_error_until_reconnect(stream):
     with StrictConsumer(f"{stream.url}/stream") as consumer:
         stream.until(lambda: stream.followers)
         stream.publish(item(1))
@@ -130,8 +124,7 @@ def test_dead_it_hears_nothing_until_the_connection_ends(stream):
 
 
 @pytest.mark.parametrize("clean", [True, False])
-def test_a_finished_stream_is_left_only_where_the_connection_is_cut(stream, clean):
-    """As the real one half-honors it; data after it is delivered."""
+def test_stream_finished_stops_strict_consumer_only_on_abort(stream, clean):
     with StrictConsumer(f"{stream.url}/stream") as consumer:
         stream.until(lambda: stream.followers)
         stream.send(
@@ -150,8 +143,7 @@ def test_a_finished_stream_is_left_only_where_the_connection_is_cut(stream, clea
     assert len(stream.requests) == (2 if clean else 1)
 
 
-def test_blocks_of_other_compressors_are_read(stream):
-    """And deflate without its header."""
+def test_strict_consumer_decodes_foreign_and_raw_deflate_blocks(stream):
     raw = zlib.compressobj(wbits=-15)
     block = raw.compress(encode_item(item(2))) + raw.flush(zlib.Z_SYNC_FLUSH)
     with StrictConsumer(f"{stream.url}/compressed") as consumer:
@@ -166,8 +158,8 @@ def test_blocks_of_other_compressors_are_read(stream):
         consumer.until(1)
 
 
-class Serving:
-    """Each connection gets these bytes and is closed."""
+class CannedServer:
+    """A server that sends each connection the next of the given bodies and closes it."""
 
     def __init__(self, head, *bodies):
         import socket
@@ -198,15 +190,14 @@ class Serving:
 LINE = b'{"Event-Id": "e1", "Source-Id": "s", "Syntax": "text/plain", "Body": "ab"}'
 
 
-def test_lines_of_json_end_in_crlf(stream):
-    """And it goes on behind the last id that it stored."""
+def test_json_consumer_splits_at_crlf_and_resumes_after_last_id(stream):
     lines = [LINE + b"\r\n" + LINE.replace(b"e1", b"e2") + b"\r\n" + LINE, LINE.replace(b"e1", b"e3") + b"\n"]
     pieces = [zlib.compressobj() for _ in lines]
     bodies = [
         each.compress(line) + each.flush(zlib.Z_SYNC_FLUSH) for each, line in zip(pieces, lines, strict=True)
     ]
     head = b"Content-Type: application/x-ldjson\r\nContent-Encoding: deflate\r\n"
-    with Serving(head, *bodies) as server, LineJsonConsumer(f"{server.url}?last-seen=") as consumer:
+    with CannedServer(head, *bodies) as server, LineJsonConsumer(f"{server.url}?last-seen=") as consumer:
         consumer.reached(lambda: len(server.asked) == 2)
 
     assert [each.event_id for each in consumer.items] == ["e1", "e2"]
@@ -215,19 +206,17 @@ def test_lines_of_json_end_in_crlf(stream):
     assert b"?last-seen=e2 HTTP" in server.asked[1]
 
 
-def test_a_line_that_is_no_item_is_its_end():
-    """An empty one, too."""
+def test_json_consumer_fails_on_empty_line():
     head = b"Content-Type: application/x-ldjson\r\n"
-    with Serving(head, b"\r\n" + LINE + b"\r\n") as server, LineJsonConsumer(server.url) as consumer:
+    with CannedServer(head, b"\r\n" + LINE + b"\r\n") as server, LineJsonConsumer(server.url) as consumer:
         consumer.reached(lambda: consumer.deaths)
     assert consumer.items == []
 
 
-def test_lines_are_read_where_the_next_header_is_glued_to_the_body():
-    """The last body at once; bodies of several lines with CRLF between them."""
+def test_line_consumer_separates_body_from_adjoining_header():
     two = WHOLE.replace(b"2\r\n\r\nab", b"4\r\n\r\na\nb").replace(b"Body-Length: 4", b"Body-Length: 4")
     wire = WHOLE + two.replace(b"e1", b"e2") + SECOND.replace(b"e2", b"e3")
-    with Serving(b"", wire) as server, LineConsumer(server.url) as consumer:
+    with CannedServer(b"", wire) as server, LineConsumer(server.url) as consumer:
         consumer.until(3)
 
     assert [(each.event_id, each.body) for each in consumer.items] == [
@@ -238,8 +227,7 @@ def test_lines_are_read_where_the_next_header_is_glued_to_the_body():
     assert b"Accept" not in server.asked[0]
 
 
-def test_an_empty_line_between_items_is_the_line_readers_end():
-    """It is no header."""
-    with Serving(b"", WHOLE + b"\r\n\r\n" + SECOND) as server, LineConsumer(server.url) as consumer:
+def test_line_consumer_fails_on_empty_line_between_events():
+    with CannedServer(b"", WHOLE + b"\r\n\r\n" + SECOND) as server, LineConsumer(server.url) as consumer:
         consumer.reached(lambda: consumer.deaths)
     assert [each.event_id for each in consumer.items] == ["e1"]

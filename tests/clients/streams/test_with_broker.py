@@ -1,4 +1,4 @@
-"""The clients, and the doubles of foreign ones, with the real broker."""
+"""Tests of the stream clients, and of the doubles of Ztreamy's clients, against a real broker."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def url(broker):
 
 @pytest.fixture
 def item(request):
-    """Makes items of a source of the test's own, as all tests share one history."""
+    """Return a factory of events whose source is unique to the test, because all tests share one history."""
     source = f"{abs(hash(request.node.nodeid)):x}"
 
     def made(number: int, **fields) -> Item:
@@ -69,7 +69,7 @@ def item(request):
 
 
 def last_id(url):
-    """Publishes an item and returns its id: what comes after it is the test's own."""
+    """Publish a marker event and return its ID, so that the test can consume from there."""
     mark = Item(str(uuid.uuid4()), "mark", "text/plain")
     with StreamPublisher(url) as publisher:
         publisher.publish(mark)
@@ -82,37 +82,35 @@ def ids(items):
 
 @pytest.mark.parametrize("access", ["", "/stream", "/compressed", "/priority"])
 @pytest.mark.parametrize("options", [{}, {"as_json": True}, {"compressed": True}])
-def test_what_is_published_is_followed(url, item, access, options):
-    """In every form, from every access; the body is untouched."""
+def test_published_events_arrive_unchanged_in_every_format(url, item, access, options):
     mark = last_id(url)
     items = [dataclasses.replace(item(n), event_id=f"{mark}-{n}", headers=(("X-É", "ü"),)) for n in range(20)]
     with StreamPublisher(url, settings=QUICK, **options) as publisher:
         publisher.publish(*items[:10])
         with StreamConsumer(url + access, settings=QUICK, last_seen=mark) as consumer:
-            given = []
+            delivered = []
             for each in consumer:
-                given.append(each)
-                if len(given) == 10:
+                delivered.append(each)
+                if len(delivered) == 10:
                     publisher.publish(*items[10:])
-                if len(given) == 20:
+                if len(delivered) == 20:
                     break
 
-    assert ids(given) == ids(items)
-    assert [(each.body, each.headers) for each in given] == [(each.body, each.headers) for each in items]
+    assert ids(delivered) == ids(items)
+    assert [(each.body, each.headers) for each in delivered] == [(each.body, each.headers) for each in items]
 
 
-async def test_under_asyncio_a_continuous_publisher_is_followed(url, item):
-    """Two hundred items, in order, each once."""
+async def test_continuous_publisher_delivers_events_once_and_in_order(url, item):
     mark = last_id(url)
     async with AsyncStreamConsumer(url, settings=QUICK, last_seen=mark) as consumer:
 
         async def follow():
-            given = []
+            delivered = []
             async for each in consumer:
-                given.append(each)
-                if len(given) == 200:
-                    return given
-            return given
+                delivered.append(each)
+                if len(delivered) == 200:
+                    return delivered
+            return delivered
 
         following = asyncio.create_task(follow())
         async with AsyncContinuousPublisher(url, settings=QUICK) as publisher:
@@ -121,32 +119,30 @@ async def test_under_asyncio_a_continuous_publisher_is_followed(url, item):
             await publisher.flush(30)
             assert publisher.unanswered == 0
         async with asyncio.timeout(30):
-            given = await following
-    assert ids(given) == [item(number).event_id for number in range(200)]
+            delivered = await following
+    assert ids(delivered) == [item(number).event_id for number in range(200)]
 
 
-def test_what_was_published_before_is_not_published_twice(url, item):
-    """As when an answer was lost."""
+def test_republished_events_are_delivered_once(url, item):
     mark = last_id(url)
     with StreamPublisher(url, settings=QUICK) as publisher:
         publisher.publish(item(1), item(2))
         publisher.publish(item(1), item(2), item(3))
     with StreamConsumer(url, settings=QUICK, last_seen=mark) as consumer:
-        given = list(islice(consumer, 3))
-    assert ids(given) == ids([item(1), item(2), item(3)])
+        delivered = list(islice(consumer, 3))
+    assert ids(delivered) == ids([item(1), item(2), item(3)])
 
 
-def test_a_history_that_is_too_short_is_a_gap(broker, item, tmp_path):
-    """And one that is long enough is none."""
+def test_gap_is_reported_only_if_history_is_too_short(broker, item, tmp_path):
     short = f"{broker.streams.rstrip('/')}/short"
     gaps = []
 
     def follow(count):
         options = {"state": tmp_path / "seen", "on_gap": gaps.append, "last_seen": "none"}
         with StreamConsumer(short, settings=QUICK, **options) as consumer:
-            given = list(islice(consumer, count))
+            delivered = list(islice(consumer, count))
             consumer.done()
-        return [each.body for each in given]
+        return [each.body for each in delivered]
 
     with StreamPublisher(short, settings=QUICK) as publisher:
         publisher.publish(item(1), item(2))
@@ -160,8 +156,7 @@ def test_a_history_that_is_too_short_is_a_gap(broker, item, tmp_path):
     assert [(gap.last_seen, gap.first.event_id) for gap in gaps] == [(item(3).event_id, item(6).event_id)]
 
 
-def test_a_stream_that_is_not_there_is_refused(broker):
-    """For both."""
+def test_unknown_stream_is_refused_for_consumer_and_publisher(broker):
     nowhere = f"{broker.streams.rstrip('/')}/nowhere"
     with StreamConsumer(nowhere) as consumer, pytest.raises(BrokerRefused):
         next(iter(consumer))
@@ -178,8 +173,7 @@ def test_a_stream_that_is_not_there_is_refused(broker):
         ["--filter", "event-type=T", "--filter-here"],
     ],
 )
-def test_filters_mean_the_same_here_and_there(url, item, capsysbinary, arguments):
-    """So the server can be told them, or not."""
+def test_client_and_server_filters_select_same_event(url, item, capsysbinary, arguments):
     mark = last_id(url)
     with StreamPublisher(url, settings=QUICK) as publisher:
         publisher.publish(item(0), item(1, event_type="T"), item(2))
@@ -189,22 +183,21 @@ def test_filters_mean_the_same_here_and_there(url, item, capsysbinary, arguments
     assert capsysbinary.readouterr().out == item(1).body + b"\n"
 
 
-async def test_a_relay_goes_from_one_stream_to_another(url, item):
-    """What is published in the one is in the other at once."""
+async def test_mirror_copies_events_between_streams(url, item):
     copy = url.removesuffix("events") + "copy"
     consumer = AsyncStreamConsumer(f"{url}/priority", settings=QUICK, compressed=False)
     publisher = AsyncStreamPublisher(copy, settings=QUICK)
     task = asyncio.create_task(copy_items(consumer, publisher, QUICK, print))
     try:
         async with AsyncStreamConsumer(copy, settings=QUICK) as follower, AsyncStreamPublisher(url) as first:
-            came = asyncio.create_task(anext(follower.batches()))
+            received = asyncio.create_task(anext(follower.batches()))
             published = []
             async with asyncio.timeout(30):
-                while not came.done():  # items published before both consumers are connected do not arrive
+                while not received.done():  # Events published before both consumers connect do not arrive.
                     published.append(item(len(published)))
                     await first.publish(published[-1])
-                    await asyncio.wait({came}, timeout=0.05)
-            assert ids(came.result())[0] in ids(published)
+                    await asyncio.wait({received}, timeout=0.05)
+            assert ids(received.result())[0] in ids(published)
     finally:
         await consumer.close()
         await task
@@ -222,8 +215,7 @@ async def test_a_relay_goes_from_one_stream_to_another(url, item):
         (LineConsumer, "/stream"),
     ],
 )
-def test_foreign_clients_read_what_ours_publish(url, item, kind, target):
-    """In order, each once, and nothing that they die of."""
+def test_ztreamy_clients_read_events_from_triplewire_publisher(url, item, kind, target):
     mark = last_id(url)
     with kind(url + target) as consumer, StreamPublisher(url, settings=QUICK) as publisher:
         consumer.reached(lambda: consumer.requests)
@@ -236,14 +228,13 @@ def test_foreign_clients_read_what_ours_publish(url, item, kind, target):
     assert consumer.deaths == []
 
 
-def test_a_broker_that_comes_back_is_followed_on(item):
-    """On the same port; its history was in memory, so there is a gap, which is told."""
+def test_consumer_reconnects_to_restarted_broker_and_reports_gap(item):
     first = RunningBroker.start()
     port = first.streams.rstrip("/").rpartition(":")[2]
     url = f"{first.streams.rstrip('/')}/events"
-    gaps, given = [], []
+    gaps, delivered = [], []
     consumer = StreamConsumer(url, settings=QUICK, on_gap=gaps.append)
-    thread = threading.Thread(target=lambda: given.extend(consumer))
+    thread = threading.Thread(target=lambda: delivered.extend(consumer))
     try:
         thread.start()
         with StreamPublisher(url, settings=QUICK) as publisher, StrictConsumer(f"{url}/stream") as strict:
@@ -251,14 +242,14 @@ def test_a_broker_that_comes_back_is_followed_on(item):
             for number in count(10):
                 publisher.publish(item(number))
                 time.sleep(0.02)
-                if len(given) >= 2:  # the consumer is there, too
+                if len(delivered) >= 2:  # The consumer has connected too.
                     break
         first.kill()
         second = RunningBroker.start("--stream-port", port)
         try:
             with StreamPublisher(url, settings=QUICK) as publisher, StrictConsumer(f"{url}/stream") as strict:
                 publisher.publish(item(7))
-                strict.reached(lambda: given[-1].event_id == item(7).event_id)
+                strict.reached(lambda: delivered[-1].event_id == item(7).event_id)
         finally:
             consumer.close()
             thread.join(30)
@@ -266,23 +257,22 @@ def test_a_broker_that_comes_back_is_followed_on(item):
     finally:
         consumer.close()
 
-    assert len(ids(given)) == len(set(ids(given)))
+    assert len(ids(delivered)) == len(set(ids(delivered)))
     assert [gap.first.event_id for gap in gaps] == [item(7).event_id]
 
 
 @pytest.mark.slow
-def test_workers_that_are_killed_lose_nothing(item):
-    """Consumers and publishers go on at others: each item once, in order, and no gap."""
+def test_clients_lose_no_events_when_workers_are_killed(item):
     broker = RunningBroker.start("--stream-workers", "2")
     url = f"{broker.streams.rstrip('/')}/events"
     gaps, lost = [], []
     consumers = [
         StreamConsumer(url, settings=QUICK, on_gap=gaps.append, on_disconnect=lost.append) for _ in range(6)
     ]
-    given = [[] for _ in consumers]
+    delivered = [[] for _ in consumers]
     threads = [
         threading.Thread(target=into.extend, args=[consumer])
-        for into, consumer in zip(given, consumers, strict=True)
+        for into, consumer in zip(delivered, consumers, strict=True)
     ]
     try:
         for thread in threads:
@@ -291,15 +281,13 @@ def test_workers_that_are_killed_lose_nothing(item):
             ContinuousPublisher(url, settings=QUICK) as publisher,
             StrictConsumer(f"{url}/stream") as strict,
         ):
-            for (
-                number
-            ) in count():  # until all are there: an item that nobody has seen is no place to go on from
+            for number in count():  # Until every consumer has an event to resume from.
                 publisher.publish(item(number))
                 publisher.flush(30)
-                if all(given) and strict.items:
+                if all(delivered) and strict.items:
                     break
                 time.sleep(0.02)
-            first = [int(items[0].event_id.rpartition("-")[2]) for items in (*given, strict.items)]
+            first = [int(items[0].event_id.rpartition("-")[2]) for items in (*delivered, strict.items)]
             children = psutil.Process(broker.process.pid).children()
             workers = [each for each in children if any(part.endswith(".worker") for part in each.cmdline())]
             for later in range(number + 1, number + 301):
@@ -310,7 +298,7 @@ def test_workers_that_are_killed_lose_nothing(item):
             publisher.flush(30)
             last = item(later).event_id
             strict.reached(
-                lambda: all(items[-1].event_id == last for items in (*given, strict.items)), timeout_s=20
+                lambda: all(items[-1].event_id == last for items in (*delivered, strict.items)), timeout_s=20
             )
     finally:
         for consumer in consumers:
@@ -319,7 +307,7 @@ def test_workers_that_are_killed_lose_nothing(item):
             thread.join(30)
         broker.stop()
 
-    for begin, items in zip(first, (*given, strict.items), strict=True):
+    for begin, items in zip(first, (*delivered, strict.items), strict=True):
         assert ids(items) == [item(each).event_id for each in range(begin, later + 1)]
     assert gaps == []
     assert len(lost) >= len(consumers), "both workers were killed"

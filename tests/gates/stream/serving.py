@@ -1,4 +1,4 @@
-"""A stream port in the test's own loop, over real sockets, and clients that see every byte."""
+"""Test helpers: a stream server in the test's event loop, and raw HTTP clients that see every byte."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from triplewire.gates.stream.stream import open_stream
 
 
 def item(event_id, body=b"<a> <b> <c> .", **fields):
-    """An item, as somebody publishes it."""
+    """Create an event as a publisher would send it."""
     return Item(str(event_id), "src-1", "text/turtle", body, **fields)
 
 
 class Client:
-    """One connection."""
+    """A raw HTTP connection to the stream port."""
 
     def __init__(self, reader, writer):
         self.reader = reader
@@ -44,7 +44,7 @@ class Client:
         await self.writer.drain()
 
     async def head(self):
-        """The status; the headers are in `headers`, in lower case."""
+        """Read the response head and return its status. The headers are stored in `headers`, with lowercase names."""
         head = (await asyncio.wait_for(self.reader.readuntil(b"\r\n\r\n"), 30)).decode()
         first, *lines = head.split("\r\n")[:-2]
         self.status = int(first.split()[1])
@@ -58,49 +58,49 @@ class Client:
         return self.status
 
     async def body(self):
-        """The whole body of a response that has a length."""
+        """Read the body of a response that has a Content-Length."""
         return await asyncio.wait_for(self.reader.readexactly(int(self.headers["content-length"])), 30)
 
     async def chunk(self):
-        """The next chunk as it was sent; b"" for the last."""
+        """Read the next HTTP chunk without decompressing it. The last chunk is b""."""
         size = int(await asyncio.wait_for(self.reader.readline(), 30), 16)
         data = await asyncio.wait_for(self.reader.readexactly(size), 30)
         assert await self.reader.readexactly(2) == b"\r\n"
         return data
 
     async def text(self):
-        """The next chunk, without its compression."""
+        """Read and decompress the next HTTP chunk."""
         data = await self.chunk()
         return self._zlib.decompress(data) if self._zlib else data
 
     async def items(self, count):
-        """The next items."""
+        """Read the next `count` events."""
         while len(self._ready) < count:
             self._ready += self._items.feed(await self.text())
-        found, self._ready = self._ready[:count], self._ready[count:]
-        return found
+        results, self._ready = self._ready[:count], self._ready[count:]
+        return results
 
     async def ids(self, count):
-        """Their ids."""
+        """Read the next `count` events and return their IDs."""
         return [each.event_id for each in await self.items(count)]
 
     def nothing_more(self):
-        """No item is there that was not asked for."""
+        """Return whether all events received so far have been read."""
         return not self._ready
 
     async def error(self):
-        """The error object."""
+        """Read the response body as a JSON error object."""
         return json.loads(await self.body())
 
     async def close(self):
-        """Hang up."""
+        """Close the connection."""
         self.writer.close()
         with suppress(OSError):
             await self.writer.wait_closed()
 
 
 class Port:
-    """The port, its one stream, and clients that are closed in the end."""
+    """A running stream server with one stream, and the clients to close after the test."""
 
     def __init__(self, server, stream, number):
         self.server = server
@@ -109,42 +109,42 @@ class Port:
         self.clients = []
 
     async def connect(self):
-        """A connection."""
+        """Open a connection to the server."""
         client = Client(*await asyncio.open_connection("127.0.0.1", self.number))
         self.clients.append(client)
         return client
 
     async def follow(self, path="/events/stream", *headers, version="1.1"):
-        """A consumer that has its head."""
+        """Connect a consumer and read its response head."""
         client = await self.connect()
         await client.ask("GET", path, *headers, version=version)
         assert await client.head() == 200
         if client.headers.get("content-encoding") == "deflate" and version == "1.1":
-            assert await client.text() == b""  # zlib's header, in a chunk of its own
+            assert await client.text() == b""  # the zlib header, in its own chunk
         return client
 
     async def request(self, method, path, *headers, body=b"", version="1.1"):
-        """A client that has the head of its answer."""
+        """Send a request on a new connection, and return the client after reading the response head."""
         client = await self.connect()
         await client.ask(method, path, *headers, body=body, version=version)
         await client.head()
         return client
 
     async def post(self, items, path="/events/publish", media_type="application/ztreamy-event", *headers):
-        """Publish; the status."""
+        """Publish events over HTTP and return the status."""
         body = items if isinstance(items, bytes) else b"".join(map(encode_item, items))
         client = await self.request("POST", path, f"Content-Type: {media_type}", *headers, body=body)
         await client.close()
         return client.status
 
     async def publish(self, *ids, body=b"<a> <b> <c> ."):
-        """Items into the stream, past the wire."""
+        """Publish events directly to the stream, without HTTP."""
         await self.stream.publish([item(each, body) for each in ids], "")
 
 
 @asynccontextmanager
 async def serving(stream=None, *, gate=None, limits=None, authority=None, **more):
-    """A port with the stream `events`; the settings as dicts of what differs."""
+    """Run a server with the stream `events`. The arguments are dictionaries of non-default settings."""
     loop = asyncio.get_running_loop()
     events = open_stream("events", StreamConfig(**(stream or {})), loop)
     server = StreamServer(
@@ -165,7 +165,7 @@ async def serving(stream=None, *, gate=None, limits=None, authority=None, **more
 
 
 def on_uvloop(test):
-    """Run an async test on the loop that brokers have: when a transport says that it is slow is its own affair."""
+    """Run an async test on uvloop, as the broker does, because flow control differs between event loops."""
 
     @functools.wraps(test)
     def run(*arguments, **named):

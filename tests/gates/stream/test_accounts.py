@@ -1,4 +1,4 @@
-"""Quotas on the stream port: what one client and one address may use, over all of its connections and all processes."""
+"""Tests for the quotas of clients and addresses on the stream port, across connections and processes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from .fanout.test_token_expiry import Judge
 from .serving import item, serving
 from .workers.test_workers import working
 
-HERE = "127.0.0.1"
+LOOPBACK = "127.0.0.1"
 TOKEN = "Authorization: Bearer good"
 MEDIA = "application/ztreamy-event"
 
@@ -38,14 +38,13 @@ def accounts_of(**limits):
 
 
 async def status_of(port, path, *headers, method="GET", body=b""):
-    """The status, and what the header Retry-After says; the connection is closed."""
+    """Send a request on a new connection, and return its status and Retry-After header."""
     client = await port.request(method, path, *headers, body=body)
     await client.close()
     return client.status, client.headers.get("retry-after")
 
 
-async def test_consumers_are_subscriptions_of_their_client():
-    """503 for one too many, as Ztreamy's consumers never come back after a 4xx; who leaves makes room."""
+async def test_consumers_count_against_client_subscription_quota():
     limits = {"client_subscriptions": 2}
     async with serving(limits=limits, authority=Judge(good=Access("c"), other=Access("d"))) as port:
         first = await port.follow("/events/stream", TOKEN)
@@ -59,8 +58,7 @@ async def test_consumers_are_subscriptions_of_their_client():
         await port.follow("/events/stream", TOKEN)
 
 
-async def test_sockets_of_one_address():
-    """Counted from the connection on, while it follows as well, whether it says something or not."""
+async def test_connections_and_consumers_count_against_address_socket_quota():
     accounts, quotas = accounts_of(address_sockets=3)
     async with serving(accounts=accounts) as port:
         silent = await port.connect()
@@ -73,15 +71,15 @@ async def test_sockets_of_one_address():
         await until(lambda: len(port.server._connections) <= 1)
         last = await port.follow()
         with pytest.raises(TooManyRequests):
-            quotas.take("sockets", "", HERE)  # as the other ports do: it is one account
+            quotas.take("sockets", "", LOOPBACK)  # All ports share one account.
         await last.close()
         await until(lambda: port.server.consumers == 2)
-        quotas.take("sockets", "", HERE)
+        quotas.take("sockets", "", LOOPBACK)
 
 
 ITEM = encode_item(item("x"))
-# What a client says before it goes, or the broker does.
-SAID = {
+# What a client sends before the connection ends.
+CLIENT_INPUTS = {
     "silent": b"",
     "garbage": b"nonsense\r\n\r\n",
     "half": b"POST /events/publish HTTP/1.1\r\nContent-Length: 99\r\n\r\nEv",
@@ -96,18 +94,17 @@ SAID = {
 
 
 @settings(deadline=None, max_examples=examples(25))
-@given(st.lists(st.tuples(st.sampled_from(sorted(SAID)), st.booleans()), max_size=12))
-def test_whatever_way_a_connection_ends_it_is_given_back(ends):
-    """Nothing is open on any account when all have gone."""
+@given(st.lists(st.tuples(st.sampled_from(sorted(CLIENT_INPUTS)), st.booleans()), max_size=12))
+def test_quota_slots_are_released_however_connection_ends(ends):
     limits = LimitsConfig(address_sockets=100, client_subscriptions=3, address_subscriptions=100)
     quotas = Quotas(limits)
 
     async def meet():
         accounts, judge = OwnAccounts(quotas, limits), Judge(good=Access("c"))
         async with serving(accounts=accounts, authority=judge) as port:
-            for said, cut in ends:
+            for value, cut in ends:
                 client = await port.connect()
-                client.writer.write(SAID[said])
+                client.writer.write(CLIENT_INPUTS[value])
                 await asyncio.sleep(0)
                 if cut:
                     client.writer.transport.abort()
@@ -117,8 +114,7 @@ def test_whatever_way_a_connection_ends_it_is_given_back(ends):
     assert not quotas._addresses._busy
 
 
-async def test_requests_a_second():
-    """Of a client and of an address; a consumer is told 503, a publisher 429, and when it may come again."""
+async def test_request_rate_limit_gives_consumers_503_and_publishers_429():
     limits = {
         "client_requests_s": 0.001,
         "client_burst": 2,
@@ -141,11 +137,10 @@ async def test_requests_a_second():
     limits = {"address_requests_s": 0.001, "address_burst": 1}
     async with serving(limits=limits, authority=Judge(good=Access("c"))) as port:
         assert (await status_of(port, "/events/stream"))[0] == 401
-        assert (await status_of(port, "/events/stream"))[0] == 503, "guesses at tokens count"
+        assert (await status_of(port, "/events/stream"))[0] == 503, "unauthenticated requests count too"
 
 
-async def test_bytes_a_second():
-    """What was published is paid off before the next request is taken."""
+async def test_byte_rate_limit_rejects_next_publish_request():
     big = encode_item(item("big", b"x" * 30_000))
     async with serving(limits={"address_bytes_s": 100.0}) as port:
         post = ("/events/publish", f"Content-Type: {MEDIA}")
@@ -157,8 +152,7 @@ async def test_bytes_a_second():
 
 
 @pytest.mark.slow
-async def test_a_publisher_that_goes_on_and_on_is_slowed_down(monkeypatch):
-    """It is not read until it has paid, and loses nothing."""
+async def test_continuous_publisher_is_throttled_without_loss(monkeypatch):
     charged, charge = [], ByteAccount.came
     monkeypatch.setattr(
         ByteAccount, "came", lambda account, size: charged.append(size) or charge(account, size)
@@ -179,49 +173,47 @@ async def test_a_publisher_that_goes_on_and_on_is_slowed_down(monkeypatch):
         assert sum(charged) > 15 * 30_000
 
 
-async def test_workers_share_the_accounts_of_the_main_process():
-    """Two workers and one quota; a worker that is killed takes nothing with it."""
+async def test_workers_share_quotas_and_release_them_when_killed():
     limits = {"client_subscriptions": 3, "client_requests_s": 1000.0, "address_sockets": 50}
     async with working(authority=Judge(good=Access("c")), limits=limits) as port:
         quotas = port.server._quotas
         consumers = [await port.follow("/events/stream", TOKEN) for _ in range(3)]
-        for _ in range(4):  # whichever worker it meets
+        for _ in range(4):  # so that both workers are likely to be asked
             assert await status_of(port, "/events/stream", TOKEN) == (503, "1")
         await consumers.pop().close()
         await until(lambda: quotas._clients.account("c").subscriptions == 2)
         consumers.append(await port.follow("/events/stream", TOKEN))
         assert quotas._clients.account("c").subscriptions == 3
-        assert quotas._addresses.account(HERE).sockets >= 3
+        assert quotas._addresses.account(LOOPBACK).sockets >= 3
         for pid in port.server.pids:
             os.kill(pid, signal.SIGKILL)
         await until(lambda: port.server.replaced == 2)
         assert quotas._clients.account("c").subscriptions == 0
-        assert quotas._addresses.account(HERE).sockets == 0
+        assert quotas._addresses.account(LOOPBACK).sockets == 0
         await until(lambda: len(port.server._workers) == 2)
         await asyncio.gather(*(worker.ready for worker in port.server._workers.values()))
         await port.follow("/events/stream", TOKEN)
 
 
-async def test_workers_and_publishers():
-    """Requests and bytes of both count together; a socket too many of an address is refused by any worker."""
+async def test_workers_enforce_byte_and_socket_quotas():
     limits = {"address_bytes_s": 100.0, "address_sockets": 4}
     async with working(limits=limits, gate={"header_timeout_s": 600}) as port:
         assert await port.post([item(1, b"x" * 40_000)]) == 200
         quotas = port.server._quotas
-        await until(lambda: quotas._addresses.account(HERE).bytes > time.monotonic() + 1)
+        await until(lambda: quotas._addresses.account(LOOPBACK).bytes > time.monotonic() + 1)
         assert await port.post([item(2)]) == 429
-        await until(lambda: quotas._addresses.account(HERE).sockets == 0)
+        await until(lambda: quotas._addresses.account(LOOPBACK).sockets == 0)
         silent = [await port.connect() for _ in range(4)]
-        await until(lambda: quotas._addresses.account(HERE).sockets == 4)
+        await until(lambda: quotas._addresses.account(LOOPBACK).sockets == 4)
         over = await port.connect()
-        assert await asyncio.wait_for(over.reader.read(), 30) == b"", "cut, though it says nothing"
+        assert await asyncio.wait_for(over.reader.read(), 30) == b"", "aborted without having sent a request"
         for client in silent:
             await client.close()
-        await until(lambda: quotas._addresses.account(HERE).sockets == 0)
+        await until(lambda: quotas._addresses.account(LOOPBACK).sockets == 0)
 
 
-class Asked:
-    """The main process as `Asking` has it; answers when it is told to."""
+class FakeCalls:
+    """A stand-in for `MainProcessCalls` whose calls the test completes."""
 
     def __init__(self):
         self.questions = []
@@ -234,8 +226,8 @@ class Asked:
         return await answer
 
 
-class Sent:
-    """A channel that keeps what is sent."""
+class RecordingChannel:
+    """A channel that records the messages sent on it."""
 
     def __init__(self):
         self.messages = []
@@ -244,14 +236,13 @@ class Sent:
         self.messages.append(message)
 
 
-async def test_a_worker_asks_only_about_whom_there_are_limits_for():
-    """Out of the box nobody is anybody's client, and nothing is asked."""
-    channel, asking = Sent(), Asked()
+async def test_worker_sends_nothing_for_clients_without_limits():
+    channel, asking = RecordingChannel(), FakeCalls()
     accounts = AskedAccounts(channel, asking, LimitsConfig())
-    assert accounts.request("", HERE) is None
-    assert accounts.take(("subscriptions", "", HERE)) is None
-    accounts.give(("subscriptions", "", HERE))
-    accounts.received("", HERE, 10)
+    assert accounts.request("", LOOPBACK) is None
+    assert accounts.take(("subscriptions", "", LOOPBACK)) is None
+    accounts.give(("subscriptions", "", LOOPBACK))
+    accounts.received("", LOOPBACK, 10)
     assert channel.messages == []
     accounts.received("c", None, 10)
     assert channel.messages == [Received("c", None, 10)]
@@ -262,14 +253,13 @@ async def test_a_worker_asks_only_about_whom_there_are_limits_for():
     await asked
 
 
-async def test_a_place_is_not_given_back_before_it_is_known_that_it_was_taken():
-    """The messages would be in the wrong order; what was refused is not given back at all."""
-    channel, asking = Sent(), Asked()
+async def test_slot_is_released_only_after_its_acquisition_is_confirmed():
+    channel, asking = RecordingChannel(), FakeCalls()
     accounts = AskedAccounts(channel, asking, LimitsConfig())
-    key = ("subscriptions", "c", HERE)
-    taken, refused, told = Hold(accounts, key), Hold(accounts, key), []
-    refused.when_refused(lambda: told.append("refused"))
-    taken.when_refused(lambda: told.append("taken"))
+    key = ("subscriptions", "c", LOOPBACK)
+    taken, refused, reported = Hold(accounts, key), Hold(accounts, key), []
+    refused.when_refused(lambda: reported.append("refused"))
+    taken.when_refused(lambda: reported.append("taken"))
     await asyncio.sleep(0)
     assert asking.questions == [Take(*key)] * 2
     taken.give()
@@ -283,11 +273,10 @@ async def test_a_place_is_not_given_back_before_it_is_known_that_it_was_taken():
     taken.give()
     await asyncio.sleep(0)
     assert channel.messages == [Gave(*key)]
-    assert told == ["refused"]
+    assert reported == ["refused"]
 
 
-def test_a_ledger_gives_everything_back_once():
-    """And takes nothing for a worker that has gone: its question may come behind that."""
+def test_closed_ledger_releases_all_slots_once_and_refuses_new_ones():
     accounts, quotas = accounts_of(client_subscriptions=2)
     key = ("subscriptions", "c", None)
     ledger = Ledger(quotas)

@@ -1,4 +1,4 @@
-"""Streams on the HTTP port: the directory, and what administrators do."""
+"""Tests for the routes that list, create and remove streams."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from triplewire.broker.rights import OPEN, Access, Scope
 from triplewire.gates.stream.administration import StreamAdministration
 
 
-class Hub:
-    """Notes what it is asked."""
+class FakeHub:
+    """A hub that records the settings of its streams."""
 
     def __init__(self):
         self.streams = {}
@@ -30,8 +30,8 @@ class Hub:
             raise NotFound("there is none")
 
 
-class Directory:
-    """Says what it is asked."""
+class EchoDirectory:
+    """A directory that returns its arguments as JSON."""
 
     def page(self, base, accept, access):
         return json.dumps([base, accept, access.client]).encode(), "application/ld+json"
@@ -39,14 +39,14 @@ class Directory:
 
 @pytest.fixture
 def hub():
-    return Hub()
+    return FakeHub()
 
 
 def client_of(hub, access):
-    """A client that the router has found to be this one."""
+    """Return an HTTP client whose requests have the given access."""
     app = FastAPI()
     app.include_router(
-        StreamAdministration(hub, Directory(), lambda host, scheme: f"{scheme}://{host}:1").router()
+        StreamAdministration(hub, EchoDirectory(), lambda host, scheme: f"{scheme}://{host}:1").router()
     )
 
     async def routed(scope, receive, send):
@@ -57,14 +57,13 @@ def client_of(hub, access):
     return httpx.AsyncClient(transport=httpx.ASGITransport(routed), base_url="http://here")
 
 
-async def test_the_directory(hub):
-    """For those who may follow; no cache keeps it, no frame shows it."""
+async def test_directory_is_served_with_security_headers(hub):
     async with client_of(hub, Access("x", frozenset({Scope.SUBSCRIBE}))) as client:
-        answer = await client.get("/streams", headers={"Accept": "a/b"})
-        assert answer.json() == ["http://here:1", "a/b", "x"]
-        assert answer.headers["content-type"] == "application/ld+json"
-        assert answer.headers["vary"] == "Accept"
-        assert answer.headers["x-frame-options"] == "DENY"
+        response = await client.get("/streams", headers={"Accept": "a/b"})
+        assert response.json() == ["http://here:1", "a/b", "x"]
+        assert response.headers["content-type"] == "application/ld+json"
+        assert response.headers["vary"] == "Accept"
+        assert response.headers["x-frame-options"] == "DENY"
         assert (await client.head("/streams")).status_code == 200
         assert (await client.get("/secure/streams")).status_code == 200
 
@@ -72,37 +71,34 @@ async def test_the_directory(hub):
 @pytest.mark.parametrize(
     ("access", "status"), [(None, 401), (Access("x", frozenset({Scope.QUERY, Scope.PUBLISH})), 403)]
 )
-async def test_it_is_not_for_all(hub, access, status):
-    """Nor is anything else."""
+async def test_stream_routes_reject_clients_without_scope(hub, access, status):
     async with client_of(hub, access) as client:
-        for answer in (
+        for response in (
             await client.get("/streams"),
             await client.post("/streams", json={"name": "a"}),
             await client.delete("/streams/a"),
         ):
-            assert answer.status_code == status
-            assert answer.json()["status_code"] == status
+            assert response.status_code == status
+            assert response.json()["status_code"] == status
     assert hub.streams == {}
 
 
-async def test_only_administrators_change_streams(hub):
-    """To be allowed everything else is not enough."""
+async def test_only_administrators_create_and_remove_streams(hub):
     async with client_of(hub, Access("x", frozenset(Scope) - {Scope.ADMIN})) as client:
         assert (await client.post("/streams", json={"name": "a"})).status_code == 403
         assert (await client.delete("/streams/a")).status_code == 403
         assert (await client.get("/streams")).status_code == 200
 
 
-async def test_a_stream_is_made_and_ended(hub):
-    """Its settings are those of the configuration; the answer says that it does not last."""
+async def test_stream_is_created_with_settings_and_removed(hub):
     settings = {"kind": "filter", "of": ["events"], "only": ["source=a"], "window_s": 1}
     async with client_of(hub, OPEN) as client:
-        answer = await client.post("/streams", json={"name": "a"} | settings)
-        assert (answer.status_code, answer.json()["kept"]) == (
+        response = await client.post("/streams", json={"name": "a"} | settings)
+        assert (response.status_code, response.json()["kept"]) == (
             201,
             "in memory only: it is not there after a restart",
         )
-        assert answer.json()["only"] == ["source=a"]
+        assert response.json()["only"] == ["source=a"]
         expected = StreamConfig(kind="filter", of=("events",), only=("source=a",), window_s=1.0)
         assert hub.streams == {"a": expected}
         again = await client.post("/streams", json={"name": "a"})
@@ -125,10 +121,9 @@ async def test_a_stream_is_made_and_ended(hub):
         (b'"' + b"x" * 70_000 + b'"', 413),
     ],
 )
-async def test_what_is_no_stream(hub, body, status):
-    """It says what was expected."""
+async def test_invalid_stream_definition_is_rejected(hub, body, status):
     async with client_of(hub, OPEN) as client:
-        answer = await client.post("/streams", content=body)
-    assert answer.status_code == status
-    assert answer.json()["error_description"]
+        response = await client.post("/streams", content=body)
+    assert response.status_code == status
+    assert response.json()["error_description"]
     assert hub.streams == {}

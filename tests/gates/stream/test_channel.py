@@ -1,4 +1,4 @@
-"""What the processes tell each other: messages in any pieces, errors as they were."""
+"""Tests for the message channel between the main process and its workers."""
 
 from __future__ import annotations
 
@@ -40,14 +40,13 @@ MESSAGES = [
 
 
 @pytest.mark.parametrize("size", [1, 3, 1000, 10**6])
-def test_messages_in_any_pieces(size):
-    """As they were sent, in order."""
-    got = []
-    channel = Channel(got.append, lambda: None)
+def test_messages_are_decoded_for_any_chunk_size(size):
+    received = []
+    channel = Channel(received.append, lambda: None)
     data = b"".join(map(packed, MESSAGES))
     for start in range(0, len(data), size):
         channel.data_received(data[start : start + size])
-    assert got == MESSAGES
+    assert received == MESSAGES
 
 
 @pytest.mark.parametrize(
@@ -60,19 +59,21 @@ def test_messages_in_any_pieces(size):
         SparqlSyntaxError("no", line=1, column=2),
     ],
 )
-def test_errors_stay_what_they_are(error):
-    """With all that they hold."""
-    got = []
-    Channel(got.append, lambda: None).data_received(packed(Answer(1, None, Wrong.of(error))))
-    found = got[0].error.error()
-    assert type(found) is type(error)
-    assert (found.description, found.code, found.status) == (error.description, error.code, error.status)
-    assert vars(found) == vars(error)
-    assert str(found) == "no"
+def test_errors_keep_class_and_attributes_across_channel(error):
+    received = []
+    Channel(received.append, lambda: None).data_received(packed(Answer(1, None, Wrong.of(error))))
+    results = received[0].error.error()
+    assert type(results) is type(error)
+    assert (results.description, results.code, results.status) == (
+        error.description,
+        error.code,
+        error.status,
+    )
+    assert vars(results) == vars(error)
+    assert str(results) == "no"
 
 
-async def test_questions_and_answers():
-    """Each has its own, in any order; none is answered when the other end has gone."""
+async def test_calls_resolve_in_any_order_and_fail_on_disconnect():
     here, there = socket.socketpair()
     loop = asyncio.get_running_loop()
     lost = []
@@ -101,8 +102,7 @@ async def test_questions_and_answers():
     assert isinstance(EngineError("x"), BrokerError)
 
 
-async def test_the_other_end_that_does_not_read_is_noticed():
-    """Since when, until it does."""
+async def test_channel_records_when_peer_stops_reading():
     here, there = socket.socketpair()
     channel = Channel(lambda _: None, lambda: None)
     await asyncio.get_running_loop().create_unix_connection(lambda: channel, sock=here)

@@ -1,4 +1,4 @@
-"""What streams there are."""
+"""Tests for the list of streams."""
 
 from __future__ import annotations
 
@@ -35,8 +35,7 @@ def catalogue(feeds, loop, access=OPEN, accept="application/ld+json"):
     return json.loads(body)
 
 
-def test_it_is_a_dcat_catalogue(loop):
-    """That an RDF reader understands without the network: title, ways to it, sensors, rate."""
+def test_directory_is_a_dcat_catalog_in_json_ld(loop):
     feeds = feeds_of(loop, "events", title="What happens")
     feeds["events"].take([item(f"e{number}", source_id=f"s{number % 2}") for number in range(6)], "us")
     store = Store()
@@ -63,8 +62,7 @@ def test_it_is_a_dcat_catalogue(loop):
     assert {row["i"].value for row in sensors} == {"s0", "s1"}
 
 
-def test_rate_and_sources_are_those_of_what_is_kept(loop):
-    """The last minute's rate; a hundred sources, and how many more."""
+def test_rate_and_sources_come_from_history(loop):
     feeds = feeds_of(loop, "events")
     stream, directory = feeds["events"], Directory(feeds, loop.wall)
 
@@ -73,7 +71,7 @@ def test_rate_and_sources_are_those_of_what_is_kept(loop):
 
     assert told()["tw:itemsPerSecond"] == 0
     stream.take([item(f"e{number}", source_id=f"s{number}") for number in range(120)], "us")
-    assert told()["tw:itemsPerSecond"] == 0, "what was found out is good for a moment"
+    assert told()["tw:itemsPerSecond"] == 0, "the summary is cached briefly"
     loop.advance(2)
     assert told()["tw:itemsPerSecond"] == 2
     assert (len(told()["sosa:madeBySensor"]), told()["tw:sensorsNotListed"]) == (100, 20)
@@ -83,18 +81,16 @@ def test_rate_and_sources_are_those_of_what_is_kept(loop):
     assert told()["tw:itemsPerSecond"] == 0
 
 
-def test_only_the_newest_are_looked_at_for_sources(loop):
-    """All are for the rate, however many there are."""
+def test_sources_are_sampled_from_newest_events(loop):
     feeds = feeds_of(loop, "events", history_items=10_000)
     items = [item(f"e{number}", source_id="old" if number < 1000 else "new") for number in range(6000)]
     feeds["events"].take(items, "us")
-    (told,) = catalogue(feeds, loop)["dcat:dataset"]
-    assert (told["tw:itemsKept"], told["tw:itemsPerSecond"]) == (6000, 100)
-    assert [each["dct:identifier"] for each in told["sosa:madeBySensor"]] == ["new"]
+    (described,) = catalogue(feeds, loop)["dcat:dataset"]
+    assert (described["tw:itemsKept"], described["tw:itemsPerSecond"]) == (6000, 100)
+    assert [each["dct:identifier"] for each in described["sosa:madeBySensor"]] == ["new"]
 
 
-def test_where_the_overlay_is_shown(loop):
-    """At each tracker's page, of streams that have one."""
+def test_overlay_stream_links_to_each_tracker(loop):
     feeds = feeds_of(loop, "a.b", overlay=True) | feeds_of(loop, "c")
     trackers = ("http://t.example:8003", "https://u.example/")
     body, _ = Directory(feeds, loop.wall, trackers).page(BASE, "", OPEN)
@@ -107,16 +103,14 @@ def test_where_the_overlay_is_shown(loop):
     assert all("tw:tracker" not in each for each in catalogue(feeds, loop)["dcat:dataset"])
 
 
-def test_only_what_one_may_follow_is_there(loop):
-    """The rest is not mentioned."""
+def test_directory_lists_only_readable_streams(loop):
     feeds = feeds_of(loop, "a", "b")
     some = Access("x", rights=Rights(follow=frozenset({"b"})))
     assert [each["@id"] for each in catalogue(feeds, loop, some)["dcat:dataset"]] == [f"{BASE}/b"]
     assert catalogue(feeds, loop, Access("x", rights=Rights(follow=frozenset())))["dcat:dataset"] == []
 
 
-def test_streams_that_come_and_go(loop):
-    """It is looked at anew each time."""
+def test_directory_reflects_added_and_removed_streams(loop):
     feeds = feeds_of(loop, "a")
     directory = Directory(feeds, loop.wall)
     directory.page(BASE, "", OPEN)
@@ -137,14 +131,12 @@ def test_streams_that_come_and_go(loop):
         ("", False),
     ],
 )
-def test_browsers_get_a_page(loop, accept, html):
-    """By Accept."""
+def test_accept_header_selects_html_for_browsers(loop, accept, html):
     _, media_type = Directory(feeds_of(loop, "a"), loop.wall).page(BASE, accept, OPEN)
     assert media_type.startswith("text/html") is html
 
 
-def test_the_page_shows_what_others_wrote_as_text(loop):
-    """No markup of a title's or a source's; and the page itself may load and run nothing."""
+def test_html_page_escapes_titles_and_source_ids(loop):
     feeds = feeds_of(loop, "a", title="<script>alert(1)</script>")
     feeds["a"].take([item("e1", source_id="<img src=x onerror=alert(2)>")], "us")
     page = Directory(feeds, loop.wall).page(BASE, "text/html", OPEN)[0].decode()

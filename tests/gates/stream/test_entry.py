@@ -1,4 +1,4 @@
-"""Items in their places, and batches that are encoded once."""
+"""Tests for batches of numbered events and their cached encodings."""
 
 from __future__ import annotations
 
@@ -12,31 +12,27 @@ def batch_of(*numbers):
     return Batch("events", tuple(Entry(number, item(f"e{number}"), 1.0) for number in numbers))
 
 
-def test_the_items_stand_back_to_back():
-    """Nothing is between them: one blank line kills a client."""
+def test_native_encoding_has_no_separator_between_events():
     batch = batch_of(1, 2)
     assert batch.plain == encode_item(batch.entries[0].item) + encode_item(batch.entries[1].item)
     assert batch.plain.startswith(b"Event-Id: e1\r\nSource-Id: src-1\r\nSyntax: text/turtle\r\n")
     assert batch.plain.endswith(b"Body-Length: 13\r\n\r\n<a> <b> <c> .")
 
 
-def test_one_object_a_line():
-    """Each line ends with CRLF, the last one, too."""
+def test_ldjson_encoding_ends_every_line_with_crlf():
     lines = batch_of(1, 2).ldjson.split(b"\r\n")
     assert len(lines) == 3
     assert lines[2] == b""
     assert b'"e2"' in lines[1]
 
 
-def test_a_batch_is_encoded_once_for_all():
-    """Whoever asks gets the same object."""
+def test_batch_encodings_are_cached():
     batch = batch_of(1, 2)
     assert batch.plain is batch.plain
     assert batch.ldjson is batch.ldjson
 
 
-def test_what_comes_after_a_number():
-    """The batch itself for all who have seen nothing of it; the rest for who has seen a part."""
+def test_after_returns_entries_beyond_a_number():
     batch = batch_of(4, 5, 6)
     assert batch.after(3) is batch
     assert ids(batch.after(4)) == ["e5", "e6"]

@@ -1,4 +1,4 @@
-"""How a reader joins: no gap and no duplicate, whatever it has seen and whatever waits."""
+"""Tests that a consumer joins a feed without gaps or duplicates."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 def busy_stream(**settings):
-    """Three items have left, two wait in the window."""
+    """Return a loop and a stream with three sent events and two pending ones."""
     loop = SteppedLoop()
     stream = stream_of(loop, window_s=3.0, window_most_s=3.0, **settings)
     stream.take([item("e1"), item("e2"), item("e3")], "us")
@@ -22,8 +22,8 @@ def busy_stream(**settings):
     return loop, stream
 
 
-def heard_after_joining(last_seen, limit=None):
-    """What a reader gets that joins in the middle of a window: first, then in batches."""
+def received_after_joining(last_seen, limit=None):
+    """Return the replay and the later batches of a consumer that joins while events are pending."""
     loop, stream = busy_stream()
     reader = Reader(stream, loop)
     first, position = join(stream, last_seen, limit)
@@ -32,32 +32,28 @@ def heard_after_joining(last_seen, limit=None):
     return ids(first), [ids(batch.after(position)) for batch in reader.batches]
 
 
-def test_a_stream_is_a_feed():
-    """What serves connections needs nothing else."""
+def test_stream_implements_feed_protocol():
     stream: Feed = stream_of(SteppedLoop())
     assert stream.name == "events"
 
 
-def test_who_asks_for_nothing_hears_what_leaves_from_now_on():
-    """The next batch is whole, so that all can be sent the same bytes."""
-    assert heard_after_joining(None) == ([], [["e4", "e5", "e6"]])
+def test_consumer_without_last_seen_starts_with_next_whole_batch():
+    assert received_after_joining(None) == ([], [["e4", "e5", "e6"]])
 
 
-def test_who_has_seen_something_gets_what_it_missed():
-    """And what waits comes in its batch, once."""
-    assert heard_after_joining("e1") == (["e2", "e3"], [["e4", "e5", "e6"]])
-    assert heard_after_joining("unknown") == (["e1", "e2", "e3"], [["e4", "e5", "e6"]])
-    assert heard_after_joining(None, 1) == (["e3"], [["e4", "e5", "e6"]])
+def test_consumer_with_last_seen_gets_replay_then_pending_events():
+    assert received_after_joining("e1") == (["e2", "e3"], [["e4", "e5", "e6"]])
+    assert received_after_joining("unknown") == (["e1", "e2", "e3"], [["e4", "e5", "e6"]])
+    assert received_after_joining(None, 1) == (["e3"], [["e4", "e5", "e6"]])
 
 
-def test_who_has_seen_what_still_waits_does_not_get_it_again():
-    """A reader of /priority that goes on at /stream."""
-    assert heard_after_joining("e4") == ([], [["e5", "e6"]])
-    assert heard_after_joining("e3", 0) == ([], [["e4", "e5", "e6"]])
+def test_pending_event_already_seen_is_not_repeated():
+    assert received_after_joining("e4") == ([], [["e5", "e6"]])
+    assert received_after_joining("e3", 0) == ([], [["e4", "e5", "e6"]])
 
 
-def test_priority_does_not_lose_what_waits():
-    """Weakness 6: Ztreamy's relays lose what is in the window when they come back."""
+def test_priority_replay_includes_pending_events():
+    """Ztreamy's relays lose these events when they reconnect."""
     loop, stream = busy_stream()
     first, position = join_now(stream, "e2", None)
     reader = Reader(stream, loop)
@@ -67,8 +63,7 @@ def test_priority_does_not_lose_what_waits():
     assert [ids(batch.after(position)) for batch in reader.now] == [["e6"]]
 
 
-def test_priority_joined_in_the_step_in_which_something_was_taken():
-    """What is on its way to those that listen already is not sent twice."""
+def test_priority_join_during_publish_gets_no_duplicates():
     loop, stream = busy_stream()
     reader = Reader(stream, loop)
     stream.take([item("e6")], "us")

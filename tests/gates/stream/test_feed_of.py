@@ -1,4 +1,4 @@
-"""Feeds that are others."""
+"""Tests for feeds that wrap another feed."""
 
 from __future__ import annotations
 
@@ -11,8 +11,7 @@ from triplewire.broker.errors import Forbidden
 from triplewire.gates.stream.feed import DerivedFeed, FeedWrapper
 
 
-def test_all_is_what_the_other_says():
-    """Names, settings, what is kept, what is heard and when it ends."""
+def test_wrapper_delegates_to_wrapped_feed():
     loop = SteppedLoop()
     stream = stream_of(loop)
     feed = FeedWrapper(stream)
@@ -29,8 +28,7 @@ def test_all_is_what_the_other_says():
     assert (feed.closed, reader.closed) == (True, 1)
 
 
-def test_nobody_publishes_into_a_derived_one():
-    """It says of which kind it is."""
+def test_derived_feed_rejects_publishing():
     stream = stream_of(SteppedLoop(), kind="join", of=("a",))
     with pytest.raises(Forbidden, match="events: it is a join"):
         asyncio.run(DerivedFeed(stream).publish([item("e1")], "us"))

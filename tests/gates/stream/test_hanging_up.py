@@ -1,4 +1,4 @@
-"""The last words arrive, and a connection that is gone does no harm."""
+"""Tests that a half-close delivers the last response and tolerates a reset connection."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from triplewire.gates.stream.responses import hang_up
 from .serving import on_uvloop
 
 
-class Ending(asyncio.Protocol):
-    """Says a word, and hangs up while the client's are unread; `reset` waits for the client's reset first."""
+class ServerSide(asyncio.Protocol):
+    """A protocol that exposes its transport, and a future for the end of the connection."""
 
     lost = None
     transport = None
@@ -30,21 +30,21 @@ class Ending(asyncio.Protocol):
 
 @contextlib.asynccontextmanager
 async def connected():
-    """Both ends: our protocol, and the client's socket."""
-    made = []
+    """Yield the server's protocol and the client's socket of a new connection."""
+    created = []
 
     def make():
-        made.append(Ending())
-        return made[-1]
+        created.append(ServerSide())
+        return created[-1]
 
     server = await asyncio.get_running_loop().create_server(make, "127.0.0.1", 0)
     with contextlib.closing(socket.create_connection(server.sockets[0].getsockname())) as client:
-        await until(lambda: made and made[0].transport is not None)
-        yield made[0], client
+        await until(lambda: created and created[0].transport is not None)
+        yield created[0], client
         server.close()
 
 
-async def last_words():
+async def check_last_response_arrives():
     async with connected() as (ending, client):
         client.sendall(b"unread" * 1000)
         ending.transport.write(b"bye")
@@ -56,38 +56,34 @@ async def last_words():
         await asyncio.wait_for(ending.lost, 30)
 
 
-async def gone_already():
+async def check_reset_connection_is_dropped():
     async with connected() as (ending, client):
         client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         client.close()
-        hang_up(ending.transport)  # before the loop has looked
+        hang_up(ending.transport)  # before the loop notices the reset
         await asyncio.wait_for(ending.lost, 30)
 
 
-async def test_the_last_words_arrive():
-    """On asyncio's own loop."""
-    await last_words()
+async def test_half_close_delivers_last_response_on_asyncio():
+    await check_last_response_arrives()
 
 
 @on_uvloop
-async def test_the_last_words_arrive_on_the_broker_s_loop():
-    """On uvloop."""
-    await last_words()
+async def test_half_close_delivers_last_response_on_uvloop():
+    await check_last_response_arrives()
 
 
-async def test_one_that_was_reset_is_gone():
-    """Its error is nobody's."""
-    await gone_already()
+async def test_half_close_tolerates_reset_on_asyncio():
+    await check_reset_connection_is_dropped()
 
 
 @on_uvloop
-async def test_one_that_was_reset_is_gone_on_the_broker_s_loop():
-    """The same."""
-    await gone_already()
+async def test_half_close_tolerates_reset_on_uvloop():
+    await check_reset_connection_is_dropped()
 
 
-class Secure:
-    """A transport over TLS."""
+class TlsTransport:
+    """A transport that, like TLS, cannot be half-closed."""
 
     closed = False
 
@@ -98,8 +94,7 @@ class Secure:
         self.closed = True
 
 
-def test_over_tls_it_is_closed():
-    """There is no half of it."""
-    transport = Secure()
+def test_tls_connection_is_closed_fully():
+    transport = TlsTransport()
     hang_up(transport)
     assert transport.closed

@@ -1,4 +1,4 @@
-"""The streams of a broker."""
+"""Tests for the hub that creates, feeds and closes a broker's streams."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ from triplewire.gates.stream.stream import FOLDER
 
 @pytest.fixture
 async def broker():
-    made = Running()
-    yield made
-    await made.scheduler.close()
+    created = Running()
+    yield created
+    await created.scheduler.close()
 
 
 @pytest.fixture
@@ -60,8 +60,7 @@ async def hub_of(broker):
         await hub.close()
 
 
-async def test_streams_of_every_kind(hub_of, broker):
-    """In whatever order they are named; into those that have their items from elsewhere nobody publishes."""
+async def test_hub_creates_every_kind_of_stream_in_dependency_order(hub_of, broker):
     hub = hub_of(
         alarms=StreamConfig(kind="filter", of=("both",), only=("event-type=alarm",)),
         both=StreamConfig(kind="join", of=("events", "more")),
@@ -78,14 +77,13 @@ async def test_streams_of_every_kind(hub_of, broker):
     await until(lambda: len(hub.feeds["alarms"].history) == 2 and len(hub.feeds["answers"].history) == 1)
     assert sorted(kept(hub.feeds["both"])) == ["e1", "e2", "m1"]
     for name in ("alarms", "both", "answers", "elsewhere"):
-        with pytest.raises(Forbidden, match="nobody publishes"):
+        with pytest.raises(Forbidden, match="cannot publish"):
             await hub.feeds[name].publish([item("x")], "us")
     await broker.scheduler.submit(Update("INSERT DATA { <urn:a> <urn:v> 1 }"))
     await until(lambda: len(hub.feeds["answers"].history) == 2)
 
 
-async def test_a_stream_may_feed_the_store(hub_of, broker):
-    """Whatever its kind; and a subscription may be fed by that."""
+async def test_published_and_derived_streams_can_be_stored(hub_of, broker):
     hub = hub_of(
         events=StreamConfig(store_graph="urn:g"),
         alarms=StreamConfig(kind="filter", of=("events",), only=("event-type=alarm",), store_graph="urn:h"),
@@ -101,12 +99,15 @@ async def test_a_stream_may_feed_the_store(hub_of, broker):
         ("urn:g", "2"),
         ("urn:h", "2"),
     ]
-    told = hub.health()["of"]
-    assert (told["events"]["stored"], told["alarms"]["stored"], told["events"]["store_behind"]) == (2, 1, 0)
+    health = hub.health()["of"]
+    assert (health["events"]["stored"], health["alarms"]["stored"], health["events"]["store_behind"]) == (
+        2,
+        1,
+        0,
+    )
 
 
-async def test_what_is_kept_is_there_after_a_restart(hub_of, tmp_path):
-    """With the stream's own id; numbers go on."""
+async def test_persistent_stream_is_restored_after_restart(hub_of, tmp_path):
     settings = StreamConfig(keep=True)
     hub = hub_of(data=tmp_path, events=settings)
     await hub.feeds["events"].publish([item("e1"), item("e2")], "us")
@@ -119,8 +120,7 @@ async def test_what_is_kept_is_there_after_a_restart(hub_of, tmp_path):
     assert (await again.feeds["events"].publish([item("e3")], "us")).last == 3
 
 
-async def test_at_the_end_all_is_passed_on(hub_of, broker):
-    """To streams that are made of others and to the store; then consumers are told."""
+async def test_close_drains_derived_streams_and_store(hub_of, broker):
     hub = hub_of(events=StreamConfig(), copy=StreamConfig(kind="join", of=("events",), store_graph="urn:g"))
     copy = hub.feeds["copy"]
     ended = []
@@ -138,8 +138,7 @@ async def test_at_the_end_all_is_passed_on(hub_of, broker):
         hub.add("late", StreamConfig())
 
 
-async def test_streams_come_and_go_at_run_time(hub_of):
-    """Those who serve them are told."""
+async def test_streams_are_added_and_removed_at_run_time(hub_of):
     hub = hub_of(events=StreamConfig())
     changes = []
     hub.when_changed(lambda: changes.append(set(hub.feeds)))
@@ -174,37 +173,32 @@ async def test_streams_come_and_go_at_run_time(hub_of):
         ("a", {"kind": "filter", "of": ("events",), "only": ("x",)}, "expected kind=value"),
     ],
 )
-async def test_what_can_t_be_made_is_refused(hub_of, name, settings, told):
-    """As an error of the request's, and nothing is left of it."""
+async def test_invalid_runtime_stream_is_rejected(hub_of, name, settings, told):
     hub = hub_of(events=StreamConfig())
     with pytest.raises(RequestError, match=told):
         hub.add(name, StreamConfig(**settings))
     assert set(hub.feeds) == {"events"}
 
 
-async def test_where_clients_are_known_others_may_be_followed(hub_of):
-    """By an administrator."""
+async def test_runtime_relay_stream_is_allowed_with_authentication(hub_of):
     hub = hub_of(security=True, events=StreamConfig())
     hub.add("a", StreamConfig(kind="relay", url="http://127.0.0.1:9/y"))
     await until(lambda: hub.health()["of"]["a"]["trouble"])
 
 
-async def test_there_are_so_many_at_most(hub_of):
-    """stream.streams of them."""
+async def test_stream_beyond_limit_is_rejected(hub_of):
     hub = hub_of(most=2, events=StreamConfig())
     hub.add("a", StreamConfig())
     with pytest.raises(MalformedRequest, match=r"stream\.streams"):
         hub.add("b", StreamConfig())
 
 
-async def test_what_is_wrong_in_the_settings_stops_the_start(hub_of):
-    """With its path."""
+async def test_invalid_stream_setting_fails_startup(hub_of):
     with pytest.raises(ConfigError, match=r"streams\.a\.url"):
         hub_of(a=StreamConfig(kind="relay", url="nonsense"))
 
 
-async def test_what_feeds_a_stream_is_begun_again(hub_of, monkeypatch):
-    """Whatever happens to it; the log has it."""
+async def test_failed_source_is_restarted(hub_of, monkeypatch):
     hub = hub_of(events=StreamConfig(), copy=StreamConfig(kind="join", of=("events",)))
     monkeypatch.setattr("triplewire.gates.stream.hub._AGAIN_S", 0.01)
     source = hub._held["copy"].source
@@ -225,7 +219,7 @@ async def test_what_feeds_a_stream_is_begun_again(hub_of, monkeypatch):
 
 @pytest.fixture
 async def carried(broker):
-    """A hub whose streams `news` and `more` are carried, `more` into the store, and its carrier."""
+    """Yield a hub with the overlay streams `news` and `more` (which is also stored), and its fake replicator."""
     config = Config(
         relay=RelayConfig(trackers=("http://127.0.0.1:9",)),
         streams={
@@ -240,8 +234,7 @@ async def carried(broker):
     await hub.close()
 
 
-async def test_a_stream_that_others_have_as_well(carried, broker):
-    """What is published here is carried; what comes is stored as well; what is stored is always followed."""
+async def test_overlay_stream_replicates_local_events_and_stores_remote_ones(carried, broker):
     hub, carrier = carried
     assert set(carrier.sinks) == {"news", "more"}
     assert carrier.told == [("more", 1)]
@@ -252,14 +245,14 @@ async def test_a_stream_that_others_have_as_well(carried, broker):
     await carrier.sinks["more"].take([item("theirs", b"<urn:a> <urn:b> <urn:c> .")], "them")
     await until(lambda: hub.health()["stored"] == 2)
     assert len(hub.feeds["more"].history) == 2
-    told = hub.health()["of"]["more"]
-    assert (told["followers"], told["carried"], told["came"], told["not_carried"]) == (1, 1, 1, 0)
+    health = hub.health()["of"]["more"]
+    assert (health["followers"], health["carried"], health["came"], health["not_carried"]) == (1, 1, 1, 0)
     assert "carried" not in hub.health()["of"]["alone"]
 
 
 @pytest.mark.parametrize("endpoint", ["", "http://127.0.0.1:9"])
-async def test_what_a_remote_store_may_miss_is_said(broker, endpoint, caplog):
-    """There is no place where the stream could keep how far it was."""
+async def test_overlay_stream_with_remote_store_logs_warning(broker, endpoint, caplog):
+    """Such a stream has nowhere to keep its checkpoint."""
     config = Config(
         relay=RelayConfig(trackers=("http://127.0.0.1:9",)),
         store=StoreConfig(query_endpoint=endpoint, update_endpoint=endpoint),
@@ -268,12 +261,11 @@ async def test_what_a_remote_store_may_miss_is_said(broker, endpoint, caplog):
     hub = Hub(config, broker.scheduler, broker.scheduler)
     hub.open(FakeCarrier())
     warned = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
-    assert [text.partition(":")[0] for text in warned] == (["! news"] if endpoint else [])
+    assert [text.partition(":")[0] for text in warned] == (["news"] if endpoint else [])
     await hub.close()
 
 
-async def test_a_stream_that_has_lost_the_others_gives_no_sign_of_life(carried):
-    """One that has no others does."""
+async def test_only_overlay_streams_report_unreachable_relays(carried):
     hub, carrier = carried
     carrier.there = False
     streams = {name: held.stream for name, held in hub._held.items()}
@@ -287,20 +279,18 @@ async def test_a_stream_that_has_lost_the_others_gives_no_sign_of_life(carried):
     assert streams["more"].is_there()
 
 
-async def test_what_is_wrong_with_items_is_told(hub_of, tmp_path):
-    """What differs from what has its id, what the store never saw, and a history that can't be written."""
+async def test_health_reports_conflicts_missed_events_and_history_errors(hub_of, tmp_path):
     hub = hub_of(data=tmp_path, events=StreamConfig(keep=True, store_graph="urn:g"), more=StreamConfig())
     await hub.feeds["events"].publish([item("e1"), item("e1", b"")], "us")
-    told = hub.health()
-    assert (told["conflicts"], told["store_missed"], told["not_kept"]) == (1, 0, 0)
-    assert (told["of"]["events"]["store_missed"], "not_kept" in told["of"]["events"]) == (0, False)
+    health = hub.health()
+    assert (health["conflicts"], health["store_missed"], health["not_kept"]) == (1, 0, 0)
+    assert (health["of"]["events"]["store_missed"], "not_kept" in health["of"]["events"]) == (0, False)
     hub._held["events"].stream.history._trouble = "the disk is full"
-    told = hub.health()
-    assert (told["not_kept"], told["of"]["events"]["not_kept"]) == (1, "the disk is full")
+    health = hub.health()
+    assert (health["not_kept"], health["of"]["events"]["not_kept"]) == (1, "the disk is full")
 
 
-async def test_what_is_made_of_a_stream_follows_it(carried):
-    """As long as it is there."""
+async def test_derived_stream_counts_as_consumer_of_its_inputs(carried):
     hub, carrier = carried
     hub.add("both", StreamConfig(kind="join", of=("news", "alone")))
     await until(lambda: ("news", 1) in carrier.told)
@@ -314,8 +304,7 @@ async def test_what_is_made_of_a_stream_follows_it(carried):
     assert carrier.dropped == ["late"]
 
 
-async def test_a_name_is_free_when_its_stream_has_ended(carried):
-    """Not while the others are still told of it: one that is made anew meanwhile would not be carried."""
+async def test_stream_name_is_reserved_until_removal_completes(carried):
     hub, carrier = carried
     may_drop, drop = asyncio.Event(), carrier.drop
 
@@ -339,8 +328,7 @@ async def test_a_name_is_free_when_its_stream_has_ended(carried):
     assert "news" in hub.feeds
 
 
-async def test_a_hub_that_leaves_the_others_goes_on_alone(carried):
-    """Who follows is not sent away yet, who publishes is."""
+async def test_leaving_overlays_rejects_publishers_but_keeps_streams_open(carried):
     hub, carrier = carried
     await hub.leave()
     assert sorted(carrier.dropped) == ["more", "news"]

@@ -1,4 +1,4 @@
-"""Those that are told: all of them, whatever one does."""
+"""Tests for the set of listeners of a feed."""
 
 from __future__ import annotations
 
@@ -7,55 +7,51 @@ import logging
 from triplewire.gates.stream.feed import Listeners
 
 
-def test_in_the_order_in_which_they_came():
-    """And not those that have gone."""
-    told = []
+def test_listeners_are_called_in_order_until_removed():
+    calls = []
     listeners = Listeners()
-    first = listeners.add(lambda what: told.append(("first", what)))
-    listeners.add(lambda what: told.append(("second", what)))
+    first = listeners.add(lambda what: calls.append(("first", what)))
+    listeners.add(lambda what: calls.append(("second", what)))
     listeners.tell(1)
     first()
     first()
     listeners.tell(2)
-    assert told == [("first", 1), ("second", 1), ("second", 2)]
+    assert calls == [("first", 1), ("second", 1), ("second", 2)]
     assert len(listeners) == 1
 
 
-def test_one_that_goes_meanwhile_makes_no_neighbor_miss_anything():
-    """Neither the next one nor the last one."""
-    told = []
+def test_removing_listeners_during_notification_skips_no_others():
+    calls = []
     listeners = Listeners()
     ends = {}
     for name in "abcd":
 
         def hear(what, name=name):
-            told.append(name)
+            calls.append(name)
             if name == "b":
                 ends["b"]()
                 ends["c"]()
 
         ends[name] = listeners.add(hear)
     listeners.tell(1)
-    assert told == ["a", "b", "d"]
+    assert calls == ["a", "b", "d"]
 
 
-def test_one_that_comes_meanwhile_hears_the_next():
-    """It is not told what was before it."""
-    told = []
+def test_listener_added_during_notification_gets_only_later_ones():
+    calls = []
     listeners = Listeners()
-    listeners.add(lambda _: len(listeners) < 2 and listeners.add(told.append))
+    listeners.add(lambda _: len(listeners) < 2 and listeners.add(calls.append))
     listeners.tell(1)
     listeners.tell(2)
-    assert told == [2]
+    assert calls == [2]
 
 
-def test_one_that_fails_harms_no_other(caplog):
-    """It is an error of ours, and the log has it."""
-    told = []
+def test_failing_listener_is_logged_and_does_not_affect_others(caplog):
+    calls = []
     listeners = Listeners()
     listeners.add(lambda _: 1 / 0)
-    listeners.add(told.append)
+    listeners.add(calls.append)
     with caplog.at_level(logging.ERROR, logger="triplewire.gates.stream"):
         listeners.tell(1)
-    assert told == [1]
+    assert calls == [1]
     assert "ZeroDivisionError" in caplog.text

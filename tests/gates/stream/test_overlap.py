@@ -1,4 +1,4 @@
-"""The parameter `overlap` on the wire: in every form, through workers, and what the head says of it."""
+"""Tests for the `overlap` parameter and its response header, in every format and through workers."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ OVERLAP = "triplewire-overlap"
 SEEN = "last-seen=3&overlap=10"
 
 
-async def published(port):
-    """Five items in a second by the history's own clock, 20 s after two others."""
+async def publish_sample_events(port):
+    """Publish two events, and 20 s later five more within two seconds, by the history's clock."""
     clock = port.stream.history.clock
     now = clock()
     port.stream.history.clock = lambda: now
@@ -39,10 +39,9 @@ async def published(port):
         ("/events/stream", "Last-Event-ID: 3"),
     ],
 )
-async def test_a_stream_begins_earlier(path, header):
-    """By all that was taken in the seconds before the item, and goes on."""
+async def test_overlap_replays_earlier_events_then_continues_live(path, header):
     async with serving() as port:
-        await published(port)
+        await publish_sample_events(port)
         query = SEEN if "Last-Event-ID" not in header else "last-seen=1&overlap=10"
         consumer = await port.follow(f"{path}?{query}", header)
         assert consumer.headers[OVERLAP] == "10.000"
@@ -52,29 +51,27 @@ async def test_a_stream_begins_earlier(path, header):
         assert consumer.nothing_more()
 
 
-async def test_other_forms_begin_earlier():
-    """Lines of JSON, events, WebSockets, long polls."""
+async def test_overlap_works_for_ldjson_sse_websocket_and_long_poll():
     async with serving() as port:
-        await published(port)
+        await publish_sample_events(port)
         lines = await port.follow(f"/events/stream?{SEEN}", "Accept: application/x-ldjson")
-        said = b""
-        while said.count(b"\r\n") < 5:
-            said += await lines.text()
-        assert [json.loads(line)["Event-Id"] for line in said.splitlines()] == ["1", "2", "3", "4", "5"]
+        value = b""
+        while value.count(b"\r\n") < 5:
+            value += await lines.text()
+        assert [json.loads(line)["Event-Id"] for line in value.splitlines()] == ["1", "2", "3", "4", "5"]
         events = await port.follow(f"/events/stream?{SEEN}", "Accept: text/event-stream")
         assert (await events.text()).startswith(b"id: 1\n")
         for access in ("stream", "priority"):
             url = f"ws://127.0.0.1:{port.number}/events/{access}?{SEEN}"
             async with connect(url, subprotocols=["ztreamy-stream"], proxy=None) as socket:
                 assert socket.response.headers[OVERLAP] == "10.000"
-                found = ItemReader(FOLLOWED).feed(await asyncio.wait_for(socket.recv(), 30))
-                assert [each.event_id for each in found] == ["1", "2", "3", "4", "5"]
+                results = ItemReader(FOLLOWED).feed(await asyncio.wait_for(socket.recv(), 30))
+                assert [each.event_id for each in results] == ["1", "2", "3", "4", "5"]
         poll = await port.request("GET", f"/events/long-polling?{SEEN}", "Accept: application/json")
         assert [each["Event-Id"] for each in json.loads(await poll.body())] == ["1", "2", "3", "4", "5"]
 
 
-async def test_it_is_no_condition_of_a_filter():
-    """And of what passes a filter, the overlap is what passes."""
+async def test_overlap_parameter_is_not_passed_to_filter():
     chosen = []
 
     def select(feed, conditions):
@@ -82,18 +79,17 @@ async def test_it_is_no_condition_of_a_filter():
         return feed
 
     async with serving(select=select) as port:
-        await published(port)
+        await publish_sample_events(port)
         consumer = await port.follow(f"/events/stream?{SEEN}&source=src-1")
         assert await consumer.ids(5) == ["1", "2", "3", "4", "5"]
         await port.follow(f"/events/stream?{SEEN}")
         assert chosen == [(("source", "src-1"),)]
 
 
-async def test_the_head_says_how_far_it_reaches():
-    """Less than was asked for, where less is kept; nothing where the item is unknown, or no overlap was asked for."""
+async def test_overlap_header_reports_covered_seconds():
     async with serving() as port:
-        await published(port)
-        for query, told in (
+        await publish_sample_events(port)
+        for query, reported in (
             ("last-seen=3&overlap=60", "21.000"),
             ("last-seen=3&overlap=0", "0.000"),
             ("last-seen=none&overlap=10", None),
@@ -102,40 +98,37 @@ async def test_the_head_says_how_far_it_reaches():
         ):
             for method in ("GET", "HEAD"):
                 client = await port.request(method, f"/events/stream?{query}")
-                assert (client.status, client.headers.get(OVERLAP)) == (200, told)
+                assert (client.status, client.headers.get(OVERLAP)) == (200, reported)
         client = await port.request("GET", "/events/stream?last-seen=3&overlap=soon")
         assert client.status == 400
         assert "overlap" in (await client.error())["error_description"]
 
 
-async def test_an_unknown_item_is_the_whole_history():
-    """As ever, with an overlap or without."""
+async def test_unknown_last_seen_with_overlap_replays_whole_history():
     async with serving() as port:
-        await published(port)
+        await publish_sample_events(port)
         consumer = await port.follow("/events/stream?last-seen=none&overlap=1")
         assert await consumer.ids(7) == ["-1", "0", "1", "2", "3", "4", "5"]
 
 
 @pytest.mark.parametrize("access", ["stream", "compressed", "priority"])
-async def test_an_unknown_item_that_was_had_lately(access):
-    """What was taken since then, and in the overlap before: a relay may have old items that the consumer never saw."""
+async def test_unknown_last_seen_with_away_replays_only_recent_events(access):
     async with serving() as port:
-        await published(port)
+        await publish_sample_events(port)
         history = port.stream.history
         clock = history.clock
-        history.clock = lambda: clock() + 30.0  # seconds after the first items
+        history.clock = lambda: clock() + 30.0  # 30 s after the first events
         consumer = await port.follow(f"/events/{access}?last-seen=none&overlap=1.5&away=8")
-        assert OVERLAP not in consumer.headers, "who comes is to take it that something may be missing"
+        assert OVERLAP not in consumer.headers, "the consumer must assume a gap"
         assert await consumer.ids(3) == ["3", "4", "5"]
         poll = await port.request("GET", "/events/long-polling?last-seen=none&away=8.6")
-        found = ItemReader(FOLLOWED).feed(await poll.body())
-        assert [each.event_id for each in found] == ["5"]
+        results = ItemReader(FOLLOWED).feed(await poll.body())
+        assert [each.event_id for each in results] == ["5"]
 
 
-async def test_through_workers():
-    """Their copies know when items were taken."""
+async def test_overlap_works_through_workers():
     async with working(2) as port:
-        await published(port)
+        await publish_sample_events(port)
         for _ in range(6):
             consumer = await port.follow(f"/events/compressed?{SEEN}")
             assert consumer.headers[OVERLAP] == "10.000"

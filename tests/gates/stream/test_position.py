@@ -1,4 +1,4 @@
-"""Where a consumer begins that has had nothing yet: what comes while it is away is not lost."""
+"""Tests that a consumer that disconnects before its first event can resume without loss."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def publish(stream, *names):
             publisher.publish(Item(name, "source", "text/plain", b"x"))
 
 
-def opened(stream, access="stream", accept="application/x-ldjson"):
-    """The head of a response, and its first bytes where there are some at once; then the connection is cut."""
+def connect_briefly(stream, access="stream", accept="application/x-ldjson"):
+    """Connect and disconnect, and return the position header and the first server-sent event, if any."""
     with httpx.stream(
         "GET", f"{stream.url}/{access}", headers={"Accept": accept, "Accept-Encoding": "identity"}, timeout=30
     ) as response:
@@ -34,7 +34,7 @@ def opened(stream, access="stream", accept="application/x-ldjson"):
         return response.headers["Triplewire-Position"], first.decode()
 
 
-def came_after(stream, seen, **headers):
+def poll_ids_after(stream, seen, **headers):
     params = {} if headers else {"last-seen": seen}
     answer = httpx.get(
         f"{stream.url}/long-polling",
@@ -47,38 +47,34 @@ def came_after(stream, seen, **headers):
 
 @pytest.mark.parametrize("access", ["stream", "priority", "compressed"])
 @pytest.mark.parametrize("before", [(), ("ä/1 %41?",)])
-def test_nothing_is_lost_between_two_connections(stream, access, before):
-    """Whether something was published before the first one or not."""
+def test_position_header_resumes_without_loss_or_duplicates(stream, access, before):
     names = [f"{access} {name}" for name in before]
     publish(stream, *names)
-    position, _ = opened(stream, access)
+    position, _ = connect_briefly(stream, access)
     publish(stream, f"gap {access} {len(before)}")
-    assert came_after(stream, unquote(position))[-1:] == [f"gap {access} {len(before)}"]
+    assert poll_ids_after(stream, unquote(position))[-1:] == [f"gap {access} {len(before)}"]
     if before:
-        assert len(came_after(stream, unquote(position))) == 1, "nothing comes twice"
+        assert len(poll_ids_after(stream, unquote(position))) == 1, "nothing comes twice"
 
 
-def test_a_browser_has_it_without_reading_headers(stream):
-    """An event without data sets the id that an EventSource comes back with."""
+def test_event_source_gets_position_as_id_of_empty_event(stream):
     publish(stream, "known")
-    _, first = opened(stream, accept="text/event-stream")
+    _, first = connect_briefly(stream, accept="text/event-stream")
     assert first.startswith("id: alive:")
     assert first.endswith(":known\n\n")
     publish(stream, "for the browser")
     seen = first.removeprefix("id: ").strip()
-    assert came_after(stream, "", **{"Last-Event-ID": seen}) == ["for the browser"]
+    assert poll_ids_after(stream, "", **{"Last-Event-ID": seen}) == ["for the browser"]
 
 
-def test_an_empty_poll_says_where_the_next_one_begins(stream):
-    """A proxy may end it, and the client asks again."""
+def test_empty_long_poll_reports_position(stream):
     publish(stream, "polled before")
     answer = httpx.get(f"{stream.url}/long-polling?non-blocking=1", timeout=30)
     publish(stream, "between two polls")
-    assert came_after(stream, unquote(answer.headers["Triplewire-Position"])) == ["between two polls"]
+    assert poll_ids_after(stream, unquote(answer.headers["Triplewire-Position"])) == ["between two polls"]
 
 
-def test_our_consumer_goes_on_there(stream, tmp_path):
-    """Also in another process, by its state: the first one ended before anything came."""
+def test_stream_consumer_saves_position_before_first_event(stream, tmp_path):
     publish(stream, "long ago")
     state = tmp_path / "seen"
     with StreamConsumer(stream.url, state=state) as first:

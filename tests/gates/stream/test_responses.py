@@ -1,4 +1,4 @@
-"""Heads, chunks and errors as bytes."""
+"""Tests for encoding response heads, chunks and errors."""
 
 from __future__ import annotations
 
@@ -36,14 +36,12 @@ def parsed(response):
     return int(first.split()[1]), dict(pairs), body
 
 
-def test_chunks():
-    """The length in hexadecimal digits; nothing is no chunk, as that would be the last."""
+def test_chunk_has_hex_length_and_empty_data_gives_no_chunk():
     assert chunk(b"0123456789abcdef!") == b"11\r\n0123456789abcdef!\r\n"
     assert chunk(b"") == b""
 
 
-def test_the_head_of_a_stream():
-    """Golden but for its date."""
+def test_stream_head_has_expected_headers():
     status, headers, body = parsed(stream_head(ZTREAMY, deflate=True, framed=True))
     assert (status, body) == (200, b"")
     assert headers.pop("Date").endswith("GMT")
@@ -60,8 +58,7 @@ def test_the_head_of_a_stream():
     assert "Transfer-Encoding" not in parsed(stream_head(ZTREAMY, deflate=False, framed=False))[1]
 
 
-def test_a_head_with_one_more_field():
-    """Behind the others."""
+def test_header_is_appended_to_encoded_head():
     head = stream_head(ZTREAMY, deflate=False, framed=True)
     status, headers, body = parsed(with_field(head, "X-One", "2"))
     assert (status, headers.pop("X-One"), body) == (200, "2", b"")
@@ -85,41 +82,37 @@ def test_a_head_with_one_more_field():
         (TooManyRequests("x"), 503, "Retry-After", "1"),
     ],
 )
-def test_errors(error, status, header, value):
-    """SEPA's flat object; what means "not now" is 503 whatever it is elsewhere."""
-    found, headers, body = parsed(failure(error))
-    assert found == status
+def test_error_response_has_expected_status_header_and_body(error, status, header, value):
+    actual_status, headers, body = parsed(failure(error))
+    assert actual_status == status
     if status < 500:
-        assert json.loads(body) == told(error, status)
-    else:  # Ztreamy's consumers would take it for the beginning of an item
+        assert json.loads(body) == error_object(error, status)
+    else:  # Ztreamy's consumers would parse a body as the start of an event.
         assert body == b""
     assert int(headers["Content-Length"]) == len(body)
     if header:
         assert headers[header] == value
 
 
-def told(error, status):
-    """SEPA's flat object."""
+def error_object(error, status):
+    """Return SEPA's flat error object for an error."""
     return {"error": error.code, "status_code": status, "error_description": "x"}
 
 
 @pytest.mark.parametrize(("error", "status"), [(Overloaded("x"), 503), (TooManyRequests("x"), 429)])
-def test_publishers_are_told_more(error, status):
-    """What there is no room for, also of a 5xx."""
-    found, _, body = parsed(failure(error, publishing=True))
-    assert (found, json.loads(body)) == (status, told(error, status))
+def test_publishers_get_429_and_error_bodies(error, status):
+    actual_status, _, body = parsed(failure(error, publishing=True))
+    assert (actual_status, json.loads(body)) == (status, error_object(error, status))
 
 
-def test_a_whole_response():
-    """With its length, with or without its body."""
+def test_complete_response_has_content_length_and_head_omits_body():
     _, headers, body = parsed(whole(200, b"abc", "text/plain", keep_alive=False))
     assert (headers["Content-Length"], headers["Connection"], body) == ("3", "close", b"abc")
     assert parsed(whole(200, b"abc", head_only=True))[2] == b""
     assert gzip.decompress(gzipped(b"abc")) == b"abc"
 
 
-def test_the_answer_to_options():
-    """What a browser asks before it publishes."""
+def test_preflight_response_lists_allowed_methods():
     status, headers, _ = parsed(preflight(("POST", "OPTIONS")))
     assert status == 200
     assert headers["Allow"] == headers["Access-Control-Allow-Methods"] == "POST, OPTIONS"

@@ -1,4 +1,4 @@
-"""What the head of a stream promises: that something comes at least so often, if it is a sign of life."""
+"""Tests for heartbeats, and for the response header that announces their interval."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from triplewire.gates.stream.stream import silence_of
 from .serving import serving
 from .workers.test_workers import working
 
-PROMISE = "triplewire-sign-of-life"
+HEARTBEAT_HEADER = "triplewire-sign-of-life"
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD"])
@@ -34,40 +34,35 @@ PROMISE = "triplewire-sign-of-life"
         ("priority", "Accept: */*"),
     ],
 )
-async def test_the_head_promises_it(method, access, header):
-    """With the second that what comes then may wait for others."""
+async def test_response_head_announces_heartbeat_interval(method, access, header):
     async with serving() as port:
         client = await port.request(method, f"/events/{access}", header)
-        assert client.headers[PROMISE] == "301"
+        assert client.headers[HEARTBEAT_HEADER] == "301"
 
 
-async def test_the_head_of_a_websocket_promises_it():
-    """Where it is a pong."""
+async def test_websocket_handshake_announces_heartbeat_interval():
     async with (
         serving() as port,
         connect(f"ws://127.0.0.1:{port.number}/events/stream", proxy=None) as socket,
     ):
-        assert socket.response.headers[PROMISE] == "301"
+        assert socket.response.headers[HEARTBEAT_HEADER] == "301"
 
 
-async def test_workers_promise_the_same():
-    """They pass on what the main process sends."""
+async def test_workers_announce_same_heartbeat_interval():
     async with working(1) as port:
-        assert (await port.follow("/events/stream")).headers[PROMISE] == "301"
-        assert (await port.follow("/events/stream?source=a")).headers[PROMISE] == "602"
+        assert (await port.follow("/events/stream")).headers[HEARTBEAT_HEADER] == "301"
+        assert (await port.follow("/events/stream?source=a")).headers[HEARTBEAT_HEADER] == "602"
 
 
-async def test_what_passes_a_filter_may_never_come():
-    """A sign of life does, after twice as long."""
+async def test_filtered_stream_announces_double_heartbeat_interval():
     async with serving() as port:
         port.server._select = Selections(port.server.config, Config().limits).of
         for access in ("stream", "compressed", "priority"):
-            assert (await port.follow(f"/events/{access}?source=a")).headers[PROMISE] == "602"
-        assert (await port.request("GET", "/events/stream")).headers[PROMISE] == "301"
+            assert (await port.follow(f"/events/{access}?source=a")).headers[HEARTBEAT_HEADER] == "602"
+        assert (await port.request("GET", "/events/stream")).headers[HEARTBEAT_HEADER] == "301"
 
 
-async def test_it_comes_to_who_has_a_filter():
-    """While others come all the time: with the batches, and at once."""
+async def test_filtered_consumer_gets_heartbeats_while_other_events_flow():
     async with serving({"window_most_s": 0.0}) as port:
         port.stream._silence_s = 0.05
         port.server._select = Selections(port.server.config, Config().limits).of
@@ -81,23 +76,21 @@ async def test_it_comes_to_who_has_a_filter():
         assert signs[0].event_id == signs[1].event_id
 
 
-async def test_a_long_poll_promises_nothing():
-    """It is answered once."""
+async def test_long_poll_announces_no_heartbeat_interval():
     async with serving() as port:
         await port.publish("e1")
         client = await port.request("GET", "/events/long-polling?past-events-limit=1")
-        assert (client.status, client.headers.get(PROMISE)) == (200, None)
+        assert (client.status, client.headers.get(HEARTBEAT_HEADER)) == (200, None)
 
 
-def test_nothing_is_promised_where_there_is_no_sign():
-    """With a silence of 0."""
+def test_heartbeat_interval_is_zero_if_disabled_and_otherwise_includes_window():
     loop = SteppedLoop()
     assert stream_of(loop, silence_s=0.0).sign_of_life_s == 0
     assert stream_of(loop, silence_s=10.0, window_s=3.0).sign_of_life_s == 13
 
 
 def eighths(most_s):
-    """Seconds that are exact: the hand-turned clock stands still where a rest of less than it can tell is waited for."""
+    """Draw multiples of 1/8 s. They are exact floats, so the simulated clock cannot stall on a rounding error."""
     return st.integers(1, most_s * 8).map(lambda eighth: eighth / 8)
 
 
@@ -108,24 +101,20 @@ def eighths(most_s):
     waits=st.lists(st.tuples(eighths(40), st.booleans()), max_size=12),
     is_filtered=st.booleans(),
 )
-def test_it_is_kept(silence_s, least_s, most_s, waits, is_filtered):
-    """Whenever items come, and however long they wait for each other: for those who hear at once, and the others.
-
-    What passes a filter comes in order all the same.
-    """
+def test_idle_time_never_exceeds_announced_heartbeat_interval(silence_s, least_s, most_s, waits, is_filtered):
     loop = SteppedLoop()
     stream = stream_of(loop, silence_s=silence_s, window_s=least_s, window_most_s=most_s)
     selections = Selections(StreamGateConfig(), Config().limits, loop.time)
     feed = selections.of(stream, [("event-type", "a")]) if is_filtered else stream
-    heard, heard_now = [(loop.time(), 0)], [(loop.time(), 0)]
-    feed.listen(lambda batch: heard.append((loop.time(), batch.last)))
+    received, heard_now = [(loop.time(), 0)], [(loop.time(), 0)]
+    feed.listen(lambda batch: received.append((loop.time(), batch.last)))
     feed.listen_now(lambda batch: heard_now.append((loop.time(), batch.last)))
     for number, (wait_s, passes) in enumerate(waits):
         loop.advance(wait_s)
         stream.take([item(f"e{number}", event_type="a" if passes else "b")], "us")
         loop.settle()
     loop.advance(4 * feed.sign_of_life_s)
-    for those in (heard, heard_now):
+    for those in (received, heard_now):
         assert len(those) >= 4
         moments = [moment for moment, _ in those]
         apart = [later - earlier for earlier, later in zip(moments, [*moments[1:], loop.time()], strict=True)]
@@ -146,8 +135,7 @@ def test_it_is_kept(silence_s, least_s, most_s, waits, is_filtered):
         (False, 0.0, 10.0, 0.0),
     ],
 )
-def test_where_there_are_other_relays_it_comes_sooner(overlay, everywhere_s, overlay_s, silence_s):
-    """0 is as the other setting."""
+def test_overlay_stream_uses_shorter_nonzero_heartbeat_setting(overlay, everywhere_s, overlay_s, silence_s):
     config = Config(
         stream=StreamGateConfig(heartbeat_s=everywhere_s), relay=RelayConfig(sign_of_life_s=overlay_s)
     )
@@ -156,8 +144,7 @@ def test_where_there_are_other_relays_it_comes_sooner(overlay, everywhere_s, ove
 
 @pytest.mark.parametrize("workers", [0, 1])
 @pytest.mark.slow
-async def test_who_follows_a_stream_that_has_lost_the_others_is_sent_away(workers):
-    """The response ends as it should, so that who has no limit on silence comes back; until the others are there it is 503."""
+async def test_isolated_stream_ends_responses_and_returns_503(workers):
     select = Selections(StreamGateConfig(), Config().limits).of
     async with working(workers) if workers else serving(select=select) as port:
         stream, there = port.stream, True
@@ -180,7 +167,7 @@ async def test_who_follows_a_stream_that_has_lost_the_others_is_sent_away(worker
                 assert (refused.status, refused.headers["content-length"]) == (503, "0")
         there = True
         async with asyncio.timeout(30):
-            while (await port.request("HEAD", "/events/stream")).status != 200:  # noqa: ASYNC110 - it is asked
+            while (await port.request("HEAD", "/events/stream")).status != 200:  # noqa: ASYNC110 - polls the server
                 await asyncio.sleep(0.01)
         for path in paths:
             await port.follow(f"/events/{path}")

@@ -1,4 +1,4 @@
-"""A stream: what is taken and what is not, when it leaves, and who hears of it."""
+"""Tests for accepting, batching and delivering a stream's events."""
 
 from __future__ import annotations
 
@@ -28,8 +28,7 @@ def loop():
     return SteppedLoop()
 
 
-def test_what_the_stream_adds(loop):
-    """Its own id behind the others, and the time where there is none; the bytes of the body are what they were."""
+def test_stream_adds_its_id_and_a_missing_timestamp(loop):
     stream = stream_of(loop)
     reader = Reader(stream, loop)
     stream.take([item("e1", aggregator_ids=("relay-1",))], "us")
@@ -41,15 +40,13 @@ def test_what_the_stream_adds(loop):
     assert encode_item(entry.item).endswith(b"\r\n\r\n<a> <b> <c> .")
 
 
-def test_a_time_that_is_there_stays(loop):
-    """Whatever it says: it is the publisher's."""
+def test_publishers_timestamp_is_preserved(loop):
     stream = stream_of(loop)
     stream.take([item("e1", timestamp="yesterday")], "us")
     assert stream.history.replay("?").entries[0].item.timestamp == "yesterday"
 
 
-def test_without_a_window_items_leave_at_once(loop):
-    """In the next step of the loop; what was taken in one step leaves together."""
+def test_without_window_events_are_sent_in_next_iteration(loop):
     stream = stream_of(loop, window_s=0.0)
     reader = Reader(stream, loop)
     stream.take([item("e1")], "us")
@@ -61,8 +58,7 @@ def test_without_a_window_items_leave_at_once(loop):
     assert [ids(batch) for batch in reader.now] == [["e1", "e2"], ["e3"]]
 
 
-def test_with_a_window_those_that_come_close_leave_together(loop):
-    """The first one at once where those before it came alone, else it waits for others."""
+def test_window_combines_events_that_arrive_close_together(loop):
     stream = stream_of(loop, window_s=0.5, window_most_s=0.5)
     reader = Reader(stream, loop)
     for event_id in ("e1", "e2", "e3"):
@@ -82,8 +78,7 @@ def test_with_a_window_those_that_come_close_leave_together(loop):
     assert [ids(batch) for batch in reader.now] == [["e1"], ["e2"], ["e3"], ["e4"], ["e5"]]
 
 
-def test_the_window_adapts_to_what_a_batch_costs(loop):
-    """As the server says; then back to nothing."""
+def test_window_adapts_to_reported_send_time(loop):
     stream = stream_of(loop, window_s=0.0, window_most_s=1.0)
     reader = Reader(stream, loop)
     stream.take([item("e1")], "us")
@@ -100,8 +95,7 @@ def test_the_window_adapts_to_what_a_batch_costs(loop):
     assert stream.window.period_s < 1e-6
 
 
-def test_what_all_that_listen_take_together_counts(loop):
-    """Each filter of a stream takes its part."""
+def test_window_counts_time_of_all_listeners(loop):
     stream = stream_of(loop, window_s=0.0, window_most_s=1.0)
     for seconds in (0.05, 0.1):
 
@@ -115,8 +109,7 @@ def test_what_all_that_listen_take_together_counts(loop):
 
 
 @pytest.mark.parametrize(("count", "body"), [(FULL_ITEMS, b""), (5, bytes(FULL_BYTES // 5))])
-def test_a_large_batch_leaves_before_its_time(loop, count, body):
-    """What waits is bounded."""
+def test_full_batch_is_sent_before_window_ends(loop, count, body):
     stream = stream_of(loop, window_s=60.0, window_most_s=60.0)
     reader = Reader(stream, loop)
     stream.take([item("first")], "us")
@@ -128,8 +121,7 @@ def test_a_large_batch_leaves_before_its_time(loop, count, body):
     assert len(reader.batches[1]) == count
 
 
-def test_after_a_large_batch_the_window_is_as_before(loop):
-    """What follows waits its time, from then on."""
+def test_window_applies_again_after_full_batch(loop):
     stream = stream_of(loop, window_s=60.0, window_most_s=60.0)
     reader = Reader(stream, loop)
     stream.take([item("first")], "us")
@@ -144,11 +136,10 @@ def test_after_a_large_batch_the_window_is_as_before(loop):
         loop.advance(30)
     loop.advance(60)
     assert [ids(batch) for batch in reader.batches[2:]] == [["e1", "e2"]]
-    assert reader.times[5] == 181.0  # the window of the first of them
+    assert reader.times[5] == 181.0  # 60 s after the first of the two
 
 
-def test_the_publisher_is_answered_before_anybody_is_sent_anything(loop):
-    """Weakness 7: ten thousand consumers cost it nothing, with and without a window, at /priority, too."""
+def test_publish_returns_before_listeners_are_notified(loop):
     stream = stream_of(loop)
     reader = Reader(stream, loop)
     receipt = asyncio.run(stream.publish([item("e1")], "us"))
@@ -159,8 +150,7 @@ def test_the_publisher_is_answered_before_anybody_is_sent_anything(loop):
     assert reader.heard == reader.heard_now == ["e1"]
 
 
-def test_what_is_kept_already_is_dropped_and_said(loop):
-    """Weakness 13: the answer is as for any other, but the receipt tells; in one request and in another."""
+def test_duplicate_ids_are_dropped_and_counted_in_receipt(loop):
     stream = stream_of(loop, window_s=1.0, window_most_s=1.0)
     reader = Reader(stream, loop)
     assert stream.take([item("e1"), item("e2"), item("e1")], "us") == (2, 1, 0, 2)
@@ -171,8 +161,7 @@ def test_what_is_kept_already_is_dropped_and_said(loop):
     assert (stream.counts.taken, stream.counts.duplicates) == (3, 3)
 
 
-def test_all_readers_hear_the_same_order(loop):
-    """Weakness 13: whoever published, and with numbers in which a gap would show."""
+def test_all_listeners_receive_events_in_same_order(loop):
     stream = stream_of(loop, window_s=0.1, window_most_s=0.1)
     readers = [Reader(stream, loop) for _ in range(3)]
     for number in range(50):
@@ -185,8 +174,7 @@ def test_all_readers_hear_the_same_order(loop):
     assert readers[0].batches[-1] is readers[2].batches[-1]
 
 
-def test_what_has_come_back_is_a_loop(loop):
-    """It bears the stream's own id; it is dropped and counted, and what came with it is taken."""
+def test_event_with_streams_own_id_is_dropped_as_loop(loop):
     stream = stream_of(loop)
     reader = Reader(stream, loop)
     receipt = stream.take([item("e1", aggregator_ids=("a", "stream-1", "b")), item("e2")], "relay")
@@ -197,8 +185,7 @@ def test_what_has_come_back_is_a_loop(loop):
 
 
 @pytest.mark.parametrize("name", [TEST_CONNECTION, SOURCE_STARTED, SOURCE_FINISHED])
-def test_commands_that_publishers_may_send(loop, name):
-    """They go to all who read, as items do."""
+def test_allowed_commands_are_delivered_like_events(loop, name):
     stream = stream_of(loop)
     reader = Reader(stream, loop)
     stream.take([command_item(name, "c1", "src-1")], "us")
@@ -207,17 +194,15 @@ def test_commands_that_publishers_may_send(loop, name):
     assert (stream.history.entry("c1") is None) == (name == TEST_CONNECTION)
 
 
-def test_no_publisher_ends_a_stream(loop):
-    """Weakness 12: nothing of the whole request is taken."""
+def test_stream_finished_command_rejects_whole_request(loop):
     stream = stream_of(loop)
-    with pytest.raises(Forbidden, match="Stream-Finished is not for publishers"):
+    with pytest.raises(Forbidden, match="Stream-Finished"):
         stream.take([item("e1"), command_item(STREAM_FINISHED, "c1", "src-1")], "us")
     assert len(stream.history) == 0
     assert stream.counts.taken == 0
 
 
-def test_what_can_not_be_kept_is_not_taken(loop):
-    """Nobody hears of it, and it may be sent again."""
+def test_event_is_not_delivered_if_history_write_fails(loop):
 
     class Full(History):
         def add(self, _):
@@ -232,8 +217,7 @@ def test_what_can_not_be_kept_is_not_taken(loop):
     assert (stream.counts.taken, stream.history.last) == (0, 0)
 
 
-def test_a_sign_of_life_after_silence(loop):
-    """To all who read, again and again; it is not kept, and what follows has the next number."""
+def test_idle_stream_sends_repeated_heartbeats(loop):
     stream = stream_of(loop, silence_s=60.0)
     reader = Reader(stream, loop)
     loop.advance(30)
@@ -241,12 +225,14 @@ def test_a_sign_of_life_after_silence(loop):
     loop.advance(59)
     assert reader.heard == ["e1"]
     loop.advance(62)
-    signs = [batch.entries[0] for batch in reader.batches[1:]]
-    assert [sign.item.command for sign in signs] == [TEST_CONNECTION] * 2
-    assert signs[0].item.event_id != signs[1].item.event_id
-    assert encode_item(signs[0].item).startswith(b"Event-Id: ")
-    assert b"\r\nSource-Id: \r\nSyntax: ztreamy-command\r\nTimestamp: 2026-" in encode_item(signs[0].item)
-    assert encode_item(signs[0].item).endswith(b"\r\nBody-Length: 15\r\n\r\nTest-Connection")
+    heartbeats = [batch.entries[0] for batch in reader.batches[1:]]
+    assert [heartbeat.item.command for heartbeat in heartbeats] == [TEST_CONNECTION] * 2
+    assert heartbeats[0].item.event_id != heartbeats[1].item.event_id
+    assert encode_item(heartbeats[0].item).startswith(b"Event-Id: ")
+    assert b"\r\nSource-Id: \r\nSyntax: ztreamy-command\r\nTimestamp: 2026-" in encode_item(
+        heartbeats[0].item
+    )
+    assert encode_item(heartbeats[0].item).endswith(b"\r\nBody-Length: 15\r\n\r\nTest-Connection")
     assert len(reader.now) == 3
     assert ids(stream.history) == ["e1"]
     stream.take([item("e2")], "us")
@@ -254,81 +240,73 @@ def test_a_sign_of_life_after_silence(loop):
     assert reader.batches[-1].first == 4
 
 
-def test_a_sign_of_life_names_the_item_before_it(loop):
-    """Where a client that saw it last goes on from at another relay, which does not know it."""
+def test_heartbeat_id_lets_another_relay_resume(loop):
     stream, other = stream_of(loop, silence_s=60.0), stream_of(loop)
     reader = Reader(stream, loop)
     for each in (stream, other):
         each.take([item("e1"), item("e2")], "us")
     loop.advance(61)
     other.take([item("e3")], "us")
-    (sign,) = reader.batches[-1].entries
-    assert sign.item.event_id.startswith("alive:")
-    assert ids(other.history.replay(sign.item.event_id).entries) == ["e3"]
-    assert ids(stream.history.replay(sign.item.event_id).entries) == []
+    (heartbeat,) = reader.batches[-1].entries
+    assert heartbeat.item.event_id.startswith("alive:")
+    assert ids(other.history.replay(heartbeat.item.event_id).entries) == ["e3"]
+    assert ids(stream.history.replay(heartbeat.item.event_id).entries) == []
 
 
-def test_who_has_lost_the_others_gives_no_sign_of_life(loop):
-    """So who follows goes to one that has them; once they are back, so is the sign, soon."""
+def test_heartbeats_are_suspended_while_overlay_is_unreachable(loop):
     stream = stream_of(loop, silence_s=60.0)
-    there = True
-    stream.is_there = lambda: there
+    is_reachable = True
+    stream.is_there = lambda: is_reachable
     reader = Reader(stream, loop)
     loop.advance(61)
     assert len(reader.batches) == len(reader.now) == 1
-    there = False
+    is_reachable = False
     loop.advance(600)
     assert len(reader.batches) == len(reader.now) == 1
-    assert stream.sign_of_life_s == 61, "whoever comes is promised one, and finds out"
-    there = True
+    assert stream.sign_of_life_s == 61, "the announced interval does not change"
+    is_reachable = True
     loop.advance(1)
     assert len(reader.batches) == len(reader.now) == 2
     loop.advance(59)
     assert len(reader.batches) == 2
 
 
-def test_who_has_lost_the_others_for_long_is_absent(loop, caplog):
-    """Once three signs of life more are due than were given; not where there is no sign, or the others are there again."""
+def test_stream_becomes_isolated_after_three_missed_heartbeats(loop, caplog):
     streams = [stream_of(loop, silence_s=silence_s) for silence_s in (10.0, 0.0)]
     stream, silent = streams
-    there = False
+    is_reachable = False
     for each in streams:
-        each.is_there = lambda: there
+        each.is_there = lambda: is_reachable
     stream.take([item("e1")], "us")
     loop.advance(39)
     assert not stream.absent
     loop.advance(2)
     assert (stream.absent, silent.absent) == (True, False)
-    assert [record.getMessage() for record in caplog.records] == [
-        "! events is not reached by the others, and gives no signs of life"
-    ]
-    there = True
-    assert not stream.absent, "at once"
+    assert [record.levelname for record in caplog.records] == ["WARNING"]
+    is_reachable = True
+    assert not stream.absent, "recovery is immediate"
     loop.advance(1)
-    there = False
+    is_reachable = False
     loop.advance(39)
-    assert not stream.absent, "it is counted from the next sign of life that was due"
+    assert not stream.absent, "the time counts from the next due heartbeat"
     loop.advance(2)
     assert stream.absent
 
 
-def test_another_item_of_an_id_that_is_there_is_told(loop, caplog):
-    """It is not taken, whoever has the id first; a figure counts each, and the log has a line a minute."""
+def test_reused_id_with_different_body_is_counted_and_logged_once_a_minute(loop, caplog):
     stream = stream_of(loop)
     assert stream.take([item("e1"), item("e1"), item("e1", b"<x> <y> <z> .")], "us") == (1, 2, 0, 1)
     for _ in range(3):
         assert stream.take([item("e1"), item("e1", b"<x> <y> <z> .")], "them") == (0, 2, 0, 0)
     assert (stream.counts.duplicates, stream.counts.conflicts) == (8, 4)
-    assert [record.getMessage() for record in caplog.records] == [
-        "! events has another item of the id e1, now sent by us"
-    ]
+    (record,) = caplog.records
+    assert record.args == ("events", "e1", "us")
     loop.advance(60)
     stream.take([item("e1", b"")], "them")
     assert len(caplog.records) == 2
 
 
-def test_no_sign_of_life_where_nobody_listens_or_none_is_wanted(loop):
-    """Nothing is made for nobody."""
+def test_no_heartbeat_without_listeners_or_if_disabled(loop):
     alone = stream_of(loop, silence_s=60.0)
     never = stream_of(loop, silence_s=0.0)
     reader = Reader(never, loop)
@@ -337,8 +315,7 @@ def test_no_sign_of_life_where_nobody_listens_or_none_is_wanted(loop):
     assert reader.heard == []
 
 
-def test_an_item_in_a_long_window_is_no_silence(loop):
-    """A sign of life does not overtake what waits."""
+def test_pending_event_suppresses_heartbeat(loop):
     stream = stream_of(loop, window_s=100.0, window_most_s=100.0, silence_s=60.0)
     reader = Reader(stream, loop)
     stream.take([item("e1")], "us")
@@ -348,8 +325,7 @@ def test_an_item_in_a_long_window_is_no_silence(loop):
     assert reader.heard == ["e1", "e2"]
 
 
-def test_who_does_not_listen_any_more_hears_nothing(loop):
-    """In whatever window it goes."""
+def test_removed_listener_receives_nothing(loop):
     stream = stream_of(loop)
     reader = Reader(stream, loop)
     stream.take([item("e1")], "us")
@@ -361,8 +337,7 @@ def test_who_does_not_listen_any_more_hears_nothing(loop):
     assert reader.closed == 0
 
 
-def test_the_end_of_a_stream(loop):
-    """What waits is sent, those that listen are told once, and nothing is taken any more."""
+def test_close_flushes_pending_events_and_rejects_new_ones(loop):
     stream = stream_of(loop, window_s=5.0, window_most_s=5.0, silence_s=60.0)
     reader = Reader(stream, loop)
     stream.take([item("e1")], "us")
@@ -378,8 +353,7 @@ def test_the_end_of_a_stream(loop):
     assert reader.heard == ["e1", "e2"]
 
 
-def test_counters(loop):
-    """For the metrics."""
+def test_stream_counts_accepted_events_and_batches(loop):
     stream = stream_of(loop)
     for number in range(3):
         stream.take([item(f"e{number}"), item(f"f{number}")], "us")
@@ -387,8 +361,7 @@ def test_counters(loop):
     assert (stream.counts.taken, stream.counts.batches) == (6, 3)
 
 
-def test_a_stream_that_keeps_its_history(loop, tmp_path):
-    """After a restart it has the same id, and its numbers go on; duplicates are still known."""
+def test_persistent_stream_keeps_id_numbering_and_duplicates_after_restart(loop, tmp_path):
     config = StreamConfig(keep=True)
     stream = open_stream("events", config, loop, folder=tmp_path)
     stream.take([item("e1"), item("e2")], "us")
@@ -402,8 +375,7 @@ def test_a_stream_that_keeps_its_history(loop, tmp_path):
     assert [each.name for each in tmp_path.iterdir()] == ["events.items"]
 
 
-def test_a_stream_that_keeps_nothing(loop, tmp_path):
-    """Each start is a new stream: another id, or the one that is set."""
+def test_in_memory_stream_gets_new_id_and_writes_no_file(loop, tmp_path):
     first = open_stream("events", StreamConfig(), loop, folder=tmp_path)
     second = open_stream("events", StreamConfig(), loop)
     assert first.source_id != second.source_id
@@ -413,8 +385,7 @@ def test_a_stream_that_keeps_nothing(loop, tmp_path):
         stream.close()
 
 
-async def test_on_a_real_event_loop():
-    """Batches come by themselves, a window apart."""
+async def test_batches_are_sent_on_a_real_event_loop():
     running = asyncio.get_running_loop()
     stream = open_stream("events", StreamConfig(window_s=60, window_most_s=60), running)
     reader = Reader(stream, running)

@@ -1,4 +1,4 @@
-"""Any publishers, loads and readers: each item in one batch, in order, in time; who comes back misses nothing."""
+"""Property tests: each event is sent once, in order and in time, and reconnecting consumers miss nothing."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from support.examples import examples
 from support.stepped import Reader, SteppedLoop, ids, item, join, join_now, stream_of
 
-TICK_S = 0.001  # of a rounding of moments
+TICK_S = 0.001  # tolerance for rounding
 
 
 @given(
@@ -18,8 +18,7 @@ TICK_S = 0.001  # of a rounding of moments
     wider=st.sampled_from([0.0, 0.2, 1.0]),
     steps=st.lists(st.tuples(st.integers(0, 4), st.floats(0.0, 0.6), st.floats(0.0, 2.0)), max_size=40),
 )
-def test_each_item_leaves_once_in_order_and_in_time(least, wider, steps):
-    """Whatever comes when, and whatever the server says of its load."""
+def test_each_event_is_sent_once_in_order_within_window(least, wider, steps):
     loop = SteppedLoop()
     most = least + wider
     stream = stream_of(loop, window_s=least, window_most_s=most)
@@ -39,8 +38,8 @@ def test_each_item_leaves_once_in_order_and_in_time(least, wider, steps):
     assert all(later - earlier >= least - TICK_S for earlier, later in pairwise(moments))
 
 
-class Returning:
-    """A client that comes and goes, with what it saw last; `now` is one of /priority."""
+class ReconnectingConsumer:
+    """A consumer that connects and disconnects, resuming with `last-seen`. With `now` it reads /priority."""
 
     def __init__(self, stream, *, now):
         self.stream, self.now = stream, now
@@ -49,7 +48,7 @@ class Returning:
 
     @property
     def items(self):
-        """What it has seen, without signs of life."""
+        """The IDs of the received events, without heartbeats."""
         return [event_id for event_id in self.seen if event_id.startswith("item")]
 
     def come(self):
@@ -69,14 +68,14 @@ class Returning:
             self.end = None
 
 
-class Readers(RuleBasedStateMachine):
-    """Two of each kind, over a history that holds all: what each has seen is a beginning of what was taken."""
+class ConsumerStateMachine(RuleBasedStateMachine):
+    """Two consumers of each kind, each of which must always have received a prefix of the accepted events."""
 
     @initialize(window=st.sampled_from([0.0, 0.3, 2.0]))
     def begin(self, window):
         self.loop = SteppedLoop()
         self.stream = stream_of(self.loop, window_s=window, window_most_s=2.0, silence_s=10.0)
-        self.readers = [Returning(self.stream, now=now) for now in (False, False, True, True)]
+        self.readers = [ReconnectingConsumer(self.stream, now=now) for now in (False, False, True, True)]
         self.taken = []
 
     @rule(count=st.integers(1, 3), again=st.booleans())
@@ -105,7 +104,7 @@ class Readers(RuleBasedStateMachine):
 
     @rule(here=st.integers(0, 3), there=st.integers(0, 3))
     def go_on_elsewhere(self, here, there):
-        """A client takes up at another URI where it was; a sign of life may be what it saw last."""
+        """Resume one consumer's position, which may be a heartbeat, at another consumer's endpoint."""
         first, second = self.readers[here], self.readers[there]
         first.go()
         second.go()
@@ -128,5 +127,5 @@ class Readers(RuleBasedStateMachine):
             assert {len(reader.items) for reader in self.readers} == {len(self.taken)}
 
 
-TestReaders = Readers.TestCase
+TestReaders = ConsumerStateMachine.TestCase
 TestReaders.settings = settings(max_examples=examples(100), stateful_step_count=30, deadline=None)

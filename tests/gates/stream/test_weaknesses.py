@@ -1,7 +1,4 @@
-"""What is wrong with Ztreamy 0.5, one test each, by the numbers of the list that we keep: here it is right.
-
-1, 2, 3, 5, 8, 9, 10, 11, 15, 18 and 19; those of the items, the streams, the filters and the clients stand with these.
-"""
+"""Tests that the stream port does not have the known defects of Ztreamy 0.5."""
 
 from __future__ import annotations
 
@@ -34,8 +31,7 @@ PATHS = ["stream", "compressed", "priority"]
 
 @pytest.mark.parametrize("window_s", [0.0, 0.1])
 @pytest.mark.parametrize("path", [*PATHS, "ldjson"])
-async def test_1_a_disconnect_makes_no_neighbor_lose_a_batch(path, window_s):
-    """Six follow, the second closes, and the five others get every item."""
+async def test_disconnect_does_not_make_other_consumers_lose_a_batch(path, window_s):
     header = "Accept: application/x-ldjson" if path == "ldjson" else "X: y"
     async with serving({"window_s": window_s, "window_most_s": window_s}) as port:
         at = "/events/stream" if path == "ldjson" else f"/events/{path}"
@@ -59,8 +55,7 @@ async def test_1_a_disconnect_makes_no_neighbor_lose_a_batch(path, window_s):
 
 
 @on_uvloop
-async def test_1_nor_does_it_under_a_storm_of_leavers():
-    """Two hundred follow, most leave at random while items are published; who stays gets all, once, in order."""
+async def test_mass_disconnects_do_not_affect_remaining_consumers():
     rng = random.Random(5)
     async with serving() as port:
         consumers = [await port.follow(f"/events/{rng.choice(PATHS)}") for _ in range(200)]
@@ -75,8 +70,7 @@ async def test_1_nor_does_it_under_a_storm_of_leavers():
 
 
 @pytest.mark.parametrize("window_s", [0.0, 0.1])
-async def test_2_one_that_opens_compressed_and_leaves_breaks_nothing(window_s):
-    """Before the next batch; the groups, the other streams and the publishers go on."""
+async def test_short_lived_compressed_consumer_does_not_affect_others(window_s):
     async with serving({"window_s": window_s, "window_most_s": window_s}) as port:
         before = await port.follow("/events/compressed")
         for number in range(5):
@@ -93,8 +87,7 @@ async def test_2_one_that_opens_compressed_and_leaves_breaks_nothing(window_s):
 
 
 @on_uvloop
-async def test_3_who_does_not_read_costs_a_bounded_number_of_bytes():
-    """Twenty that never read, and one that does: 20 MB go by."""
+async def test_stalled_consumers_buffer_a_bounded_number_of_bytes():
     async with serving(gate={"unread_bytes": 100_000}) as port:
         stuck = [await port.follow() for _ in range(20)]
         for consumer in stuck:
@@ -106,15 +99,14 @@ async def test_3_who_does_not_read_costs_a_bounded_number_of_bytes():
             await until(lambda: port.stream.sent == port.stream.history.last)
         assert await reading == [str(number) for number in range(200)]
         (fanout,) = port.server._readers.values()
-        (lane,) = fanout._lanes.values()
-        consumers = [*lane._behind, *lane._audience.all()]
+        (output,) = fanout._lanes.values()
+        consumers = [*output._behind, *output._audience.all()]
         unread = [each.transport.get_write_buffer_size() for each in consumers]
         assert len(unread) == 21
         assert 0 < max(unread) < 250_000
 
 
-async def test_5_bodies_are_passed_on_as_they_are():
-    """Good RDF and bad: not a byte is another, nothing is parsed, nobody is stopped by it (16, too)."""
+async def test_bodies_are_forwarded_byte_for_byte():
     bodies = [b"@prefix a: <b> .\n", b"<a> <b> nonsense", b"\x00\xff\r\n\r\n", b'{"a": 1}', b""]
     async with serving() as port:
         plain, compressed = await port.follow(), await port.follow("/events/compressed")
@@ -125,8 +117,7 @@ async def test_5_bodies_are_passed_on_as_they_are():
 
 
 @pytest.mark.parametrize("path", PATHS)
-async def test_8_the_head_comes_at_once(path):
-    """With nothing published; no cache keeps it, no proxy holds it back."""
+async def test_response_head_is_sent_before_first_event(path):
     async with serving({"window_s": 60, "window_most_s": 60}) as port:
         consumer = await port.follow(f"/events/{path}")
         assert consumer.headers["cache-control"] == "no-store"
@@ -134,8 +125,7 @@ async def test_8_the_head_comes_at_once(path):
         assert "accept-encoding" in consumer.headers["vary"].lower()
 
 
-async def test_9_a_consumer_has_no_task_and_no_timer():
-    """Whatever the number; its parser and its request are gone, too."""
+async def test_consumer_keeps_no_task_connection_or_request_object():
     async with serving() as port:
         before = len(asyncio.all_tasks())
         for number in range(100):
@@ -147,8 +137,7 @@ async def test_9_a_consumer_has_no_task_and_no_timer():
         assert not [each for each in alive if type(each).__module__.startswith("triplewire.gates.stream")]
 
 
-async def test_15_a_bomb_is_never_inflated_whole():
-    """A kilobyte that would be a megabyte a hundred times over: 413, and the port goes on meanwhile."""
+async def test_decompression_bomb_is_rejected():
     bomb = gzip.compress(gzip.compress(bytes(100_000_000), 9), 9)
     inner = gzip.decompress(bomb)
     async with serving(gate={"body_bytes": 1_000_000}) as port:
@@ -169,8 +158,7 @@ async def test_15_a_bomb_is_never_inflated_whole():
 
 
 @on_uvloop
-async def test_18_nothing_is_kept_of_those_who_have_left():
-    """A thousand come and go, of each kind, with and without a batch between."""
+async def test_disconnected_consumers_are_freed():
     async with serving() as port:
         stays = await port.follow("/events/compressed")
         for number in range(20):
@@ -189,12 +177,11 @@ async def test_18_nothing_is_kept_of_those_who_have_left():
         assert len([each for each in served if each.feed is port.stream]) == 1
 
 
-async def test_19_server_sent_events_for_browsers():
-    """No library is needed to follow a stream in a page: an EventSource reads it, and resumes by itself."""
+async def test_server_sent_events_start_with_position_and_resume():
     async with serving() as port:
         page = await port.follow("/events/stream", "Accept: text/event-stream")
         assert (await page.text()).startswith(b"id: alive:"), (
-            "where it begins, should it be cut before an item"
+            "the start position comes before the first event"
         )
         await port.publish(1)
         event = (await page.text()).decode()
@@ -205,18 +192,17 @@ async def test_19_server_sent_events_for_browsers():
 
 
 def owners(broker, clients):
-    """The process that has each client's connection, by what the system says."""
+    """Return the ID of the broker process that holds each client's connection."""
     main = psutil.Process(broker.process.pid)
-    found = {}
+    results = {}
     for process in (main, *main.children()):
         for connection in process.net_connections(kind="tcp"):
             if connection.raddr:
-                found[connection.raddr.port] = process.pid
-    return [found[client.writer.get_extra_info("sockname")[1]] for client in clients]
+                results[connection.raddr.port] = process.pid
+    return [results[client.writer.get_extra_info("sockname")[1]] for client in clients]
 
 
-async def test_10_one_small_machine_has_several_cores():
-    """Three processes share the consumers; all get everything, whichever of them it was published to."""
+async def test_three_workers_share_consumers_and_deliver_all_events():
     broker = RunningBroker.start("--stream-workers", "3", "--set", "log.level=WARNING")
     place = urlsplit(broker.streams)
     clients = []
@@ -230,7 +216,7 @@ async def test_10_one_small_machine_has_several_cores():
         serving_them = Counter(owners(broker, clients))
         assert broker.process.pid not in serving_them
         assert len(serving_them) == 3
-        assert min(serving_them.values()) >= 3  # the kernel deals them out by a hash; 20 on average
+        assert min(serving_them.values()) >= 3  # The kernel distributes them by hash, 20 on average.
         taken_by, ids = set(), []
         while len(taken_by) < 3:
             publisher = Client(*await asyncio.open_connection(place.hostname, place.port))
@@ -248,8 +234,7 @@ async def test_10_one_small_machine_has_several_cores():
         broker.stop()
 
 
-def test_11_it_runs_on_what_is_maintained():
-    """The Pythons of today, none of Ztreamy's libraries, and a license that lets others build on it."""
+def test_package_supports_this_python_without_ztreamy_dependencies():
     about = metadata.metadata("triplewire")
     running = f"Programming Language :: Python :: {sys.version_info.major}.{sys.version_info.minor}"
     assert running in about.get_all("Classifier")

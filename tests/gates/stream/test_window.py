@@ -1,4 +1,4 @@
-"""When a batch is due: at once after silence, a period apart under load."""
+"""Tests for the adaptive batching window."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ import pytest
 from triplewire.gates.stream.window import HALF_LIFE_S, REST, Window
 
 
-def test_the_first_item_is_due_at_once():
-    """And so is one after silence."""
+def test_first_event_after_quiet_period_is_due_immediately():
     window = Window(0.5, 1.0)
     assert window.due(5.0) == -math.inf
     window.sent(10.0, 1)
@@ -19,8 +18,7 @@ def test_the_first_item_is_due_at_once():
     assert window.due(99.0) == 10.5
 
 
-def test_where_items_come_close_the_first_waits_for_the_others():
-    """For the least period, and until the last batch is out; a batch of one item ends that."""
+def test_event_after_multi_event_batch_waits_minimum_period():
     window = Window(0.5, 1.0)
     window.sent(10.0, 3)
     assert window.due(10.1) == 10.6
@@ -32,8 +30,8 @@ def test_where_items_come_close_the_first_waits_for_the_others():
 
 
 @pytest.mark.parametrize(("rate", "most"), [(4, 1.5), (40, 2.0)])
-def test_it_has_fewer_batches_than_a_clock(rate, most):
-    """Whose ticks of 0.5 s have 1.73 and 2 a second; nobody waits longer than 0.5 s."""
+def test_window_sends_fewer_batches_than_fixed_tick(rate, most):
+    """A tick of 0.5 s sends 1.73 and 2 batches per second at these rates."""
     rng = random.Random(1)
     window, now, batches, waiting, due = Window(0.5, 0.5), 0.0, 0, 0, math.inf
     for _ in range(20_000):
@@ -48,24 +46,21 @@ def test_it_has_fewer_batches_than_a_clock(rate, most):
     assert batches / now < most
 
 
-def test_without_a_least_a_stream_that_is_not_busy_has_no_window():
-    """The next batch may leave when the last one has."""
+def test_zero_minimum_adds_no_delay_without_load():
     window = Window(0.0, 1.0)
     window.sent(10.0, 1)
     assert window.due(10.1) == 10.0
     assert window.period_s == 0.0
 
 
-def test_a_write_that_takes_long_makes_the_period_longer():
-    """At once, as the next batch would come too early otherwise."""
+def test_slow_write_lengthens_period_immediately():
     window = Window(0.0, 1.0)
     window.sent(10.0, 1)
     window.took(0.1)
     assert window.due(10.1) == 10.0 + REST * 0.1
 
 
-def test_never_longer_than_the_most():
-    """Whatever the load."""
+def test_period_never_exceeds_maximum():
     window = Window(0.1, 1.0)
     window.sent(10.0, 1)
     window.took(60.0)
@@ -73,8 +68,7 @@ def test_never_longer_than_the_most():
 
 
 @pytest.mark.parametrize(("least", "most"), [(0.0, 0.0), (0.5, 0.0), (0.5, 0.5)])
-def test_a_window_that_is_set_stays_as_it_is(least, most):
-    """No load changes it; with neither there is none."""
+def test_period_is_fixed_if_maximum_is_not_above_minimum(least, most):
     window = Window(least, most)
     window.sent(1.0, 1)
     window.took(60.0)
@@ -82,8 +76,7 @@ def test_a_window_that_is_set_stays_as_it_is(least, most):
     assert window.period_s == least
 
 
-def test_it_shrinks_when_the_load_goes():
-    """By half each second, down to the least."""
+def test_period_decays_to_minimum_when_load_ends():
     window = Window(0.01, 1.0)
     window.sent(0.0, 1)
     window.took(0.2)
@@ -95,8 +88,7 @@ def test_it_shrinks_when_the_load_goes():
     assert window.period_s == 0.01
 
 
-def test_the_slowest_of_several_processes_counts():
-    """In whatever order they report."""
+def test_slowest_reported_send_time_determines_period():
     window = Window(0.0, 1.0)
     window.sent(0.0, 1)
     for seconds in (0.01, 0.2, 0.03):

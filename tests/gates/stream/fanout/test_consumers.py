@@ -1,4 +1,4 @@
-"""Who gets the same bytes: the ready, the slow, and those that change sides while they are written to."""
+"""Tests for writing the same bytes to an audience of fast and slow consumers."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import sys
 from triplewire.gates.stream.fanout.consumers import Audience, Consumer
 
 
-class Transport:
-    """Takes so many bytes, and keeps the rest."""
+class FakeTransport:
+    """A transport that accepts `room` bytes and buffers the rest."""
 
     def __init__(self, room=10**9):
         self.room = room
@@ -18,7 +18,7 @@ class Transport:
         self.written = []
         self.protocol = None
 
-    def get_extra_info(self, name):  # noqa: ARG002 - it has nothing
+    def get_extra_info(self, name):  # noqa: ARG002 - there is no extra info
         return None
 
     def get_write_buffer_size(self):
@@ -34,14 +34,14 @@ class Transport:
 
 
 def consumer(audience, room=10**9):
-    made = Consumer(Transport(room), None, 0)
-    made.transport.protocol = made
-    audience.add(made)
-    return made
+    created = Consumer(FakeTransport(room), None, 0)
+    created.transport.protocol = created
+    audience.add(created)
+    return created
 
 
-class Plain(Transport):
-    """One over a socket."""
+class SocketTransport(FakeTransport):
+    """A fake transport that exposes a real socket."""
 
     aborted = False
 
@@ -56,14 +56,13 @@ class Plain(Transport):
         self.aborted = True
 
 
-def test_sockets_are_written_to_past_their_transports():
-    """What one does not take is its transport's, at once and in order; a broken one is cut, and harms nobody."""
+def test_direct_writes_bypass_transport_and_handle_full_or_broken_sockets():
     audience = Audience()
     pairs = [socket.socketpair() for _ in range(3)]
     consumers = []
     for here, _ in pairs:
         here.setblocking(False)
-        consumers.append(Consumer(Plain(here), None, 0))
+        consumers.append(Consumer(SocketTransport(here), None, 0))
         consumers[-1].transport.protocol = consumers[-1]
         audience.add(consumers[-1])
     fine, narrow, broken = consumers
@@ -85,8 +84,7 @@ def test_sockets_are_written_to_past_their_transports():
             opened.close()
 
 
-def test_all_are_given_the_same_object():
-    """No copy, no frame of one's own."""
+def test_all_consumers_receive_the_same_bytes_object():
     audience = Audience()
     some = [consumer(audience) for _ in range(3)]
     data = bytes(100)
@@ -94,8 +92,7 @@ def test_all_are_given_the_same_object():
     assert all(each.transport.written[0] is data for each in some)
 
 
-def test_who_becomes_slow_is_written_to_once():
-    """It changes sides while the batch is written, and takes the next ones until too much is unread."""
+def test_consumer_that_becomes_slow_gets_each_batch_once():
     audience = Audience()
     slow, other = consumer(audience, room=150), consumer(audience)
     for _ in range(3):
@@ -107,8 +104,7 @@ def test_who_becomes_slow_is_written_to_once():
     assert len(other.transport.written) == 4
 
 
-def test_who_has_read_all_is_ready_again():
-    """And is not looked at before each write any more."""
+def test_slow_consumer_becomes_fast_when_buffer_drains():
     audience = Audience()
     slow = consumer(audience, room=50)
     audience.write(bytes(100), 120)
@@ -117,8 +113,7 @@ def test_who_has_read_all_is_ready_again():
     assert (list(audience.ready), list(audience.slow)) == ([slow], [])
 
 
-def test_merging_keeps_both_sides():
-    """Everyone knows where it is now, and can leave."""
+def test_merged_audience_keeps_fast_and_slow_consumers():
     audience, others = Audience(), Audience()
     slow, ready = consumer(others, room=50), consumer(others)
     others.write(bytes(100), 120)
@@ -130,8 +125,7 @@ def test_merging_keeps_both_sides():
     assert len(audience) == 0
 
 
-def test_a_consumer_is_a_few_words():
-    """No dict, no list, no closure of its own (weakness 9)."""
-    made = Consumer(Transport(), None, 0)
-    assert not hasattr(made, "__dict__")
-    assert sys.getsizeof(made) < 120
+def test_consumer_object_is_smaller_than_120_bytes():
+    created = Consumer(FakeTransport(), None, 0)
+    assert not hasattr(created, "__dict__")
+    assert sys.getsizeof(created) < 120

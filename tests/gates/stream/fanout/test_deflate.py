@@ -1,4 +1,4 @@
-"""Shared compression: each consumer's stream is one that zlib reads, from its join to any merge and beyond."""
+"""Tests that shared compression gives every consumer a valid zlib stream across joins and merges."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from support.examples import examples
 from triplewire.gates.stream.fanout.deflate import HEADER, MOST_GROUPS, WINDOW_BYTES, Groups, alone
 
 
-class Follower:
-    """A consumer: what it was sent, by its own decompressor."""
+class DecompressingConsumer:
+    """A consumer that decompresses the blocks that it is sent."""
 
     def __init__(self):
         self.expected = b""
@@ -27,51 +27,51 @@ class Follower:
         self.text += self._zlib.decompress(data)
 
 
-class Followers(set):
-    """The members of a group."""
+class ConsumerSet(set):
+    """The members of a compression group."""
 
     def take(self, others):
         self |= others
         others.clear()
 
 
-class World:
-    """A stream, and who follows it."""
+class CompressedStream:
+    """A compressed stream and its consumers."""
 
     def __init__(self, level=6):
-        self.groups = Groups(level, Followers)
+        self.groups = Groups(level, ConsumerSet)
         self.followers = []
 
     def join(self, history=b""):
-        follower = Follower()
+        consumer = DecompressingConsumer()
         if history:
-            follower.read(alone(history, 6))
-            follower.expected += history
-        self.groups.newcomers().add(follower)
-        self.followers.append(follower)
-        return follower
+            consumer.read(alone(history, 6))
+            consumer.expected += history
+        self.groups.newcomers().add(consumer)
+        self.followers.append(consumer)
+        return consumer
 
     def leave(self, index):
-        follower = self.followers.pop(index % len(self.followers))
+        consumer = self.followers.pop(index % len(self.followers))
         for members in self.groups.members():
-            members.discard(follower)
+            members.discard(consumer)
 
     def send(self, plain):
         for members, block in self.groups.blocks(plain):
-            for follower in members:
-                follower.read(block)
-        for follower in self.followers:
-            follower.expected += plain
+            for consumer in members:
+                consumer.read(block)
+        for consumer in self.followers:
+            consumer.expected += plain
 
 
 def text(seed, size):
-    """Bytes that repeat in part, some of it from far behind, as items do."""
+    """Return random bytes with near and distant repetitions, like real events."""
     rng = random.Random(seed)
     words = [rng.randbytes(rng.randrange(3, 400)) for _ in range(30)]
-    made = b""
-    while len(made) < size:
-        made += rng.choice(words)
-    return made[:size]
+    created = b""
+    while len(created) < size:
+        created += rng.choice(words)
+    return created[:size]
 
 
 CORPUS = text(1, 200_000)
@@ -87,9 +87,8 @@ steps = st.one_of(
 
 @settings(deadline=None, max_examples=examples(150))
 @given(st.lists(steps, max_size=60), st.integers(1, 9), st.integers(0, 100_000))
-def test_each_consumer_reads_what_was_sent_since_it_came(walk, level, start):
-    """Byte for byte, whenever it came, whoever left, and however large the batches are."""
-    world = World(level)
+def test_each_consumer_decodes_everything_sent_since_it_joined(walk, level, start):
+    world = CompressedStream(level)
     place = start
     for what, number in walk:
         if what == "join":
@@ -99,15 +98,14 @@ def test_each_consumer_reads_what_was_sent_since_it_came(walk, level, start):
         elif what == "send":
             world.send(CORPUS[place : place + number])
             place = (place + number) % 100_000
-    for follower in world.followers:
-        assert follower.text == follower.expected
+    for consumer in world.followers:
+        assert consumer.text == consumer.expected
     assert len(world.groups) <= MOST_GROUPS
     assert sum(map(len, world.groups.members())) == len(world.followers)
 
 
-def test_those_who_have_converged_are_sent_the_same_bytes():
-    """From 32,768 plain bytes on newcomers are in the main group, and nothing was reset for it."""
-    world = World()
+def test_group_merges_into_main_group_after_one_window():
+    world = CompressedStream()
     first = world.join()
     for index in range(30):
         world.send(CORPUS[index * 2000 : index * 2000 + 2000])
@@ -123,9 +121,8 @@ def test_those_who_have_converged_are_sent_the_same_bytes():
     assert second.text == second.expected
 
 
-def test_newcomers_of_one_window_share_a_compressor():
-    """A thousand that come between two batches cost one deflate."""
-    world = World()
+def test_consumers_joining_between_two_batches_share_a_compressor():
+    world = CompressedStream()
     world.join()
     world.send(b"one")
     newcomers = [world.join() for _ in range(1000)]
@@ -134,21 +131,19 @@ def test_newcomers_of_one_window_share_a_compressor():
     assert len({id(newcomer.blocks[-1]) for newcomer in newcomers}) == 1
 
 
-def test_there_are_never_many_compressors():
-    """One newcomer before each of many small batches: the youngest group begins anew, and all can still read."""
-    world = World()
+def test_number_of_compressors_is_bounded():
+    world = CompressedStream()
     for index in range(200):
         world.join()
         world.send(CORPUS[index * 700 : index * 700 + 700])
         assert len(world.groups) <= MOST_GROUPS
     assert world.groups.restarted > 0
     assert world.groups.merged > 0
-    assert all(follower.text == follower.expected for follower in world.followers)
+    assert all(consumer.text == consumer.expected for consumer in world.followers)
 
 
-def test_the_next_eldest_group_becomes_the_main_one():
-    """The main group's members leave, and nobody's stream breaks."""
-    world = World()
+def test_next_oldest_group_replaces_empty_main_group():
+    world = CompressedStream()
     world.join()
     world.send(CORPUS[:5000])
     second = world.join()
@@ -163,14 +158,13 @@ def test_the_next_eldest_group_becomes_the_main_one():
     assert second.text == second.expected
 
 
-def test_a_shared_window_is_worth_it():
-    """Similar items in small batches come to less than half of what they are when each batch begins anew."""
-    world = World()
-    follower = world.join()
+def test_shared_window_halves_size_of_small_batches():
+    world = CompressedStream()
+    consumer = world.join()
     item = (
         b'@prefix dc: <http://purl.org/dc/elements/1.1/> .\n<http://example.org/%d> dc:content "%d" .\n' * 5
     )
     batches = [item % tuple(range(n * 10, n * 10 + 10)) for n in range(100)]
     for batch in batches:
         world.send(batch)
-    assert sum(map(len, follower.blocks)) * 2 < sum(len(alone(batch, 6)) for batch in batches)
+    assert sum(map(len, consumer.blocks)) * 2 < sum(len(alone(batch, 6)) for batch in batches)

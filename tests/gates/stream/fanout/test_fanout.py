@@ -1,4 +1,4 @@
-"""Who follows one stream, and from where on."""
+"""Tests for the start position and the order of events of a fan-out's consumers."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from ..serving import item
 BARE = OutputKey(ZTREAMY, deflate=False, framed=False)
 
 
-class Transport(asyncio.Transport):
-    """Keeps what it is given; a narrow one waits to be read."""
+class RecordingTransport(asyncio.Transport):
+    """A transport that records its data. A `narrow` one buffers the data until `read` is called."""
 
     def __init__(self, *, narrow=False):
         super().__init__()
@@ -72,8 +72,7 @@ steps = st.lists(
 
 @settings(deadline=None, max_examples=examples(200))
 @given(steps, st.sampled_from([0.0, 30.0]), st.booleans())
-def test_each_reader_gets_each_item_once_and_in_order(walk, window_s, now):  # noqa: C901 - a walk
-    """From what it has seen on: whoever joins, is slow, or leaves; by batches and at once."""
+def test_each_consumer_gets_each_event_once_and_in_order(walk, window_s, now):  # noqa: C901 - one branch per step
 
     async def run():
         loop = asyncio.get_running_loop()
@@ -91,7 +90,7 @@ def test_each_reader_gets_each_item_once_and_in_order(walk, window_s, now):  # n
                 await asyncio.sleep(0)
             elif what in {"join", "narrow"}:
                 seen = value if value < number else None
-                transport = Transport(narrow=what == "narrow")
+                transport = RecordingTransport(narrow=what == "narrow")
                 if seen is None:
                     await asyncio.sleep(0)
                 since = fanout.told if seen is None else seen + 1
@@ -116,12 +115,11 @@ def test_each_reader_gets_each_item_once_and_in_order(walk, window_s, now):  # n
     asyncio.run(run())
 
 
-async def test_a_stream_that_ends_is_left():
-    """Nobody listens to it any more when everyone has gone."""
+async def test_closed_stream_ends_consumers_and_stopped_fanout_unregisters():
     loop = asyncio.get_running_loop()
     stream = open_stream("events", StreamConfig(), loop)
     fanout = Fanout(stream, StreamGateConfig(), lambda *_: None)
-    transport = Transport()
+    transport = RecordingTransport()
     closed = []
     transport.close = lambda: closed.append(True)
     fanout.follow(transport, BARE, Past(None, None))
@@ -131,12 +129,11 @@ async def test_a_stream_that_ends_is_left():
     assert not len(stream._batch_listeners)
 
 
-def test_what_has_become_too_old_ends_the_response_of_who_has_not_read_it():
-    """Also where nothing came meanwhile that would have had it let go of: nothing is skipped without a word."""
+def test_slow_consumer_is_closed_when_missed_events_expire():
     loop = SteppedLoop()
     stream = stream_of(loop, history_s=10.0, window_s=0.0, window_most_s=0.0)
     fanout = Fanout(stream, StreamGateConfig(unread_bytes=10), lambda *_: None)
-    slow, fast = Transport(narrow=True), Transport()
+    slow, fast = RecordingTransport(narrow=True), RecordingTransport()
     closed = []
     slow.close = lambda: closed.append(True)
     for transport in (slow, fast):

@@ -1,4 +1,4 @@
-"""The forms of a batch."""
+"""Tests for encoding a batch in each wire format."""
 
 from __future__ import annotations
 
@@ -15,20 +15,17 @@ ITEMS = [item("1", b"two\r\nlines"), command_item(TEST_CONNECTION, "alive"), ite
 BATCH = Batch("events", tuple(Entry(n, each, 0.0) for n, each in enumerate(ITEMS, 1)))
 
 
-def test_items_stand_back_to_back():
-    """Ztreamy's own form."""
+def test_native_format_concatenates_events():
     assert ItemReader().feed(ZTREAMY.body(BATCH)) == ITEMS
 
 
-def test_each_object_is_a_line():
-    """Ended by CRLF, which is nowhere else."""
+def test_ldjson_format_has_one_crlf_line_per_event():
     *lines, rest = LDJSON.body(BATCH).split(b"\r\n")
     assert [json.loads(line)["Event-Id"] for line in lines] == ["1", "alive", "é"]
     assert rest == b""
 
 
-def test_each_event_has_the_item_s_id():
-    """One line of data whatever is in the body; a sign of life is a comment, which nobody is told."""
+def test_sse_format_uses_event_ids_and_comments_for_heartbeats():
     first, alive, last, rest = EVENTS.body(BATCH).decode().split("\n\n")
     assert first.startswith("id: 1\ndata: {")
     assert json.loads(first.split("data: ")[1])["Body"] == "two\r\nlines"

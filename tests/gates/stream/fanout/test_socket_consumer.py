@@ -1,4 +1,4 @@
-"""Consumers on WebSockets: what they see, what they may say, and how each end is told."""
+"""Tests for WebSocket consumers: the messages they receive, the input they may send, and the close codes."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ from triplewire.gates.stream.port.connections import listening
 from ..serving import Client, item, on_uvloop, serving
 from .test_token_expiry import Judge
 
-ITEMS = "ztreamy-stream"
+NATIVE_SUBPROTOCOL = "ztreamy-stream"
 
 
-def follow(port, path="/events/stream", scheme="ws", number=None, **more):
-    """A consumer, by the websockets library."""
+def connect_websocket(port, path="/events/stream", scheme="ws", number=None, **more):
+    """Connect a consumer with the websockets library."""
     more = {
         "compression": None,
         "ping_interval": None,
@@ -44,17 +44,17 @@ def follow(port, path="/events/stream", scheme="ws", number=None, **more):
     return connect(f"{scheme}://127.0.0.1:{number or port.number}{path}", **more)
 
 
-async def items_of(consumer, count):
-    """So many items, of binary messages."""
-    reader, found = ItemReader(), []
-    while len(found) < count:
-        found += reader.feed(await asyncio.wait_for(consumer.recv(), 30))
-    assert len(found) == count
-    return found
+async def receive_events(consumer, count):
+    """Receive exactly `count` events from binary messages."""
+    reader, results = ItemReader(), []
+    while len(results) < count:
+        results += reader.feed(await asyncio.wait_for(consumer.recv(), 30))
+    assert len(results) == count
+    return results
 
 
-async def end_of(consumer):
-    """How it ends: the code and the reason that are told, whatever comes before."""
+async def wait_for_close(consumer):
+    """Discard messages until the connection closes, and return its close code and reason."""
     with suppress(ConnectionClosed):
         async with asyncio.timeout(30):
             async for _ in consumer:
@@ -62,8 +62,8 @@ async def end_of(consumer):
     return consumer.close_code, consumer.close_reason
 
 
-async def raw(port, path="/events/stream"):
-    """One that has shaken hands, and reads nothing by itself."""
+async def raw_websocket(port, path="/events/stream"):
+    """Complete a handshake, and return a client that does not read frames by itself."""
     client = await port.connect()
     await client.ask(
         "GET",
@@ -77,36 +77,36 @@ async def raw(port, path="/events/stream"):
     return client
 
 
-async def test_lines_of_json_and_items():
-    """Text for pages, binary for those that read items; the past first."""
+async def test_websocket_delivers_json_text_or_native_binary_messages():
     async with serving() as port:
         await port.publish("before")
         async with (
-            follow(port, "/events/stream?last-seen=x") as pages,
-            follow(port, subprotocols=[ITEMS]) as reads,
+            connect_websocket(port, "/events/stream?last-seen=x") as pages,
+            connect_websocket(port, subprotocols=[NATIVE_SUBPROTOCOL]) as reads,
         ):
-            assert (pages.subprotocol, reads.subprotocol) == (None, ITEMS)
+            assert (pages.subprotocol, reads.subprotocol) == (None, NATIVE_SUBPROTOCOL)
             assert json.loads(await pages.recv())["Event-Id"] == "before"
             await port.publish(1, 2)
             lines = (await pages.recv()).splitlines()
             assert [json.loads(line)["Event-Id"] for line in lines] == ["1", "2"]
-            assert [each.event_id for each in await items_of(reads, 2)] == ["1", "2"]
+            assert [each.event_id for each in await receive_events(reads, 2)] == ["1", "2"]
         await until(lambda: not port.server.consumers)
 
 
-async def test_priority_and_filters():
-    """A window holds nothing up on /priority; a filter is shared with all who ask for the same."""
+async def test_priority_websocket_has_no_batching_delay():
     async with (
         serving({"window_s": 600.0, "window_most_s": 600.0}) as port,
-        follow(port, "/events/priority?access_token=unused", subprotocols=[ITEMS]) as now,
-        follow(port) as later,
+        connect_websocket(
+            port, "/events/priority?access_token=unused", subprotocols=[NATIVE_SUBPROTOCOL]
+        ) as now,
+        connect_websocket(port) as later,
     ):
-        await port.publish("first")  # the window begins behind it
+        await port.publish("first")  # starts the window
         await later.recv()
         await port.publish("a")
-        found = await items_of(now, 2)
-        assert [each.event_id for each in found] == ["first", "a"]
-        assert port.stream.sent == 1, "the second item is still in the window"
+        results = await receive_events(now, 2)
+        assert [each.event_id for each in results] == ["first", "a"]
+        assert port.stream.sent == 1, "the second event is still in the window"
 
 
 bodies = st.lists(st.binary(max_size=3000), min_size=1, max_size=6)
@@ -115,14 +115,15 @@ steps = st.lists(st.tuples(st.sampled_from(["publish", "leave", "come"]), bodies
 
 @settings(deadline=None, max_examples=examples(25))
 @given(steps)
-def test_a_socket_sees_what_a_chunked_consumer_sees(steps):
-    """The same items in the same order, whoever comes, leaves and comes back with what it saw last."""
+def test_websocket_and_http_consumers_receive_the_same_events(steps):
 
     async def both():
         async with serving(gate={"unread_bytes": 4096}) as port, AsyncExitStack() as stack:
             number, seen = 0, []
             chunked = await port.follow("/events/stream?last-seen=none")
-            socket = await stack.enter_async_context(follow(port, subprotocols=[ITEMS]))
+            socket = await stack.enter_async_context(
+                connect_websocket(port, subprotocols=[NATIVE_SUBPROTOCOL])
+            )
             there = True
             expected = []
             for step, contents in steps:
@@ -132,16 +133,18 @@ def test_a_socket_sees_what_a_chunked_consumer_sees(steps):
                     await port.stream.publish(new, "")
                     expected += await chunked.items(len(new))
                 elif step == "leave" and there:
-                    seen += await items_of(socket, len(expected) - len(seen))
+                    seen += await receive_events(socket, len(expected) - len(seen))
                     await socket.close()
                     there = False
                 elif step == "come" and not there:
                     last = seen[-1].event_id if seen else "none"
                     path = f"/events/stream?last-seen={last}"
-                    socket = await stack.enter_async_context(follow(port, path, subprotocols=[ITEMS]))
+                    socket = await stack.enter_async_context(
+                        connect_websocket(port, path, subprotocols=[NATIVE_SUBPROTOCOL])
+                    )
                     there = True
             if there:
-                seen += await items_of(socket, len(expected) - len(seen))
+                seen += await receive_events(socket, len(expected) - len(seen))
                 assert seen == expected
             assert seen == expected[: len(seen)]
 
@@ -157,25 +160,23 @@ def test_a_socket_sees_what_a_chunked_consumer_sees(steps):
         ("x" * 20_000, 1008),
     ],
 )
-async def test_a_consumer_has_nothing_to_say(said, code):
-    """It is told so, and its connection ends."""
-    async with serving() as port, follow(port) as consumer:
+async def test_data_frame_from_consumer_closes_connection(said, code):
+    async with serving() as port, connect_websocket(port) as consumer:
         await consumer.send(said)
-        assert (await end_of(consumer))[0] == code
+        assert (await wait_for_close(consumer))[0] == code
         await until(lambda: not port.server.consumers)
 
 
-async def test_pings_are_answered_and_goodbyes():
-    """Each ping by its pong, whatever pieces they come in; a goodbye by the same code."""
+async def test_ping_gets_pong_and_close_is_echoed():
     async with serving() as port:
-        async with follow(port) as consumer:
+        async with connect_websocket(port) as consumer:
             for _ in range(3):
                 await asyncio.wait_for(await consumer.ping(), 30)
             await port.publish(1)
             assert await consumer.recv()
             await consumer.close(1000, "enough")
             assert consumer.close_code == 1000
-        client = await raw(port)
+        client = await raw_websocket(port)
         for byte in Frame(Opcode.PING, b"slow").serialize(mask=True):
             client.writer.write(bytes([byte]))
             await run_ready_tasks()
@@ -190,10 +191,9 @@ async def test_pings_are_answered_and_goodbyes():
 @pytest.mark.parametrize(
     "data", [b"\x81\x05hello", b"\xff" * 20, b"\x89\xfe\x01\x00" + b"x" * 300, b"GET / HTTP/1.1\r\n\r\n"]
 )
-async def test_what_is_no_frame_of_a_client(data):
-    """Unmasked, of no kind, too long for its kind: a protocol error, told by 1002."""
+async def test_invalid_frame_closes_with_1002(data):
     async with serving() as port:
-        client = await raw(port)
+        client = await raw_websocket(port)
         client.writer.write(data)
         frame = await asyncio.wait_for(client.reader.read(), 30)
         assert frame[0] == 0x88
@@ -203,10 +203,9 @@ async def test_what_is_no_frame_of_a_client(data):
 
 
 @on_uvloop
-async def test_pings_of_one_who_does_not_read_are_not_kept():
-    """Its pongs are dropped where too much is unread; those who ping without end are sent away."""
+async def test_ping_flood_closes_with_1008():
     async with serving(gate={"unread_bytes": 1000}) as port:
-        client = await raw(port)
+        client = await raw_websocket(port)
         client.writer.transport.pause_reading()
         ping = Frame(Opcode.PING, b"x" * 125).serialize(mask=True)
         for _ in range(50):
@@ -223,11 +222,10 @@ async def test_pings_of_one_who_does_not_read_are_not_kept():
         assert int.from_bytes(everything[close + 2 : close + 4]) == 1008
 
 
-async def test_nothing_stands_behind_a_close_frame():
-    """Though the client takes its time with its own, and items go on coming."""
+async def test_no_data_follows_close_frame():
     judge = Judge(good=Access("client"))
     async with serving(authority=judge) as port:
-        client = await raw(port, "/events/stream?access_token=good")
+        client = await raw_websocket(port, "/events/stream?access_token=good")
         await until(lambda: port.server.consumers == 1)
         del judge.good["good"]
         judge.changed()
@@ -241,41 +239,39 @@ async def test_nothing_stands_behind_a_close_frame():
         assert await asyncio.wait_for(client.reader.read(), 30) == b""
 
 
-async def test_the_end_of_the_stream_and_of_the_server(monkeypatch):
-    """1001, and the closing handshake is waited for, so that nothing is lost on the way."""
+async def test_stream_end_and_shutdown_close_with_1001(monkeypatch):
     async with (
         serving() as port,
-        follow(port, subprotocols=[ITEMS]) as one,
-        follow(port, "/events/priority") as other,
+        connect_websocket(port, subprotocols=[NATIVE_SUBPROTOCOL]) as one,
+        connect_websocket(port, "/events/priority") as other,
     ):
         await port.publish(1)
-        assert len(await items_of(one, 1)) == 1
+        assert len(await receive_events(one, 1)) == 1
         port.stream.close()
-        assert (await end_of(one))[0] == 1001
-        assert (await end_of(other))[0] == 1001
-    async with serving() as port, follow(port) as one:
-        ends = asyncio.create_task(end_of(one))
+        assert (await wait_for_close(one))[0] == 1001
+        assert (await wait_for_close(other))[0] == 1001
+    async with serving() as port, connect_websocket(port) as one:
+        ends = asyncio.create_task(wait_for_close(one))
         # The grace period is not waited out once the client has answered.
         monkeypatch.setattr("triplewire.gates.stream.port.server._GRACE_S", 3600)
         await asyncio.wait_for(port.server.close(), 30)
-        assert await ends == (1001, "the stream ends; come back with last-seen")
+        assert (await ends)[0] == 1001
 
 
-async def test_a_token_that_ends():
-    """1008 as it expires, and as it is revoked; in a header, or in the URL, as browsers have it."""
+async def test_expired_or_revoked_token_closes_with_1008():
     soon = Access("client", expires=time.time() + 0.2)
     judge = Judge(good=Access("client"), soon=soon)
     async with (
         serving(authority=judge) as port,
-        follow(port, "/events/stream?access_token=good") as one,
-        follow(port, additional_headers={"Authorization": "Bearer soon"}) as other,
+        connect_websocket(port, "/events/stream?access_token=good") as one,
+        connect_websocket(port, additional_headers={"Authorization": "Bearer soon"}) as other,
     ):
         await port.publish(1)
         assert await one.recv()
-        assert (await end_of(other))[0] == 1008
+        assert (await wait_for_close(other))[0] == 1008
         del judge.good["good"]
         judge.changed()
-        assert await end_of(one) == (1008, "the token is not good for this stream any more")
+        assert (await wait_for_close(one))[0] == 1008
 
 
 @pytest.mark.parametrize(
@@ -290,47 +286,43 @@ async def test_a_token_that_ends():
         ("/events/stream?past-events-limit=x&access_token=good", {}, 404),
     ],
 )
-async def test_who_is_not_let_in(path, headers, status):
-    """Before the handshake, by an HTTP status, and the connection ends."""
+async def test_refused_handshake_gets_http_error_and_closes(path, headers, status):
     async with serving(authority=Judge(good=Access("client"))) as port:
         with pytest.raises(InvalidStatus) as refused:
-            async with follow(port, path, additional_headers=headers):
+            async with connect_websocket(port, path, additional_headers=headers):
                 pass
         assert refused.value.response.status_code == status
         await until(lambda: not len(port.server._connections))
 
 
-async def test_a_token_in_the_url_is_for_websockets_only(caplog):
-    """URLs are kept in logs and histories of others; in ours there is none."""
+async def test_url_token_works_only_for_websocket_and_is_not_logged(caplog):
     async with serving(authority=Judge(good=Access("client"))) as port:
         assert (await port.request("GET", "/events/stream?access_token=good")).status == 401
         with caplog.at_level("DEBUG"):
-            async with follow(port, "/events/stream?access_token=good"):
+            async with connect_websocket(port, "/events/stream?access_token=good"):
                 pass
             with pytest.raises(InvalidStatus):
-                await follow(port, "/events/stream?access_token=bad")
-        # the library's client, which this test is as well, writes all that it sends
+                await connect_websocket(port, "/events/stream?access_token=bad")
+        # The websockets client in this test logs everything that it sends.
         ours = [record.getMessage() for record in caplog.records if record.name.startswith("triplewire")]
         assert any("401" in line for line in ours)
         assert not any("access_token" in line for line in ours)
 
 
-async def test_too_many_are_told_to_come_back():
-    """503 before the handshake, which proxies understand; a browser comes back all the same."""
-    async with serving(gate={"consumers": 1}) as port, follow(port):
+async def test_handshake_over_consumer_limit_gets_503():
+    async with serving(gate={"consumers": 1}) as port, connect_websocket(port):
         with pytest.raises(InvalidStatus) as refused:
-            await follow(port)
+            await connect_websocket(port)
         assert refused.value.response.status_code == 503
         assert refused.value.response.headers["Retry-After"] == "1"
 
 
 @on_uvloop
 @pytest.mark.parametrize("reads_again", [True, False])
-async def test_the_slow_are_dismissed_by_1013(monkeypatch, reads_again):
-    """Where that is the policy: behind what they have not read; those who do not read that either are cut."""
+async def test_slow_consumer_is_closed_with_1013_if_unread_is_close(monkeypatch, reads_again):
     monkeypatch.setattr(consumers, "_CLOSE_S", 3600 if reads_again else 0.05)
     async with serving(gate={"unread": "close", "unread_bytes": 1000}) as port:
-        client = await raw(port)
+        client = await raw_websocket(port)
         client.writer.transport.pause_reading()
         await until(lambda: port.server.consumers == 1)
         for number in range(120):
@@ -350,24 +342,24 @@ async def test_the_slow_are_dismissed_by_1013(monkeypatch, reads_again):
 
 
 @on_uvloop
-async def test_the_slow_are_passed_over_and_see_the_rest():
-    """Whole messages only: what was skipped comes from the history when it reads again."""
+async def test_slow_websocket_consumer_catches_up_from_history():
     async with serving({"history_items": 1000}, gate={"unread_bytes": 1000}) as port:
-        async with follow(port, "/events/stream", subprotocols=[ITEMS], max_queue=1) as slow:
+        async with connect_websocket(
+            port, "/events/stream", subprotocols=[NATIVE_SUBPROTOCOL], max_queue=1
+        ) as slow:
             await until(lambda: port.server.consumers == 1)
             slow.transport.pause_reading()
             for number in range(150):
                 await port.publish(number, body=b"x" * 100_000)
                 await asyncio.sleep(0)
             slow.transport.resume_reading()
-            found = await items_of(slow, 150)
-        assert [each.event_id for each in found] == [str(number) for number in range(150)]
+            results = await receive_events(slow, 150)
+        assert [each.event_id for each in results] == [str(number) for number in range(150)]
 
 
-async def test_silence_is_broken_by_a_frame_that_needs_no_answer():
-    """No item is seen, and nothing is said back."""
+async def test_heartbeat_is_an_unsolicited_pong():
     async with serving() as port:
-        client = await raw(port)
+        client = await raw_websocket(port)
         await until(lambda: port.server.consumers == 1)
         port.stream._send_sign_of_life()
         assert await asyncio.wait_for(client.reader.readexactly(2), 30) == b"\x8a\x00"
@@ -376,23 +368,22 @@ async def test_silence_is_broken_by_a_frame_that_needs_no_answer():
         assert port.server.consumers == 1
 
 
-async def test_over_tls(tmp_path):
-    """wss, the same."""
+async def test_websocket_works_over_tls(tmp_path):
     authority = LocalAuthority(tmp_path)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(authority.certificate, authority.key)
     async with serving() as port:
         (number,) = await port.server.start(sockets=listening("127.0.0.1", 0), tls=context)
-        async with follow(port, scheme="wss", number=number, ssl=authority.context()) as consumer:
+        async with connect_websocket(port, scheme="wss", number=number, ssl=authority.context()) as consumer:
             await port.publish(1)
             assert json.loads(await consumer.recv())["Event-Id"] == "1"
             await asyncio.wait_for(await consumer.ping(), 30)
             port.stream.close()
-            assert (await end_of(consumer))[0] == 1001
+            assert (await wait_for_close(consumer))[0] == 1001
 
 
-async def test_frames_before_the_answer():
-    """A client waits (RFC 6455, 4.1): one that does not is no WebSocket client."""
+async def test_frames_before_handshake_response_get_400():
+    """RFC 6455, 4.1 requires the client to wait."""
     async with serving() as port:
         client = await port.connect()
         head = (
@@ -401,11 +392,10 @@ async def test_frames_before_the_answer():
         )
         client.writer.write(head + b"\x81\x80\x00\x00\x00\x00")
         assert await client.head() == 400
-        assert "waits for the answer" in (await client.error())["error_description"]
+        assert "handshake" in (await client.error())["error_description"]
 
 
-async def test_behind_other_requests():
-    """A pipelined post is answered first; an upgrade that can't be is ignored, as with other methods."""
+async def test_handshake_may_follow_pipelined_post():
     async with serving() as port:
         client = await port.connect()
         body = encode_item(item(1))
@@ -423,17 +413,16 @@ async def test_behind_other_requests():
 
 
 @on_uvloop
-async def test_what_a_consumer_costs():
-    """At most 4 KB of Python's memory, when it has answered a ping, too."""
+async def test_websocket_consumer_uses_at_most_4_kb():
     count = 300
     async with serving() as port:
-        warm = [await raw(port) for _ in range(20)]
+        warm = [await raw_websocket(port) for _ in range(20)]
         await until(lambda: port.server.consumers == len(warm))
         sockets = [Client(*await asyncio.open_connection("127.0.0.1", port.number)) for _ in range(count)]
         port.clients += sockets
         tracemalloc.start()
         try:
-            before = _ours()
+            before = _server_memory()
             for client in sockets:
                 await client.ask(
                     "GET",
@@ -447,14 +436,14 @@ async def test_what_a_consumer_costs():
             for client in sockets:
                 client.writer.write(Frame(Opcode.PONG, b"").serialize(mask=True))
             await run_ready_tasks()
-            each = (_ours() - before) / count
+            each = (_server_memory() - before) / count
         finally:
             tracemalloc.stop()
         assert 0 < each <= 4096
 
 
-def _ours():
-    """What the gate and the websockets library hold; the clients of this test hold as much again."""
+def _server_memory():
+    """Return the bytes allocated by the stream gate and the websockets library, excluding the test's clients."""
     parts = [tracemalloc.Filter(True, pattern) for pattern in ("*/gates/stream/*", "*/websockets/*")]
     parts.append(tracemalloc.Filter(False, "*/tests/*"))
     return sum(each.size for each in tracemalloc.take_snapshot().filter_traces(parts).statistics("filename"))

@@ -1,4 +1,4 @@
-"""Who follows by a token follows as long as it is good."""
+"""Tests that a consumer's response ends when its token expires or is revoked."""
 
 from __future__ import annotations
 
@@ -15,30 +15,30 @@ from ..serving import serving
 
 
 class Judge:
-    """Tokens and what they are good for; an error is raised."""
+    """An authority that maps each token to an `Access`, or to an error to raise."""
 
     def __init__(self, **good):
         self.good = good
         self.asked = 0
         self.changed = None
 
-    def known(self, token):  # noqa: ARG002 - an authority's own form
+    def known(self, token):  # noqa: ARG002 - signature of `Authority`
         return None
 
     async def access(self, token):
         self.asked += 1
-        found = self.good.get(token, Unauthorized("no"))
-        if isinstance(found, Exception):
-            raise found
-        return found
+        results = self.good.get(token, Unauthorized("no"))
+        if isinstance(results, Exception):
+            raise results
+        return results
 
     def listen(self, changed):
         self.changed = changed
         return lambda: None
 
 
-class Follower:
-    """A consumer that counts its ends."""
+class FakeConsumer:
+    """A consumer that counts how often it was ended."""
 
     ended = 0
 
@@ -46,59 +46,55 @@ class Follower:
         self.ended += 1
 
 
-async def test_those_whose_tokens_expire_are_ended():
-    """At that moment; who needs no token is not held."""
+async def test_consumer_is_ended_when_its_token_expires():
     now = 100.0
-    lapses = TokenExpiry(Judge(), lambda: now)
-    soon, later, free = Follower(), Follower(), Follower()
-    lapses.hold(soon, "a", Access("ann", expires=110), "e")
-    lapses.hold(later, "b", Access("bob", expires=120), "e")
-    lapses.hold(free, None, OPEN, "e")
-    lapses.expire()
+    expiry = TokenExpiry(Judge(), lambda: now)
+    soon, later, free = FakeConsumer(), FakeConsumer(), FakeConsumer()
+    expiry.hold(soon, "a", Access("ann", expires=110), "e")
+    expiry.hold(later, "b", Access("bob", expires=120), "e")
+    expiry.hold(free, None, OPEN, "e")
+    expiry.expire()
     now = 110.0
-    lapses.expire()
+    expiry.expire()
     assert [each.ended for each in (soon, later, free)] == [1, 0, 0]
-    lapses.drop(later)
-    assert not len(lapses)
+    expiry.drop(later)
+    assert not len(expiry)
 
 
-async def test_each_token_is_judged_once_when_something_has_changed():
-    """Revoked, without the scope, without the right to that stream; where nobody can say, it stays."""
+async def test_revalidation_checks_each_token_once_and_ends_invalid_consumers():
     judge = Judge(
         good=Access("ann"),
         scope=Access("bob", scopes=frozenset({Scope.QUERY})),
         right=Access("cyd", rights=Rights(follow=frozenset({"other"}))),
         away=Overloaded("the provider is away"),
     )
-    lapses = TokenExpiry(judge)
+    expiry = TokenExpiry(judge)
     tokens = ["good", "good", "scope", "right", "away", "revoked"]
-    followers = [Follower() for _ in tokens]
-    for follower, token in zip(followers, tokens, strict=True):
-        lapses.hold(follower, token, Access("x"), "e")
-    await lapses.judge_again()
+    followers = [FakeConsumer() for _ in tokens]
+    for consumer, token in zip(followers, tokens, strict=True):
+        expiry.hold(consumer, token, Access("x"), "e")
+    await expiry.judge_again()
     assert [each.ended for each in followers] == [0, 0, 1, 1, 0, 1]
     assert judge.asked == 5
 
 
-async def test_who_goes_while_tokens_are_judged_is_not_ended():
-    """Nobody would hear of it."""
-    lapses, judge = TokenExpiry(Judge()), Judge()
-    gone, there = Follower(), Follower()
+async def test_consumer_that_leaves_during_revalidation_is_not_ended():
+    expiry, judge = TokenExpiry(Judge()), Judge()
+    gone, there = FakeConsumer(), FakeConsumer()
 
     class Leaving(Judge):
         async def access(self, token):
-            lapses.drop(gone)
+            expiry.drop(gone)
             return await judge.access(token)
 
-    lapses = TokenExpiry(Leaving())
-    for follower in (gone, there):
-        lapses.hold(follower, "revoked", Access("x"), "e")
-    await lapses.judge_again()
+    expiry = TokenExpiry(Leaving())
+    for consumer in (gone, there):
+        expiry.hold(consumer, "revoked", Access("x"), "e")
+    await expiry.judge_again()
     assert [each.ended for each in (gone, there)] == [0, 1]
 
 
-async def test_over_the_wire():
-    """The response ends as it should, and the next request is refused."""
+async def test_response_ends_cleanly_on_expiry_and_revocation():
     judge = Judge(short=Access("ann", expires=time.time() + 0.5), long=Access("bob"))
     async with serving(authority=judge) as port:
         short = await port.follow("/events/stream", "Authorization: Bearer short")

@@ -1,4 +1,4 @@
-"""ASK as a filter: what is taken, what is refused, and what it costs at most."""
+"""Tests for the `ask=` filter: its results, the queries that it rejects, and its cost limit."""
 
 from __future__ import annotations
 
@@ -39,13 +39,11 @@ READING = b"""
         ("ASK { }", True),
     ],
 )
-def test_what_an_item_answers(text, passes):
-    """Its own graph only."""
+def test_ask_filter_evaluates_against_event_graph(text, passes):
     assert ask_of(text, LIMITS).passes(ParsedItem(item("e", READING))) is passes
 
 
-def test_without_rdf_nothing_passes():
-    """Not even what any graph would answer by true."""
+def test_event_without_rdf_fails_ask_filter():
     assert not ask_of("ASK { }", LIMITS).passes(ParsedItem(item("e", b"", syntax="text/plain")))
 
 
@@ -74,8 +72,7 @@ def test_without_rdf_nothing_passes():
         "ASK { " + " . ".join(f"?a{n} ?b{n} ?c{n}" for n in range(200)) + " }",
     ],
 )
-def test_what_is_refused(text):
-    """By an error that says why, before anything is evaluated."""
+def test_invalid_or_unbounded_query_is_rejected(text):
     with pytest.raises(RequestError):
         ask_of(text, LIMITS)
 
@@ -101,29 +98,26 @@ def test_what_is_refused(text):
         ("ASK { 1 ?p ?o . true ?q ?r }", 2),
     ],
 )
-def test_patterns_are_counted(text, least):
-    """Never less than there are, and no more than one for what is simple."""
+def test_pattern_count_is_a_close_upper_bound(text, least):
     counted = ask_of(text, LIMITS).patterns
     assert least <= counted <= least + 1
 
 
-def test_what_costs_too_much_is_not_asked():
-    """A product of many patterns over many triples does not pass, at once."""
+def test_event_too_large_for_query_does_not_pass():
     product = (
         "ASK { " + " . ".join(f"?a{n} ?b{n} ?c{n}" for n in range(6)) + " FILTER(?c0 = ?c5 && ?c1 = 7) }"
     )
     body = b"".join(b"<urn:s%d> <urn:p> %d .\n" % (n, n) for n in range(100))
-    asked = ask_of(product, LIMITS)
-    assert not asked.passes(ParsedItem(item("e", body)))
-    assert 100**asked.patterns > MOST_STEPS
-    # and the same pattern over few triples is
+    ask_filter = ask_of(product, LIMITS)
+    assert not ask_filter.passes(ParsedItem(item("e", body)))
+    assert 100**ask_filter.patterns > MOST_STEPS
+    # A query with one pattern is still evaluated for the same event.
     assert ask_of("ASK { ?s ?p 7 }", LIMITS).passes(ParsedItem(item("e", body)))
 
 
-def test_a_regular_expression_that_is_too_large_does_not_pass():
-    """It is an error in the FILTER, or of Oxigraph's; never one of ours."""
-    asked = ask_of("ASK { ?s ?p ?o FILTER(REGEX(STR(?o), '(((a{100}){100}){100}){100}')) }", LIMITS)
-    assert not asked.passes(ParsedItem(item("e", READING)))
+def test_oversized_regular_expression_does_not_pass():
+    ask_filter = ask_of("ASK { ?s ?p ?o FILTER(REGEX(STR(?o), '(((a{100}){100}){100}){100}')) }", LIMITS)
+    assert not ask_filter.passes(ParsedItem(item("e", READING)))
 
 
 TERMS = st.sampled_from(["?x", "<urn:a>", "ex:b", '"text"', "7", "true", "[ ex:p ?z ]"])
@@ -133,7 +127,7 @@ SUBJECTS = TERMS.filter(lambda term: term[0] not in '"7t')
 
 @st.composite
 def groups(draw, depth=2):
-    """A group's text and how many triple patterns are in it."""
+    """Draw the text of a group pattern and the number of its triple patterns."""
     parts, count = [], 0
     for _ in range(draw(st.integers(0, 3))):
         kind = draw(st.sampled_from(["triples", "triples", "filter", "optional", "union", "exists"]))
@@ -166,17 +160,15 @@ def groups(draw, depth=2):
 
 
 @given(groups())
-def test_no_pattern_escapes_the_count(group):
-    """Whatever stands between them."""
+def test_pattern_count_never_underestimates(group):
     text, count = group
     assert ask_of(f"PREFIX ex: <urn:> ASK {text}", LIMITS).patterns >= max(count, 1)
 
 
 @given(st.text(max_size=80) | st.text("ASK{}()[]<>?spo.;,*+/|^'\"\\#@:_ 1", max_size=60).map("ASK {".__add__))
-def test_any_text_is_taken_or_refused(text):
-    """Never by another error."""
+def test_arbitrary_text_gives_filter_or_request_error(text):
     try:
-        asked = ask_of(text, LIMITS)
+        ask_filter = ask_of(text, LIMITS)
     except RequestError:
         return
-    assert asked.passes(ParsedItem(item("e", READING))) in {True, False}
+    assert ask_filter.passes(ParsedItem(item("e", READING))) in {True, False}

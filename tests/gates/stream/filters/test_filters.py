@@ -1,4 +1,4 @@
-"""Filters in URLs."""
+"""Tests for filters that are given as URL parameters."""
 
 from __future__ import annotations
 
@@ -44,21 +44,18 @@ def passes(*pairs, of=ITEM):
         ([("last-seen", "x"), ("source", "")], True),
     ],
 )
-def test_what_passes(pairs, expected):
-    """Any value of one kind, all kinds; what is of another kind, or empty, is passed over."""
+def test_event_must_match_one_value_of_every_filter_kind(pairs, expected):
     assert passes(*pairs) is expected
 
 
-def test_an_item_without_what_is_asked_for_does_not_pass():
-    """Absent is not equal to anything."""
+def test_event_without_the_filtered_header_does_not_pass():
     bare = item("e", b"", syntax="text/plain")
     assert not passes(("application", "app"), of=bare)
     assert not passes(("event-type", "alarm"), of=bare)
     assert not passes(("vocabulary", "urn:"), of=bare)
 
 
-def test_no_condition_is_no_filter():
-    """And lets all pass."""
+def test_empty_filter_passes_every_event():
     assert not filter_of([("past-events-limit", "5")], LIMITS)
     assert passes()
 
@@ -69,15 +66,13 @@ def test_no_condition_is_no_filter():
     ),
     st.randoms(),
 )
-def test_equal_filters_have_one_key(pairs, random):
-    """Whatever the order, and however often something is said."""
+def test_filter_key_ignores_order_and_repetition(pairs, random):
     other = [*pairs, *pairs]
     random.shuffle(other)
     assert filter_of(pairs, LIMITS).key == filter_of(other, LIMITS).key
 
 
 def test_different_filters_have_different_keys():
-    """Also where a value holds what stands between values."""
     keys = {
         filter_of(pairs, LIMITS).key
         for pairs in (
@@ -99,14 +94,12 @@ def test_different_filters_have_different_keys():
         [("ask", "SELECT * { }")],
     ],
 )
-def test_what_is_refused(pairs):
-    """Too many, too long, or not of its kind."""
+def test_invalid_or_oversized_filter_is_rejected(pairs):
     with pytest.raises(RequestError):
         filter_of(pairs, LIMITS)
 
 
-def test_all_names_are_in_the_module_s_text():
-    """The table at its top is complete."""
+def test_module_docstring_lists_every_filter():
     from triplewire.gates.stream.filters import filters
 
     assert all(f"{name}=" in filters.__doc__ for name in NAMES)

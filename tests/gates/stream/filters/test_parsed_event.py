@@ -1,4 +1,4 @@
-"""Items as filters look at them."""
+"""Tests for the lazy parsing of event bodies for filters."""
 
 from __future__ import annotations
 
@@ -28,16 +28,14 @@ from triplewire.gates.stream.filters.parsed_event import MOST_BYTES, ParsedItem,
         ("application/n-quads", b"<urn:a> <urn:b> <urn:c> <urn:g> ."),
     ],
 )
-def test_rdf_in_every_syntax(syntax, body):
-    """The same triple, the same IRIs, and one graph for queries."""
-    found = ParsedItem(item("e", body, syntax=syntax))
-    assert [quad.predicate for quad in found.quads] == [NamedNode("urn:b")]
-    assert found.iris == {"urn:a", "urn:b", "urn:c"}
-    assert bool(found.store.query("ASK { <urn:a> <urn:b> <urn:c> }"))
+def test_every_rdf_syntax_gives_same_quads_iris_and_store(syntax, body):
+    event = ParsedItem(item("e", body, syntax=syntax))
+    assert [quad.predicate for quad in event.quads] == [NamedNode("urn:b")]
+    assert event.iris == {"urn:a", "urn:b", "urn:c"}
+    assert bool(event.store.query("ASK { <urn:a> <urn:b> <urn:c> }"))
 
 
-def test_iris_of_datatypes_count():
-    """A vocabulary may be one of datatypes."""
+def test_iris_include_datatypes():
     assert "urn:celsius" in ParsedItem(item("e", b'<urn:a> <urn:b> "21"^^<urn:celsius> .')).iris
 
 
@@ -54,23 +52,20 @@ def test_iris_of_datatypes_count():
         ("text/turtle", b"# " + b"x" * MOST_BYTES + b"\n<urn:a> <urn:b> <urn:c> ."),
     ],
 )
-def test_what_is_no_rdf_says_nothing(syntax, body):
-    """Nor does what is not well-formed, what is nested to end a process, or is too much to read here."""
-    found = ParsedItem(item("e", body, syntax=syntax))
-    assert (found.quads, found.iris) == ((), frozenset())
+def test_non_rdf_malformed_or_oversized_body_has_no_quads(syntax, body):
+    event = ParsedItem(item("e", body, syntax=syntax))
+    assert (event.quads, event.iris) == ((), frozenset())
 
 
-def test_it_is_read_once(monkeypatch):
-    """Whoever asks, and only if somebody does."""
+def test_body_is_parsed_lazily_and_once(monkeypatch):
     parsed = []
     monkeypatch.setattr(parsed_event, "_parsed", lambda each: parsed.append(each) or [])
-    found = ParsedItem(item("e"))
+    event = ParsedItem(item("e"))
     assert parsed == []
-    assert (found.quads, found.iris, len(found.store)) == ((), frozenset(), 0)
+    assert (event.quads, event.iris, len(event.store)) == ((), frozenset(), 0)
     assert len(parsed) == 1
 
 
-def test_formats():
-    """By the media type without its parameters."""
+def test_rdf_format_ignores_media_type_parameters():
     assert rdf_format("image/png") is None
     assert rdf_format("text/n3;x=y") is not None

@@ -1,4 +1,4 @@
-"""A pattern that one triple must match."""
+"""Tests for the `triple=` filter."""
 
 from __future__ import annotations
 
@@ -39,13 +39,11 @@ _:x <urn:p> <urn:c> .
         ("* <urn:p> <urn:c>", True),
     ],
 )
-def test_which_items_match(pattern, passes):
-    """One triple is enough; a variable is the same term wherever it stands."""
+def test_event_passes_if_any_triple_matches_pattern(pattern, passes):
     assert triple_of(pattern).passes(ParsedItem(item("e", BODY))) is passes
 
 
-def test_without_rdf_nothing_matches():
-    """Not even three stars."""
+def test_event_without_rdf_fails_triple_filter():
     assert not triple_of("* * *").passes(ParsedItem(item("e", b"x", syntax="text/plain")))
 
 
@@ -66,15 +64,13 @@ def test_without_rdf_nothing_matches():
         '* * "x"^^<y>',
     ],
 )
-def test_what_is_no_pattern(pattern):
-    """The whole text is told."""
+def test_malformed_triple_pattern_is_rejected(pattern):
     with pytest.raises(MalformedRequest, match="triple"):
         triple_of(pattern)
 
 
 @given(st.text(max_size=60) | st.text('<>urn:a*? "\\@^t1_', max_size=40))
-def test_any_text_is_taken_or_refused(text):
-    """Never by another error."""
+def test_arbitrary_text_gives_pattern_or_malformed_request(text):
     try:
         pattern = triple_of(text)
     except MalformedRequest:

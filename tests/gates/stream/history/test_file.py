@@ -1,4 +1,4 @@
-"""One file of records: what is in it after a tear, damage, a full disk, a rewriting."""
+"""Tests for the history file after torn writes, corruption, a full disk and rewrites."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ def entry(number, body=b"body"):
     return Entry(number, item(f"e{number}", body, headers=(("X-Foo", "bär"),)), 1000.25 + number)
 
 
-def written(path, *numbers):
-    """A file with these, closed; its bytes."""
+def write_entries(path, *numbers):
+    """Append the numbered entries to a history file, close it, and return its bytes."""
     file, _ = HistoryFile.open(path, "source-1")
     for number in numbers:
         file.append([entry(number)])
@@ -32,36 +32,33 @@ def written(path, *numbers):
 
 
 def read(path):
-    file, kept = HistoryFile.open(path, "other")
+    file, contents = HistoryFile.open(path, "other")
     file.close()
-    return kept
+    return contents
 
 
-def test_what_was_written_is_read(tmp_path):
-    """Items with all they have, their numbers and times, and whose stream it is."""
+def test_entries_and_source_id_round_trip(tmp_path):
     path = tmp_path / "streams" / "events.items"
-    written(path, 1, 2, 7)
+    write_entries(path, 1, 2, 7)
     assert read(path) == Kept("source-1", [entry(1), entry(2), entry(7)], 7)
 
 
-def test_an_empty_one(tmp_path):
-    """Made for the stream that asks; another start finds the same Source-Id."""
+def test_new_file_persists_its_source_id(tmp_path):
     path = tmp_path / "events.items"
-    file, kept = HistoryFile.open(path, "source-1")
+    file, contents = HistoryFile.open(path, "source-1")
     file.close()
-    assert kept == Kept("source-1", [], 0)
-    assert read(path) == kept
+    assert contents == Kept("source-1", [], 0)
+    assert read(path) == contents
 
 
-def test_a_tail_is_cut_wherever_it_was_torn(tmp_path, caplog):
-    """Whatever part of the last record is there: the others are kept, and appending goes on."""
+def test_torn_last_record_is_truncated_at_any_offset(tmp_path, caplog):
     path = tmp_path / "events.items"
-    two = len(written(path, 1, 2))
-    whole = written(path, 3)
+    two = len(write_entries(path, 1, 2))
+    whole = write_entries(path, 3)
     for length in range(two, len(whole)):
         path.write_bytes(whole[:length])
-        file, kept = HistoryFile.open(path, "other")
-        assert ids(kept.entries) == ["e1", "e2"]
+        file, contents = HistoryFile.open(path, "other")
+        assert ids(contents.entries) == ["e1", "e2"]
         file.append([entry(4)])
         file.close()
         assert ids(read(path).entries) == ["e1", "e2", "e4"]
@@ -69,20 +66,19 @@ def test_a_tail_is_cut_wherever_it_was_torn(tmp_path, caplog):
     assert "a torn record of 1 bytes was cut off" in caplog.text
 
 
-def test_zeros_at_the_end_are_cut(tmp_path):
-    """As a file system leaves them after a loss of power."""
+def test_trailing_zeros_are_truncated(tmp_path):
+    """File systems can leave them after a power loss."""
     path = tmp_path / "events.items"
-    whole = written(path, 1)
+    whole = write_entries(path, 1)
     path.write_bytes(whole + bytes(5000))
     assert ids(read(path).entries) == ["e1"]
     assert path.stat().st_size == len(whole)
 
 
-def test_damage_is_not_passed_over_in_silence(tmp_path, caplog):
-    """What is before it is kept; the file as it was is set aside, and the log says so."""
+def test_corrupt_file_is_backed_up_and_logged(tmp_path, caplog):
     path = tmp_path / "events.items"
-    one = len(written(path, 1))
-    bytes_ = bytearray(written(path, 2, 3))
+    one = len(write_entries(path, 1))
+    bytes_ = bytearray(write_entries(path, 2, 3))
     bytes_[one + HEADER_BYTES + 3] ^= 1
     path.write_bytes(bytes_)
     with caplog.at_level(logging.ERROR, logger="triplewire.gates.stream"):
@@ -91,8 +87,7 @@ def test_damage_is_not_passed_over_in_silence(tmp_path, caplog):
     assert f"is damaged at byte {one}" in caplog.text
 
 
-def test_a_file_that_is_none_of_ours_is_set_aside(tmp_path):
-    """And a new one is begun."""
+def test_foreign_file_is_backed_up_and_replaced(tmp_path):
     path = tmp_path / "events.items"
     path.write_bytes(b"something else that stands here " * 10)
     assert read(path) == Kept("other", [], 0)
@@ -101,18 +96,16 @@ def test_a_file_that_is_none_of_ours_is_set_aside(tmp_path):
 
 @given(st.binary(max_size=200), st.integers(0, 400))
 @settings(max_examples=examples(50), deadline=None)
-def test_any_end_of_a_file(tmp_path_factory, noise, at):
-    """Whatever stands behind some byte: what is read is a beginning of what was written."""
+def test_arbitrary_corruption_leaves_a_prefix_of_the_entries(tmp_path_factory, noise, at):
     path = tmp_path_factory.mktemp("any") / "events.items"
-    whole = written(path, 1, 2)
+    whole = write_entries(path, 1, 2)
     path.write_bytes(whole[:at] + noise)
-    kept = read(path)
-    assert kept.entries == [entry(1), entry(2)][: len(kept.entries)]
-    assert read(path) == kept
+    contents = read(path)
+    assert contents.entries == [entry(1), entry(2)][: len(contents.entries)]
+    assert read(path) == contents
 
 
-def test_a_full_disk(tmp_path, monkeypatch):
-    """Nothing of what did not fit is there, and later there is room again."""
+def test_failed_append_on_full_disk_leaves_no_entries(tmp_path, monkeypatch):
     path = tmp_path / "events.items"
     file, _ = HistoryFile.open(path, "source-1")
     file.append([entry(1)])
@@ -132,8 +125,7 @@ def test_a_full_disk(tmp_path, monkeypatch):
     assert ids(read(path).entries) == ["e1", "e4"]
 
 
-def test_half_a_record_that_can_not_be_taken_away_at_once(tmp_path, monkeypatch):
-    """It is before the next one is written."""
+def test_partial_record_is_removed_before_next_append(tmp_path, monkeypatch):
     path = tmp_path / "events.items"
     file, _ = HistoryFile.open(path, "source-1")
     real = os.write
@@ -156,8 +148,7 @@ def test_half_a_record_that_can_not_be_taken_away_at_once(tmp_path, monkeypatch)
     assert ids(read(path).entries) == ["e2"]
 
 
-def test_rewriting(tmp_path):
-    """What counts of the first part, and all that was appended since; appending goes on in the new file."""
+def test_rewrite_keeps_retained_and_newly_appended_entries(tmp_path):
     path = tmp_path / "events.items"
     file, _ = HistoryFile.open(path, "source-1")
     for number in range(1, 101):
@@ -172,8 +163,7 @@ def test_rewriting(tmp_path):
     assert read(path) == Kept("source-1", [entry(99), entry(100), entry(101), entry(102)], 102)
 
 
-def test_numbers_go_on_where_nothing_is_kept(tmp_path):
-    """The head has the last one."""
+def test_last_number_survives_rewrite_to_empty_file(tmp_path):
     path = tmp_path / "events.items"
     file, _ = HistoryFile.open(path, "source-1")
     file.append([entry(1000)])
@@ -182,8 +172,7 @@ def test_numbers_go_on_where_nothing_is_kept(tmp_path):
     assert read(path) == Kept("source-1", [], 1000)
 
 
-def test_numbers_go_on_behind_those_that_are_not_written(tmp_path):
-    """A sign of life has one, and may have been the last."""
+def test_last_number_includes_unwritten_heartbeats(tmp_path):
     path = tmp_path / "events.items"
     file, _ = HistoryFile.open(path, "source-1")
     file.append([entry(4)])
@@ -192,8 +181,7 @@ def test_numbers_go_on_behind_those_that_are_not_written(tmp_path):
     assert read(path).last == 6
 
 
-def test_an_append_is_one_call_to_the_system(tmp_path, monkeypatch):
-    """Whatever it has; nothing is cut where nothing is ragged."""
+def test_append_is_a_single_write_call(tmp_path, monkeypatch):
     file, _ = HistoryFile.open(tmp_path / "events.items", "source-1")
     calls = []
     real = os.write
@@ -207,8 +195,7 @@ def test_an_append_is_one_call_to_the_system(tmp_path, monkeypatch):
     assert calls == [first - before, file.size - first]
 
 
-def test_a_rewriting_that_fails_leaves_the_file_as_it_was(tmp_path, monkeypatch):
-    """And no draft."""
+def test_failed_rewrite_leaves_file_unchanged_and_no_draft(tmp_path, monkeypatch):
     path = tmp_path / "events.items"
     file, _ = HistoryFile.open(path, "source-1")
     file.append([entry(1), entry(2)])
@@ -228,8 +215,7 @@ def test_a_rewriting_that_fails_leaves_the_file_as_it_was(tmp_path, monkeypatch)
     assert [each.name for each in tmp_path.iterdir()] == ["events.items"]
 
 
-def test_a_folder_that_can_not_be_written(tmp_path):
-    """It is said at the start."""
+def test_unwritable_folder_raises_store_error(tmp_path):
     (tmp_path / "streams").write_text("a file")
-    with pytest.raises(StoreError, match="can't be kept"):
+    with pytest.raises(StoreError, match=r"events\.items"):
         HistoryFile.open(tmp_path / "streams" / "events.items", "source-1")

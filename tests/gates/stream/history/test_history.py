@@ -1,4 +1,4 @@
-"""What is kept for those that come back: bounds, last-seen, and replays that many share."""
+"""Tests for the in-memory history: its limits, `last-seen` lookups, and shared replays."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from triplewire.gates.stream.history.history import History
 
 
 class Clock:
-    """Seconds since 1970, set by hand."""
+    """A manually advanced Unix clock."""
 
     def __init__(self):
         self.now = 1000.0
@@ -23,7 +23,7 @@ class Clock:
 
 
 def history_of(count, clock=None, *, each_s=0.0, **settings):
-    """With the items e1, e2, ... of that many, after each of which so much time passes."""
+    """Return a history with the events e1, e2, ..., accepted `each_s` seconds apart."""
     clock = clock or Clock()
     history = History("events", StreamConfig(**settings), clock)
     for number in range(1, count + 1):
@@ -47,21 +47,19 @@ def history_of(count, clock=None, *, each_s=0.0, **settings):
         (None, None, []),
     ],
 )
-def test_what_somebody_missed(event_id, limit, expected):
-    """As facts 1.4 have it: an unknown id stands for everything, a limit takes the newest."""
+def test_replay_returns_events_after_id_up_to_limit(event_id, limit, expected):
+    """As in Ztreamy, an unknown ID returns the whole history."""
     assert ids(history_of(5).replay(event_id, limit).entries) == expected
 
 
-def test_only_up_to_a_number():
-    """The newest of those, where there is a limit, too."""
+def test_replay_stops_at_given_number():
     history = history_of(5)
     assert ids(history.replay("e1", upto=3).entries) == ["e2", "e3"]
     assert ids(history.replay(None, 1, upto=3).entries) == ["e3"]
     assert ids(history.replay("e4", upto=3).entries) == []
 
 
-def test_an_overlap_begins_before_the_item():
-    """So many seconds; where that is unknown it is everything all the same, and a limit takes the newest."""
+def test_overlap_starts_replay_before_the_event():
     clock = Clock()
     history = history_of(5, clock, each_s=10.0)
     assert ids(history.replay("e4", overlap_s=0.0)) == ["e5"]
@@ -73,8 +71,7 @@ def test_an_overlap_begins_before_the_item():
     assert len(history.replay("none", overlap_s=1.0)) == 5
 
 
-def test_how_much_of_an_overlap_is_kept():
-    """All of it, where something older is; else as far as the oldest, and nothing where the item is unknown."""
+def test_available_overlap_is_limited_by_oldest_event():
     clock = Clock()
     history = history_of(5, clock, each_s=10.0, history_items=3)
     assert history.covered_s("e4", 5.0) == 5.0
@@ -83,8 +80,7 @@ def test_how_much_of_an_overlap_is_kept():
     assert history.covered_s("e1", 60.0) is None
 
 
-def test_an_overlap_before_a_sign_of_life():
-    """Which has a time, and is not there."""
+def test_overlap_can_be_relative_to_a_heartbeat():
     clock = Clock()
     history = history_of(2, clock)
     clock.now += 5.0
@@ -94,8 +90,7 @@ def test_an_overlap_before_a_sign_of_life():
     assert history.covered_s("t", 4.0) == 4.0
 
 
-def test_what_came_after_a_number():
-    """And whether something before it is not kept any more."""
+def test_entries_after_number_omit_evicted_events():
     history = history_of(5, history_items=3)
     assert ids(history.since(4)) == ["e5"]
     assert ids(history.since(0)) == ["e3", "e4", "e5"]
@@ -103,8 +98,7 @@ def test_what_came_after_a_number():
     assert (history.first, history.last) == (3, 5)
 
 
-def test_bounded_by_the_count():
-    """The oldest goes; its id is unknown then."""
+def test_oldest_events_are_evicted_beyond_count_limit():
     history = history_of(10, history_items=4)
     assert ids(history) == ["e7", "e8", "e9", "e10"]
     assert history.entry("e6") is None
@@ -113,16 +107,14 @@ def test_bounded_by_the_count():
     assert ids(history.replay("e6").entries) == ids(history)
 
 
-def test_bounded_by_the_bytes():
-    """As on the wire."""
+def test_oldest_events_are_evicted_beyond_byte_limit():
     size = len(encode_item(item("e1")))
     history = history_of(9, history_bytes=3 * size)
     assert ids(history) == ["e7", "e8", "e9"]
     assert history.bytes == 3 * size
 
 
-def test_an_item_larger_than_the_bound_is_not_kept():
-    """The bound holds whatever comes, and what was there has gone."""
+def test_event_larger_than_byte_limit_is_not_retained():
     history = history_of(3, history_bytes=300)
     history.add([Entry(4, item("large", b"x" * 1000), 0.0)])
     assert len(history) == 0
@@ -130,8 +122,7 @@ def test_an_item_larger_than_the_bound_is_not_kept():
     assert (history.first, history.last) == (5, 4)
 
 
-def test_bounded_by_the_age():
-    """Also where nothing new comes."""
+def test_events_are_evicted_beyond_age_limit():
     clock = Clock()
     history = history_of(2, clock, history_s=60.0)
     clock.now += 59.0
@@ -142,16 +133,14 @@ def test_bounded_by_the_age():
     assert history.first == 3
 
 
-def test_no_bound_of_age():
-    """History of any age, unless told otherwise."""
+def test_history_has_no_age_limit_by_default():
     clock = Clock()
     history = history_of(2, clock)
     clock.now += 1e9
     assert ids(history.replay("e0").entries) == ["e1", "e2"]
 
 
-def test_signs_of_life_are_not_kept():
-    """They have a number all the same (facts 1.2), and those that follow are found."""
+def test_heartbeats_are_numbered_but_not_retained():
     history = history_of(2)
     history.add([Entry(3, command_item(TEST_CONNECTION, "t"), 0.0), Entry(4, item("e4"), 0.0)])
     assert history.entry("t") is None
@@ -160,8 +149,7 @@ def test_signs_of_life_are_not_kept():
     assert history.last == 4
 
 
-def test_who_saw_a_sign_of_life_last_comes_back_there():
-    """It would get the whole history otherwise; of very old ones nothing is known any more."""
+def test_recent_heartbeat_id_works_as_last_seen():
     history = history_of(2)
     history.add([Entry(3, command_item(TEST_CONNECTION, "t3"), 0.0), Entry(4, item("e4"), 0.0)])
     assert ids(history.replay("t3").entries) == ["e4"]
@@ -173,8 +161,7 @@ def test_who_saw_a_sign_of_life_last_comes_back_there():
     assert len(history._signs) < 600
 
 
-def test_all_who_come_back_at_the_same_moment_share_a_replay():
-    """Weakness 14: it is made and encoded once, however many there are, and whatever unknown id they bring."""
+def test_identical_replays_share_one_encoded_batch():
     history = history_of(2000)
     replays = {id(history.replay(f"gone-{number}")) for number in range(1000)}
     assert len(replays) == 1
@@ -183,8 +170,7 @@ def test_all_who_come_back_at_the_same_moment_share_a_replay():
     assert history.replay("gone").last == 2001
 
 
-def test_replays_that_are_shared_are_few():
-    """What was asked for longest ago is let go of: each can be as large as the history."""
+def test_replay_cache_evicts_oldest_replay():
     history = history_of(100)
     first = history.replay("e1")
     for number in range(2, 50):
@@ -193,8 +179,7 @@ def test_replays_that_are_shared_are_few():
     assert history.replay("e1") is history.replay("e1")
 
 
-def test_a_replay_is_let_go_of_when_another_item_comes_or_goes():
-    """Nobody asks for it again."""
+def test_replay_cache_is_cleared_when_history_changes():
     clock = Clock()
     history = history_of(3, clock, history_s=10.0)
     history.replay("e1")
@@ -206,8 +191,7 @@ def test_a_replay_is_let_go_of_when_another_item_comes_or_goes():
     assert history._replays == {}
 
 
-def test_an_id_that_is_there_twice():
-    """It stands for the newer one, also when the older one goes: nobody who adds is trusted to see to it."""
+def test_reused_id_refers_to_newer_event():
     history = history_of(2, history_items=2)
     history.add([Entry(3, item("e1"), 0.0)])
     history.add([Entry(4, item("e4"), 0.0)])
@@ -215,8 +199,7 @@ def test_an_id_that_is_there_twice():
     assert ids(history.replay("e1").entries) == ["e4"]
 
 
-def test_it_goes_on_where_another_ended():
-    """After a restart, or as a copy, within the bounds once it is used; numbers go on where nothing is kept, too."""
+def test_restored_history_continues_numbering_within_limits():
     copy = History("events", StreamConfig(history_items=3))
     copy.restore([*history_of(5)], 7)
     assert ids(copy.replay("none").entries) == ids(copy) == ["e3", "e4", "e5"]
@@ -226,16 +209,14 @@ def test_it_goes_on_where_another_ended():
     assert (empty.first, empty.last) == (10, 9)
 
 
-def test_how_many_where_nothing_is_said():
-    """More of a stream that other relays have."""
+def test_default_history_size_is_larger_for_overlay_streams():
     assert StreamConfig().kept_items == 2048
     assert StreamConfig(overlay=True).kept_items == 32_768
     assert StreamConfig(overlay=True, history_items=7).kept_items == 7
     assert len(history_of(3000)) == 2048
 
 
-def test_what_is_held_stays_over_the_bounds():
-    """Of count, bytes and age, after a restart too; when it is free again it goes."""
+def test_protected_entries_are_retained_beyond_limits():
     clock = Clock()
     size = len(encode_item(item("e1")))
     for bound in ({"history_items": 2}, {"history_bytes": 2 * size}, {"history_s": 1.0}):
@@ -251,8 +232,7 @@ def test_what_is_held_stays_over_the_bounds():
             assert not history.is_over
 
 
-def test_the_last_that_went_is_known():
-    """A number that has no entry was a sign of life, or did not pass a filter, where nothing has gone."""
+def test_last_evicted_number_ignores_gaps_in_numbering():
     history = history_of(0, history_items=2)
     history.add([Entry(3, item("e3"), 0.0), Entry(7, item("e7"), 0.0)])
     assert history.gone == 0
@@ -260,17 +240,15 @@ def test_the_last_that_went_is_known():
     assert (history.gone, history.first) == (3, 7)
 
 
-def test_an_item_by_its_id():
-    """The newest, where there are two."""
+def test_lookup_by_id_returns_newest_entry():
     history = history_of(5, history_items=3)
     history.add([Entry(9, item("e4", b"other"), 0.0)])
-    found = history.entry("e4")
-    assert (found.number, found.item.body) == (9, b"other")
+    results = history.entry("e4")
+    assert (results.number, results.item.body) == (9, b"other")
     assert history.entry("e1") is None
 
 
-def test_the_newest_and_how_many_came_lately():
-    """Without a look at all."""
+def test_newest_entries_and_recent_count_cover_retained_events():
     clock = Clock()
     history = history_of(6, clock, each_s=10.0, history_items=4)
     assert ids(history.newest(2)) == ["e5", "e6"]
@@ -278,8 +256,7 @@ def test_the_newest_and_how_many_came_lately():
     assert [history.count_since(clock.now - past_s) for past_s in (5, 10, 11, 25, 1000)] == [0, 0, 1, 2, 4]
 
 
-def test_another_relay_s_sign_of_life():
-    """It names the item before it, be that what it may; a marker may not be there."""
+def test_heartbeat_id_of_another_relay_resolves_to_named_event():
     there, here = history_of(3), history_of(3)
     there.add([Entry(4, gap_item(Missing("ab", "", 1, 2), "s"), 0.0)])
     sign = there.sign_id()
@@ -293,8 +270,7 @@ def test_another_relay_s_sign_of_life():
     assert here.place(history_of(0).sign_id()) is here.place("alive:e3") is here.place("alive:") is None
 
 
-def test_who_was_away_for_a_while_is_given_nothing_older():
-    """Where its item is not known, as by a relay that has old ones; an overlap comes on top, and what is known counts."""
+def test_away_omits_older_events_if_id_is_unknown():
     clock = Clock()
     history = history_of(5, clock, each_s=10.0)
     assert ids(history.replay("x", away_s=20.0)) == ["e4", "e5"]
@@ -307,16 +283,14 @@ def test_who_was_away_for_a_while_is_given_nothing_older():
     assert ids(history.replay(None, 3, away_s=9.0)) == ["e3", "e4", "e5"]
 
 
-def test_what_has_gone_is_let_go_of():
-    """Memory is that of what is kept, within a factor of two."""
+def test_evicted_entries_are_freed():
     history = history_of(10_000, history_items=10)
     assert len(history) == 10
     assert len(history._entries) <= 21
     assert len(history._places) == 10
 
 
-def test_who_asks_for_a_part_gets_the_oldest_and_then_the_rest():
-    """An overlap is not counted, or nobody would get any further; all who ask for the same have the same object."""
+def test_paged_replay_returns_oldest_first_and_does_not_count_overlap():
     clock = Clock()
     history = history_of(7, clock, each_s=1.0)
     assert ids(history.replay("x", most=3)) == ["e1", "e2", "e3"]

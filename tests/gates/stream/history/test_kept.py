@@ -1,4 +1,4 @@
-"""A history that outlives its process, and SIGKILL."""
+"""Tests that a persistent history survives restarts, disk errors and SIGKILL."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from triplewire.gates.stream.history.file import HEADER_BYTES, HistoryFile, Kept
 from triplewire.gates.stream.history.kept import SPARE_BYTES, KeptHistory
 
 TESTS = Path(__file__).parents[3]
-# Adds items of 300 bytes for ever, and says of each that it was taken.
+# Adds events of 300 bytes forever, and prints the number of each accepted event.
 WRITER = """
 import sys
 from pathlib import Path
@@ -40,7 +40,7 @@ while True:
 """
 
 
-def opened(path, clock=time.time, **settings):
+def open_history(path, clock=time.time, **settings):
     return KeptHistory("events", StreamConfig(**settings), path, clock, sync_s=0.005)
 
 
@@ -55,54 +55,49 @@ def path(tmp_path):
     assert not [each for each in threading.enumerate() if each.name.startswith("history of")]
 
 
-def test_after_a_restart(path):
-    """The same items, the same Source-Id, and the next number."""
-    history = opened(path)
+def test_restart_restores_events_source_id_and_numbering(path):
+    history = open_history(path)
     add(history, 1, 2, 3)
     history.close()
-    again = opened(path)
-    assert ids(again) == ["e1", "e2", "e3"]
-    assert again.source_id == history.source_id
-    assert again.last == 3
-    assert ids(again.replay("e1").entries) == ["e2", "e3"]
-    again.close()
+    reopened = open_history(path)
+    assert ids(reopened) == ["e1", "e2", "e3"]
+    assert reopened.source_id == history.source_id
+    assert reopened.last == 3
+    assert ids(reopened.replay("e1").entries) == ["e2", "e3"]
+    reopened.close()
 
 
-def test_a_source_id_that_is_set_counts(path):
-    """Whatever the file says."""
-    opened(path).close()
-    history = opened(path, source_id="mine")
+def test_configured_source_id_overrides_file(path):
+    open_history(path).close()
+    history = open_history(path, source_id="mine")
     assert history.source_id == "mine"
     history.close()
 
 
-def test_bounds_hold_after_a_restart(path):
-    """Those of now, also that of age."""
-    history = opened(path, clock=lambda: 1000.0)
+def test_current_limits_apply_after_restart(path):
+    history = open_history(path, clock=lambda: 1000.0)
     add(history, 1, 2, 3)
     history.close()
-    smaller = opened(path, clock=lambda: 1000.0, history_items=2)
+    smaller = open_history(path, clock=lambda: 1000.0, history_items=2)
     assert ids(smaller.replay("none").entries) == ["e2", "e3"]
     smaller.close()
-    older = opened(path, clock=lambda: 2000.0, history_s=60.0)
+    older = open_history(path, clock=lambda: 2000.0, history_s=60.0)
     older.expire()
     assert (len(older), older.last) == (0, 3)
     older.close()
 
 
-def test_numbers_go_on_where_nothing_is_kept(path):
-    """All has become too old, and the file was rewritten."""
+def test_numbering_continues_after_all_events_expired(path):
     file, _ = HistoryFile.open(path, "source-1")
     file.rewrite(Kept("source-1", [], 1000), file.size)
     file.close()
-    history = opened(path)
+    history = open_history(path)
     assert (history.first, history.last) == (1001, 1000)
     history.close()
 
 
-def test_the_file_is_rewritten_when_it_is_twice_as_large(path):
-    """It stays bounded for ever, and what is kept is all there."""
-    history = opened(path, history_items=100)
+def test_file_is_rewritten_at_twice_the_retained_size(path):
+    history = open_history(path, history_items=100)
 
     def is_small():
         add(history, history.last + 1)
@@ -114,15 +109,14 @@ def test_the_file_is_rewritten_when_it_is_twice_as_large(path):
     until(lambda: history._rewriting is None)
     last = history.last
     history.close()
-    again = opened(path, history_items=100)
-    assert ids(again.replay("none").entries) == [f"e{number}" for number in range(last - 99, last + 1)]
-    assert again.source_id == history.source_id
-    again.close()
+    reopened = open_history(path, history_items=100)
+    assert ids(reopened.replay("none").entries) == [f"e{number}" for number in range(last - 99, last + 1)]
+    assert reopened.source_id == history.source_id
+    reopened.close()
 
 
-def test_signs_of_life_are_not_written(path):
-    """They have a number, which may be given again after a restart: nobody keeps it."""
-    history = opened(path)
+def test_heartbeats_are_not_written_to_file(path):
+    history = open_history(path)
     add(history, 1)
     size = path.stat().st_size
     history.add([Entry(2, command_item(TEST_CONNECTION, "t"), 1.0)])
@@ -131,9 +125,8 @@ def test_signs_of_life_are_not_written(path):
     history.close()
 
 
-def test_an_item_that_can_not_be_written_is_not_taken(path, monkeypatch):
-    """It is nowhere, and the next one may be taken again."""
-    history = opened(path)
+def test_event_is_rejected_if_write_fails(path, monkeypatch):
+    history = open_history(path)
     add(history, 1)
 
     def full(fd, data):
@@ -152,9 +145,8 @@ def test_an_item_that_can_not_be_written_is_not_taken(path, monkeypatch):
     history.close()
 
 
-def test_after_a_sync_that_failed_nothing_is_taken(path, monkeypatch, caplog):
-    """Nobody can say what is on the disk, until all of it is in a new file."""
-    history = opened(path)
+def test_events_are_rejected_after_failed_sync_until_file_is_rewritten(path, monkeypatch, caplog):
+    history = open_history(path)
 
     def broken(fd):
         raise OSError(errno.EIO, "Input/output error")
@@ -176,15 +168,14 @@ def test_after_a_sync_that_failed_nothing_is_taken(path, monkeypatch, caplog):
     add(history, 3)
     assert ids(history) == ["e1", "e3"]
     history.close()
-    again = opened(path)
-    assert ids(again) == ["e1", "e3"]
-    again.close()
+    reopened = open_history(path)
+    assert ids(reopened) == ["e1", "e3"]
+    reopened.close()
     assert [record.levelname for record in caplog.records] == ["ERROR"]
 
 
-def test_a_rewriting_that_fails_harms_nobody(path, monkeypatch, caplog):
-    """It is tried again with the next item."""
-    history = opened(path, history_items=10)
+def test_failed_rewrite_is_retried_with_next_event(path, monkeypatch, caplog):
+    history = open_history(path, history_items=10)
 
     def full(*_):
         raise OSError(errno.ENOSPC, "No space left on device")
@@ -199,8 +190,7 @@ def test_a_rewriting_that_fails_harms_nobody(path, monkeypatch, caplog):
     history.close()
 
 
-def test_closing_makes_it_safe(path, monkeypatch):
-    """What came last, too, without waiting for the time to come; and it may be said twice."""
+def test_close_syncs_file_and_is_idempotent(path, monkeypatch):
     synced = []
     real = os.fsync
     history = KeptHistory("events", StreamConfig(), path, sync_s=60.0)
@@ -212,8 +202,7 @@ def test_closing_makes_it_safe(path, monkeypatch):
 
 
 @pytest.mark.slow
-def test_what_was_taken_survives_sigkill(path):
-    """At any moment, a rewriting too: items that were taken are there, in order, and numbers go on rising."""
+def test_accepted_events_survive_sigkill(path):
     rng = random.Random(7)
     environment = {**os.environ, "PYTHONPATH": str(TESTS)}
     taken = 0
@@ -222,16 +211,16 @@ def test_what_was_taken_survives_sigkill(path):
             [sys.executable, "-c", WRITER, str(path)], stdout=subprocess.PIPE, env=environment
         ) as writer:
             assert writer.stdout is not None
-            said = [int(writer.stdout.readline()) for _ in range(300)]
-            first = said[0]
+            value = [int(writer.stdout.readline()) for _ in range(300)]
+            first = value[0]
             time.sleep(rng.uniform(0.05, 0.25))
             writer.kill()
-            said += map(int, writer.stdout.read().split(b"\n")[:-1])
+            value += map(int, writer.stdout.read().split(b"\n")[:-1])
         assert first == taken + 1
-        assert said == list(range(first, said[-1] + 1))
-        history = opened(path, history_items=300)
-        # One more may be in the file than was said.
-        assert said[-1] <= history.last <= said[-1] + 1
+        assert value == list(range(first, value[-1] + 1))
+        history = open_history(path, history_items=300)
+        # The file may have one event more than the writer printed.
+        assert value[-1] <= history.last <= value[-1] + 1
         taken = history.last
         kept = ids(history.replay("none").entries)
         assert kept == [f"e{number}" for number in range(max(1, taken - 299), taken + 1)]

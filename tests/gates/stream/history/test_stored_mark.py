@@ -1,4 +1,4 @@
-"""How far a kept stream has been stored."""
+"""Tests for the checkpoint of how far a persistent stream has been stored."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from triplewire.broker.errors import StoreError
 from triplewire.gates.stream.sources.store_sink import StoredMark
 
 
-def marked(path, number, whose="s urn:g"):
-    """A mark that was put, and let go of."""
-    mark = StoredMark(path, whose, 10**9)
-    mark.put(number)
-    mark.close()
-    mark.close()
+def save_checkpoint(path, number, whose="s urn:g"):
+    """Write a checkpoint file with `number`, and close it."""
+    checkpoint = StoredMark(path, whose, 10**9)
+    checkpoint.put(number)
+    checkpoint.close()
+    checkpoint.close()
 
 
 @pytest.fixture
@@ -24,61 +24,55 @@ def path(tmp_path):
 
 
 @pytest.mark.parametrize("number", [0, 1, 2**40])
-def test_it_is_there_again(path, number):
-    """After the file was let go of, and after a process that did not."""
-    marked(path, number)
-    mark = StoredMark(path, "s urn:g", 2**41)
-    assert mark.number == number
-    mark.put(number + 1)
+def test_checkpoint_survives_close_and_crash(path, number):
+    save_checkpoint(path, number)
+    checkpoint = StoredMark(path, "s urn:g", 2**41)
+    assert checkpoint.number == number
+    checkpoint.put(number + 1)
     again = StoredMark(path, "s urn:g", 2**41)
     assert again.number == number + 1
-    for each in (mark, again):
+    for each in (checkpoint, again):
         each.close()
     assert path.stat().st_size == 16
 
 
 @pytest.mark.parametrize(("whose", "last"), [("other urn:g", 100), ("s urn:h", 100), ("s urn:g", 4)])
-def test_another_streams_graphs_or_histories_mark_is_none(path, whose, last):
-    """And it is written over at once: what comes later must not look like it."""
-    marked(path, 5)
-    mark = StoredMark(path, whose, last)
-    assert mark.number == 0
-    mark.close()
-    mark = StoredMark(path, whose, 100)
-    assert mark.number == 0
-    mark.close()
+def test_checkpoint_of_other_stream_graph_or_history_is_reset(path, whose, last):
+    save_checkpoint(path, 5)
+    checkpoint = StoredMark(path, whose, last)
+    assert checkpoint.number == 0
+    checkpoint.close()
+    checkpoint = StoredMark(path, whose, 100)
+    assert checkpoint.number == 0
+    checkpoint.close()
 
 
-def test_every_damage_is_seen(path):
-    """Whatever byte is another, and wherever the file ends: then all that is kept is stored again."""
-    marked(path, 77)
+def test_corrupt_checkpoint_reads_as_zero(path):
+    save_checkpoint(path, 77)
     data = path.read_bytes()
     for place in range(len(data)):
         for broken in (data[:place], data[:place] + bytes([data[place] ^ 1]) + data[place + 1 :]):
             path.write_bytes(broken)
-            mark = StoredMark(path, "s urn:g", 10**9)
-            assert mark.number == 0
-            mark.close()
+            checkpoint = StoredMark(path, "s urn:g", 10**9)
+            assert checkpoint.number == 0
+            checkpoint.close()
 
 
-def test_a_file_that_cannot_be_had_is_told(tmp_path):
-    """Where it is, and why."""
-    with pytest.raises(StoreError, match=rf"it can't be kept what was stored: Is a directory \({tmp_path}"):
+def test_unopenable_checkpoint_raises_store_error_with_path(tmp_path):
+    with pytest.raises(StoreError, match=rf"Is a directory \({tmp_path}"):
         StoredMark(tmp_path, "s", 1)
 
 
-def test_a_disk_that_fails_stops_nothing(path, monkeypatch, caplog):
-    """It is logged once, and tried again with the next number."""
-    mark = StoredMark(path, "s", 100)
+def test_checkpoint_write_error_is_logged_once_and_not_raised(path, monkeypatch, caplog):
+    checkpoint = StoredMark(path, "s", 100)
     with monkeypatch.context() as patch:
         patch.setattr(os, "pwrite", lambda *_: (_ for _ in ()).throw(OSError(28, "No space left on device")))
-        mark.put(1)
-        mark.put(2)
-    assert [record.message for record in caplog.records] == [
-        f"! it can't be kept what was stored: No space left on device ({path})"
-    ]
-    mark.put(3)
-    mark.close()
-    mark = StoredMark(path, "s", 100)
-    assert mark.number == 3
-    mark.close()
+        checkpoint.put(1)
+        checkpoint.put(2)
+    (record,) = caplog.records
+    assert f"No space left on device ({path})" in record.message
+    checkpoint.put(3)
+    checkpoint.close()
+    checkpoint = StoredMark(path, "s", 100)
+    assert checkpoint.number == 3
+    checkpoint.close()

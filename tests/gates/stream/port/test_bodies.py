@@ -1,4 +1,4 @@
-"""The body of a request, read while it comes."""
+"""Tests for reading a request body while it arrives."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from triplewire.gates.stream.port.requests import AHEAD_BYTES, Body
 
 
 class Transport:
-    """Counts what it is told."""
+    """A transport that records whether reading is paused."""
 
     reading = True
 
@@ -26,8 +26,7 @@ async def collected(body):
     return [piece async for piece in body.pieces()]
 
 
-async def test_pieces_are_read_as_they_come():
-    """Those that are there, and those to come, until the end."""
+async def test_body_chunks_are_yielded_as_they_arrive():
     body = Body(Transport())
     body.came(b"a")
     task = asyncio.create_task(collected(body))
@@ -38,8 +37,7 @@ async def test_pieces_are_read_as_they_come():
     assert await task == [b"a", b"b", b"c"]
 
 
-async def test_the_socket_waits_while_too_much_is_not_read():
-    """And goes on when it was."""
+async def test_reading_pauses_while_buffer_is_full():
     transport = Transport()
     body = Body(transport)
     body.came(bytes(AHEAD_BYTES))
@@ -51,8 +49,7 @@ async def test_the_socket_waits_while_too_much_is_not_read():
     assert transport.reading
 
 
-async def test_a_client_that_goes_before_the_end():
-    """Is told to whoever reads, behind what came."""
+async def test_disconnect_before_end_raises_client_gone_after_buffered_chunks():
     body = Body(Transport())
     body.came(b"a")
     body.end(gone=True)

@@ -1,4 +1,4 @@
-"""A publisher's bytes are counted once, whatever way its request ends."""
+"""Tests that a publisher's bytes are charged exactly once, however its request ends."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from triplewire.gates.stream.port import publishing as module
 from triplewire.gates.stream.port.publishing import ByteAccount
 
 
-class Accounts:
-    """Counts; refuses so many requests first."""
+class FakeAccounts:
+    """Quota accounts that count bytes and refuse the first `refusals` requests."""
 
     def __init__(self, refusals=0):
         self.bytes = 0
@@ -30,8 +30,8 @@ class Accounts:
             raise TooManyRequests("slowly")
 
 
-class Connection:
-    """With or without an address."""
+class FakeConnection:
+    """A connection with an optional client address."""
 
     lost = False
 
@@ -39,49 +39,45 @@ class Connection:
         self.address = address
 
 
-class Body:
-    """So much has come."""
+class FakeBody:
+    """A request body that only has a size."""
 
     size = 0
 
 
-async def test_all_bytes_once():
-    """Those that were told while they came, and the rest at the end."""
-    accounts, body = Accounts(), Body()
-    paying = ByteAccount(accounts, "c", Connection(), body)
+async def test_each_byte_is_charged_once():
+    accounts, body = FakeAccounts(), FakeBody()
+    meter = ByteAccount(accounts, "c", FakeConnection(), body)
     body.size = 100
-    await paying.came(100)
+    await meter.came(100)
     body.size = 130
-    paying.settle()
+    meter.settle()
     assert accounts.bytes == 130
 
 
-async def test_who_owes_waits(monkeypatch):
-    """As long as it is told to, unless it has gone: what it sent is taken all the same."""
+async def test_publisher_over_quota_waits_unless_disconnected(monkeypatch):
     slept = []
 
     async def sleep(seconds):
         slept.append(seconds)
 
     monkeypatch.setattr(module.asyncio, "sleep", sleep)
-    accounts, connection = Accounts(refusals=2), Connection()
-    await ByteAccount(accounts, "c", connection, Body()).came(10)
+    accounts, connection = FakeAccounts(refusals=2), FakeConnection()
+    await ByteAccount(accounts, "c", connection, FakeBody()).came(10)
     assert slept == [1, 1]
     accounts.refusals = 1000
     connection.lost = True
-    await ByteAccount(accounts, "c", connection, Body()).came(10)
+    await ByteAccount(accounts, "c", connection, FakeBody()).came(10)
     assert slept == [1, 1]
 
 
-async def test_nobody_in_particular_is_not_counted():
-    """Where there are no limits there is nothing to do."""
-    accounts = Accounts(refusals=1000)
+async def test_client_without_limits_is_not_charged():
+    accounts = FakeAccounts(refusals=1000)
     async with asyncio.timeout(30):
-        await ByteAccount(accounts, "", Connection(None), Body()).came(10)
+        await ByteAccount(accounts, "", FakeConnection(None), FakeBody()).came(10)
     assert accounts.bytes == 0
 
 
-def test_the_double_refuses():
-    """As quotas do."""
+def test_fake_accounts_raise_too_many_requests():
     with pytest.raises(TooManyRequests):
-        Accounts(refusals=1).request("c", None)
+        FakeAccounts(refusals=1).request("c", None)

@@ -1,4 +1,4 @@
-"""Connections that do not follow: how many there may be, and that none stays that says nothing."""
+"""Tests for the limits and deadlines of the stream port's HTTP connections."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from triplewire.gates.stream.port.connections import Connections
 
 
 class Transport:
-    """Of one end of a pair of sockets, or of a client somewhere."""
+    """A transport with a given socket and peer address."""
 
     def __init__(self, opened, peer):
         self._told = {"socket": opened, "peername": peer}
@@ -24,8 +24,8 @@ class Transport:
         return self._told[name]
 
 
-class Connection:
-    """What is known of one here."""
+class FakeConnection:
+    """A connection that records whether it was aborted."""
 
     place = None
     address = None
@@ -44,56 +44,52 @@ def connections_of(**limits):
     return Connections(config, OwnAccounts(Quotas(config), config))
 
 
-def test_as_many_as_may_be():
-    """One too many is refused, and still known until it has gone."""
-    there = connections_of(sockets=2)
-    first, second, third = Connection(), Connection(), Connection()
-    there.add(first)
-    there.add(second)
+def test_connection_beyond_total_limit_is_rejected():
+    registry = connections_of(sockets=2)
+    first, second, third = FakeConnection(), FakeConnection(), FakeConnection()
+    registry.add(first)
+    registry.add(second)
     with pytest.raises(Overloaded):
-        there.add(third)
-    assert (len(there), there.shed) == (3, 1)
-    there.remove(third)
-    there.remove(first)
-    there.remove(first)
-    there.add(Connection())
-    assert len(there) == 2
+        registry.add(third)
+    assert (len(registry), registry.shed) == (3, 1)
+    registry.remove(third)
+    registry.remove(first)
+    registry.remove(first)
+    registry.add(FakeConnection())
+    assert len(registry) == 2
 
 
-def test_each_address_for_itself():
-    """What has no address, as on a Unix socket, is on nobody's account."""
-    there = connections_of(address_sockets=1)
-    first = Connection()
-    there.add(first)
-    there.add(Connection(peer=("127.0.0.2", 1)))
-    there.add(Connection(peer=""))
-    there.add(Connection(peer=""))
+def test_socket_limit_applies_per_address():
+    registry = connections_of(address_sockets=1)
+    first = FakeConnection()
+    registry.add(first)
+    registry.add(FakeConnection(peer=("127.0.0.2", 1)))
+    registry.add(FakeConnection(peer=""))
+    registry.add(FakeConnection(peer=""))
     with pytest.raises(Overloaded):
-        there.add(Connection())
-    there.remove(first)
-    there.add(Connection())
+        registry.add(FakeConnection())
+    registry.remove(first)
+    registry.add(FakeConnection())
 
 
-def test_those_whose_time_is_over_are_cut():
-    """And no others."""
-    there = connections_of()
-    late, early = Connection(), Connection()
+def test_only_connections_past_their_deadline_are_aborted():
+    registry = connections_of()
+    late, early = FakeConnection(), FakeConnection()
     late.deadline = 10.0
-    there.add(late)
-    there.add(early)
-    there.expire(10.0)
+    registry.add(late)
+    registry.add(early)
+    registry.expire(10.0)
     assert not late.was_cut
-    there.expire(10.1)
+    registry.expire(10.1)
     assert (late.was_cut, early.was_cut) == (True, False)
-    there.cut()
+    registry.cut()
     assert early.was_cut
 
 
-@pytest.mark.skipif(not hasattr(socket, "TCP_USER_TIMEOUT"), reason="Linux has it")
+@pytest.mark.skipif(not hasattr(socket, "TCP_USER_TIMEOUT"), reason="Linux only")
 @pytest.mark.parametrize(("send_s", "expected"), [(60.0, 60_000), (0.0, 0)])
-def test_what_the_kernel_is_told(send_s, expected):
-    """How long a peer may take nothing; 0 is its own patience."""
+def test_socket_gets_keepalive_and_user_timeout(send_s, expected):
     with socket.socket() as opened:
-        connections_of(send_s=send_s).add(Connection(opened))
+        connections_of(send_s=send_s).add(FakeConnection(opened))
         assert opened.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == expected
         assert opened.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)

@@ -1,4 +1,4 @@
-"""Which lane a request leads to."""
+"""Tests for choosing a request's wire format, compression and transfer encoding."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from triplewire.gates.stream.port.requests import StreamRequest
 from .test_handshake import request
 
 
-def asked(access, version="1.1", **headers):
+def http_request(access, version="1.1", **headers):
     named = {name.replace("_", "-"): value for name, value in headers.items()}
     return StreamRequest("GET", f"/events/{access}", "", named, version, keep_alive=True)
 
@@ -23,41 +23,42 @@ def asked(access, version="1.1", **headers):
 @pytest.mark.parametrize(
     ("make", "key"),
     [
-        (partial(asked, "stream"), OutputKey(ZTREAMY, deflate=False, framed=True)),
-        (partial(asked, "stream", accept_encoding="deflate"), OutputKey(ZTREAMY, deflate=True, framed=True)),
-        (partial(asked, "compressed"), OutputKey(ZTREAMY, deflate=True, framed=True)),
+        (partial(http_request, "stream"), OutputKey(ZTREAMY, deflate=False, framed=True)),
         (
-            partial(asked, "priority", accept_encoding="deflate"),
+            partial(http_request, "stream", accept_encoding="deflate"),
+            OutputKey(ZTREAMY, deflate=True, framed=True),
+        ),
+        (partial(http_request, "compressed"), OutputKey(ZTREAMY, deflate=True, framed=True)),
+        (
+            partial(http_request, "priority", accept_encoding="deflate"),
             OutputKey(ZTREAMY, deflate=False, framed=True),
         ),
-        (partial(asked, "stream", "1.0"), OutputKey(ZTREAMY, deflate=False, framed=False)),
+        (partial(http_request, "stream", "1.0"), OutputKey(ZTREAMY, deflate=False, framed=False)),
         (
-            partial(asked, "stream", accept="application/x-ldjson"),
+            partial(http_request, "stream", accept="application/x-ldjson"),
             OutputKey(LDJSON, deflate=False, framed=True),
         ),
         (
-            partial(asked, "stream", accept="text/event-stream", accept_encoding="deflate"),
+            partial(http_request, "stream", accept="text/event-stream", accept_encoding="deflate"),
             OutputKey(EVENTS, deflate=False, framed=True),
         ),
         (
-            partial(asked, "compressed", accept="text/event-stream"),
+            partial(http_request, "compressed", accept="text/event-stream"),
             OutputKey(EVENTS, deflate=True, framed=True),
         ),
         (partial(request, accept_encoding="deflate"), OutputKey(TEXT, deflate=False, framed=False)),
     ],
 )
-def test_the_lane(make, key):
-    """Its form, its coding and its framing; the head says the same."""
-    way = way_of(make())
-    assert way.key == key
-    assert (b"Content-Encoding: deflate" in way.head) is key.deflate
-    assert (b"Transfer-Encoding: chunked" in way.head) is key.framed
-    assert way.head.endswith(b"\r\n\r\n")
+def test_request_selects_expected_output_and_matching_head(make, key):
+    mode = way_of(make())
+    assert mode.key == key
+    assert (b"Content-Encoding: deflate" in mode.head) is key.deflate
+    assert (b"Transfer-Encoding: chunked" in mode.head) is key.framed
+    assert mode.head.endswith(b"\r\n\r\n")
 
 
 @pytest.mark.parametrize("access", ["compressed", "long-polling"])
-def test_where_there_are_no_websockets(access):
-    """One compression for all is what /compressed is for, and a poll is answered once."""
+def test_websocket_is_rejected_on_compressed_and_long_polling(access):
     there = request()
     with pytest.raises(MalformedRequest, match="/events/stream and /priority"):
         way_of(

@@ -1,4 +1,4 @@
-"""Batches as WebSocket messages: few, whole items in each, and no form of our own."""
+"""Tests for encoding batches as WebSocket messages."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def batch_of(items):
 
 
 def messages(data):
-    """What the websockets library, as a client, reads: opcodes and payloads."""
+    """Parse frames as a websockets client, and return their opcodes and payloads."""
     client = Protocol(Side.CLIENT, state=State.OPEN, max_size=None)
     client.receive_data(data)
     assert client.parser_exc is None
@@ -40,31 +40,29 @@ sizes = st.lists(
 
 @settings(deadline=None, max_examples=examples(30))
 @given(sizes)
-def test_all_items_are_in_as_few_messages_as_may_be(sizes):
-    """In order; a message has whole items, and is too large only where one item is."""
+def test_batch_is_packed_into_fewest_messages_of_whole_events(sizes):
     items = [item(f"e{number}", b"x" * size) for number, size in enumerate(sizes)]
     for form, opcode, reader in ((TEXT, Opcode.TEXT, LineReader), (BINARY, Opcode.BINARY, ItemReader)):
-        found = messages(form.body(batch_of(items)))
-        assert {kind for kind, _ in found} == {opcode}
-        read = [reader().feed(data) for _, data in found]
+        results = messages(form.body(batch_of(items)))
+        assert {kind for kind, _ in results} == {opcode}
+        read = [reader().feed(data) for _, data in results]
         assert [each for some in read for each in some] == items
         assert all(
-            len(data) <= MESSAGE_BYTES or len(some) == 1 for (_, data), some in zip(found, read, strict=True)
+            len(data) <= MESSAGE_BYTES or len(some) == 1
+            for (_, data), some in zip(results, read, strict=True)
         )
-        lengths = [len(data) for _, data in found]
+        lengths = [len(data) for _, data in results]
         assert all(one + other > MESSAGE_BYTES for one, other in pairwise(lengths))
 
 
-def test_text_is_one_object_a_line():
-    """As a page reads it."""
+def test_text_message_has_one_json_object_per_line():
     ((_, data),) = messages(TEXT.body(batch_of([item(1, b"one"), item(2, "zwölf".encode())])))
-    found = [json.loads(line) for line in data.decode().splitlines()]
-    assert [each["Event-Id"] for each in found] == ["1", "2"]
+    results = [json.loads(line) for line in data.decode().splitlines()]
+    assert [each["Event-Id"] for each in results] == ["1", "2"]
 
 
 @pytest.mark.parametrize("form", [TEXT, BINARY])
-def test_a_sign_of_life_is_a_pong(form):
-    """Alone, or behind the items that it leaves with."""
+def test_heartbeat_is_encoded_as_pong(form):
     sign = command_item(TEST_CONNECTION, "sign")
     assert messages(form.body(batch_of([sign]))) == [(Opcode.PONG, b"")]
     kinds = [kind for kind, _ in messages(form.body(batch_of([item(1), sign])))]

@@ -1,4 +1,4 @@
-"""The opening handshake: RFC 6455, 4.2, and which form is asked for."""
+"""Tests for the WebSocket opening handshake (RFC 6455, 4.2) and its choice of format."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from triplewire.gates.stream.fanout.forms import BINARY, TEXT
 from triplewire.gates.stream.port.delivery_mode import shake_hands
 from triplewire.gates.stream.port.requests import StreamRequest
 
-# The handshake in RFC 6455, 1.3, and what its server answers.
+# The example handshake of RFC 6455, 1.3, and the server's expected response.
 HEADERS = {
     "upgrade": "websocket",
     "connection": "Upgrade",
@@ -24,8 +24,8 @@ ACCEPTED = b"Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
 
 def request(version="1.1", **headers):
     named = {name.replace("_", "-"): value for name, value in headers.items()}
-    found = {name: value for name, value in (HEADERS | named).items() if value is not None}
-    return StreamRequest("GET", "/events/stream", "", found, version, keep_alive=False, websocket=True)
+    results = {name: value for name, value in (HEADERS | named).items() if value is not None}
+    return StreamRequest("GET", "/events/stream", "", results, version, keep_alive=False, websocket=True)
 
 
 @pytest.mark.parametrize(
@@ -40,10 +40,9 @@ def request(version="1.1", **headers):
         ({"sec_websocket_extensions": "permessage-deflate; client_max_window_bits"}, TEXT, None),
     ],
 )
-def test_the_form_that_is_asked_for(headers, form, told):
-    """By subprotocol, else by Accept; no extension is taken."""
-    head, found = shake_hands(request(**headers))
-    assert found is form
+def test_format_is_chosen_by_subprotocol_then_by_accept(headers, form, told):
+    head, results = shake_hands(request(**headers))
+    assert results is form
     assert head.startswith(b"HTTP/1.1 101 ")
     assert ACCEPTED in head.split(b"\r\n")
     assert b"Extensions" not in head
@@ -62,14 +61,12 @@ def test_the_form_that_is_asked_for(headers, form, told):
         ({"version": "1.0"}, "1.0"),
     ],
 )
-def test_what_is_no_handshake(headers, said):
-    """It is said what is wrong."""
+def test_invalid_handshake_is_rejected_with_its_cause(headers, said):
     with pytest.raises(MalformedRequest, match=said):
         shake_hands(request(**headers))
 
 
-def test_a_client_takes_the_answer():
-    """The library's client, face to face."""
+def test_websockets_client_accepts_handshake_response():
     client = ClientProtocol(parse_uri("ws://localhost/events/stream"), subprotocols=["ztreamy-stream"])
     asked = client.connect()
     headers = {name.lower(): value for name, value in asked.headers.raw_items()}

@@ -1,4 +1,4 @@
-"""Long polls, without a socket: who waits, who is answered, with which bytes."""
+"""Tests for long polls, without sockets."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from triplewire.gates.stream.stream import open_stream
 from ..serving import item
 
 
-class Connection:
-    """What a poll answers."""
+class FakeConnection:
+    """A connection that records its responses."""
 
     may_stay = True
     waiting = None
@@ -28,16 +28,15 @@ class Connection:
         self.answers.append(data)
 
 
-def opened():
+def stream_with_polls():
     stream = open_stream("events", StreamConfig(), asyncio.get_running_loop())
     left = []
     return stream, Polls(stream, left.append), left
 
 
-async def test_all_who_wait_for_the_same_get_the_same_object():
-    """Encoded, and compressed, once for each form."""
-    stream, polls, left = opened()
-    waiting = [Connection() for _ in range(4)]
+async def test_waiting_polls_of_same_format_share_response_bytes():
+    stream, polls, left = stream_with_polls()
+    waiting = [FakeConnection() for _ in range(4)]
     for number, connection in enumerate(waiting):
         polls.wait(Poll(polls, connection, number > 1, number == 3, 0.0))
     await stream.publish([item(1)], "")
@@ -50,10 +49,9 @@ async def test_all_who_wait_for_the_same_get_the_same_object():
     stream.close()
 
 
-async def test_a_sign_of_life_wakes_nobody():
-    """Who polls, polls again by itself."""
-    stream, polls, _ = opened()
-    connection = Connection()
+async def test_heartbeat_does_not_complete_a_long_poll():
+    stream, polls, _ = stream_with_polls()
+    connection = FakeConnection()
     polls.wait(Poll(polls, connection, False, False, 0.0))
     stream._send_sign_of_life()
     stream._send()
@@ -65,10 +63,9 @@ async def test_a_sign_of_life_wakes_nobody():
     stream.close()
 
 
-async def test_who_has_gone_or_waited_too_long():
-    """The one is forgotten, the other answered with nothing; the end answers all."""
-    stream, polls, left = opened()
-    connections = [Connection() for _ in range(3)]
+async def test_disconnected_poll_is_removed_and_expired_poll_gets_empty_response():
+    stream, polls, left = stream_with_polls()
+    connections = [FakeConnection() for _ in range(3)]
     for since, connection in enumerate(connections):
         polls.wait(Poll(polls, connection, False, False, float(since)))
     connections[0].waiting.gone()
@@ -81,20 +78,18 @@ async def test_who_has_gone_or_waited_too_long():
     polls.stop()
 
 
-def test_an_empty_answer():
-    """A list where JSON is asked for."""
+def test_empty_json_poll_returns_array_and_head_omits_body():
     assert polled(Batch("e", ()), json=True, gzip=False).endswith(b"\r\n\r\n[]")
     batch = Batch("e", (Entry(1, item(1), 0.0),))
     assert polled(batch, json=False, gzip=False, head_only=True).endswith(b"\r\n\r\n")
 
 
-def test_an_answer_is_made_once(monkeypatch):
-    """For each form, whoever asks for these items, and when."""
-    made = []
-    monkeypatch.setattr(polls, "encode_array", lambda items: made.append(len(list(items))) or b"[]")
-    monkeypatch.setattr(polls, "gzipped", lambda body: made.append("gzip") or body)
+def test_poll_body_is_encoded_once_per_format(monkeypatch):
+    created = []
+    monkeypatch.setattr(polls, "encode_array", lambda items: created.append(len(list(items))) or b"[]")
+    monkeypatch.setattr(polls, "gzipped", lambda body: created.append("gzip") or body)
     batch = Batch("e", (Entry(1, item(1), 0.0),))
     for keep_alive in (True, False, True):
         polled(batch, json=True, gzip=False, keep_alive=keep_alive)
         polled(batch, json=True, gzip=True, keep_alive=keep_alive)
-    assert made == [1, 1, "gzip"]
+    assert created == [1, 1, "gzip"]

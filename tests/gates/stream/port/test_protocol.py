@@ -1,4 +1,4 @@
-"""The connection before it follows: bytes in any pieces, requests one after the other, strangers."""
+"""Tests for HTTP parsing on the stream port: fragmented, pipelined and invalid requests."""
 
 from __future__ import annotations
 
@@ -24,8 +24,7 @@ def post(event_id):
 
 
 @pytest.mark.parametrize("size", [1, 7, 10_000])
-async def test_requests_in_any_pieces(size):
-    """Two posts and a follow on one connection, pipelined: answered in order."""
+async def test_pipelined_requests_are_served_in_order_for_any_chunk_size(size):
     async with serving() as port:
         client = await port.connect()
         data = post(1) + post(2) + b"GET /events/stream?last-seen=1 HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -37,8 +36,7 @@ async def test_requests_in_any_pieces(size):
         assert await client.ids(1) == ["2"]
 
 
-async def test_many_requests_at_once():
-    """More than are taken ahead: the socket waits, and all are answered."""
+async def test_requests_beyond_pipeline_limit_are_all_served():
     async with serving() as port:
         client = await port.connect()
         client.writer.write(b"".join(post(number) for number in range(300)))
@@ -59,8 +57,7 @@ async def test_many_requests_at_once():
         (b"GET /events/stream?" + b"a=b&" * 200 + b" HTTP/1.1\r\nHost: x\r\n\r\n", 400),
     ],
 )
-async def test_what_is_no_request(data, status):
-    """It is answered, and others go on."""
+async def test_invalid_request_gets_error_and_port_keeps_working(data, status):
     async with serving() as port:
         client = await port.connect()
         client.writer.write(data)
@@ -69,8 +66,8 @@ async def test_what_is_no_request(data, status):
         assert await port.post([item(1)]) == 200
 
 
-async def test_an_upgrade_that_is_not_offered_is_ignored():
-    """Java's client asks for h2c with each first request, also with a body."""
+async def test_h2c_upgrade_is_ignored():
+    """Java's client sends it with every first request, even one with a body."""
     async with serving() as port:
         h2c = ("Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c", "HTTP2-Settings: AAMAAABkAAQAAP__")
         consumer = await port.follow("/events/stream", *h2c)
@@ -82,8 +79,7 @@ async def test_an_upgrade_that_is_not_offered_is_ignored():
         assert await consumer.ids(1) == ["1"]
 
 
-async def test_connection_close_is_done():
-    """As `SynchronousClient` asks for; and as HTTP/1.0 has it."""
+async def test_connection_closes_after_connection_close_or_http_1_0():
     async with serving() as port:
         for version, header in (("1.1", "Connection: close"), ("1.0", "X: y")):
             path = "/events/long-polling?non-blocking=1"
@@ -92,8 +88,7 @@ async def test_connection_close_is_done():
             assert await asyncio.wait_for(client.reader.read(), 30) == b""
 
 
-async def test_what_a_consumer_says_is_not_kept():
-    """It follows, whatever it sends."""
+async def test_input_from_consumer_is_discarded():
     async with serving() as port:
         consumer = await port.follow()
         consumer.writer.write(b"GET / HTTP/1.1\r\n\r\n" * 1000)
@@ -102,8 +97,7 @@ async def test_what_a_consumer_says_is_not_kept():
         assert await consumer.ids(1) == ["1"]
 
 
-async def test_nothing_is_left_of_a_connection():
-    """However it ended."""
+async def test_aborted_connections_are_unregistered():
     async with serving() as port:
         for data in (b"", b"GET / HT", post(1)[:-5], b"GET /events/stream HTTP/1.1\r\n\r\n"):
             client = await port.connect()
@@ -133,8 +127,7 @@ async def test_nothing_is_left_of_a_connection():
         max_size=8,
     )
 )
-def test_any_bytes_leave_the_port_as_it_was(parts):
-    """Whatever a stranger sends, the next client is served, and nothing is logged as our error."""
+def test_arbitrary_bytes_do_not_affect_other_clients(parts):
 
     async def meet():
         async with serving() as port:

@@ -1,4 +1,4 @@
-"""There is one fan-out of each kind for a feed, while somebody reads it."""
+"""Tests for the registry of consumers and long polls."""
 
 from __future__ import annotations
 
@@ -14,29 +14,27 @@ from ..fanout.test_token_expiry import Judge
 from ..serving import serving
 
 
-async def test_they_come_and_go_with_their_readers():
-    """Three kinds; those of one kind share one, and when the last leaves it goes."""
+async def test_groups_exist_only_while_they_have_clients():
     async with serving() as port:
-        readers = port.server._readers
+        registry = port.server._readers
         one, other = await port.follow(), await port.follow("/events/compressed")
-        await until(lambda: readers.consumers == 2)
-        assert len(readers) == 1
-        assert (readers.lanes, readers.skipped_in_all) == (2, 0)
+        await until(lambda: registry.consumers == 2)
+        assert len(registry) == 1
+        assert (registry.lanes, registry.skipped_in_all) == (2, 0)
         now = await port.follow("/events/priority")
         poll = await port.connect()
         await poll.ask("GET", "/events/long-polling")
-        await until(lambda: len(readers) == 3)
+        await until(lambda: len(registry) == 3)
         for client in (now, poll, one):
             await client.close()
-        await until(lambda: readers.consumers == 1 and len(readers) == 1)
+        await until(lambda: registry.consumers == 1 and len(registry) == 1)
         await other.close()
-        await until(lambda: not len(readers))
-        assert readers.lanes == 0
-        assert readers.consumers == 0
+        await until(lambda: not len(registry))
+        assert registry.lanes == 0
+        assert registry.consumers == 0
 
 
-async def test_a_feed_hears_how_many_follow_it():
-    """By filters, too, and as long as they do; one that polls is told even where it need not wait."""
+async def test_feed_is_notified_of_its_consumer_count():
     async with serving(select=Selections(StreamGateConfig(), LimitsConfig()).of) as port:
         changes = []
         port.stream.followed = changes.append
@@ -56,11 +54,10 @@ async def test_a_feed_hears_how_many_follow_it():
         await until(lambda: sum(changes) == -4)
 
 
-def test_as_many_as_may_follow():
-    """One more is refused, and that is counted."""
-    readers = Readers(StreamGateConfig(consumers=1), TokenExpiry(Judge()))
-    readers.check()
-    readers.consumers = 1
+def test_consumer_beyond_limit_is_rejected_and_counted():
+    registry = Readers(StreamGateConfig(consumers=1), TokenExpiry(Judge()))
+    registry.check()
+    registry.consumers = 1
     with pytest.raises(Overloaded, match=r"stream\.consumers"):
-        readers.check()
-    assert readers.shed == 1
+        registry.check()
+    assert registry.shed == 1

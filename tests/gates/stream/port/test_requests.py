@@ -1,4 +1,4 @@
-"""What a request asks for, read from its head."""
+"""Tests for parsing the head of a request on the stream port."""
 
 from __future__ import annotations
 
@@ -22,14 +22,12 @@ def request(path="/events/stream", query="", version="1.1", **headers):
         ("/%65vents/long-polling", "events", "long-polling"),
     ],
 )
-def test_a_path_names_a_stream_and_an_access(path, stream, access):
-    """Percent-decoded once."""
+def test_path_is_split_into_stream_and_endpoint(path, stream, access):
     assert request(path).target() == (stream, access)
 
 
 @pytest.mark.parametrize("path", ["/", "//stream", "/stream", "/a/b/stream", "/a/stream/", "/a/next", "*"])
-def test_other_paths_are_not_there(path):
-    """404, whatever streams there are."""
+def test_path_without_valid_endpoint_raises_not_found(path):
     with pytest.raises(NotFound):
         request(path).target()
 
@@ -45,8 +43,7 @@ def test_other_paths_are_not_there(path):
         ("past-events-limit=", None, None),
     ],
 )
-def test_the_past(query, last_seen, limit):
-    """As facts 1.4 have it: empty is absent."""
+def test_last_seen_and_limit_are_parsed_and_empty_means_absent(query, last_seen, limit):
     assert request(query=query).past() == (last_seen, limit, None, None)
 
 
@@ -54,41 +51,38 @@ def test_the_past(query, last_seen, limit):
     ("overlap", "seconds"),
     [("", None), ("0", 0.0), ("10", 10.0), ("2.5", 2.5), ("61", 60.0), ("9" * 9, 60.0)],
 )
-def test_an_overlap_is_seconds(overlap, seconds):
-    """A minute at most; empty is absent."""
+def test_overlap_is_parsed_and_capped_at_60_seconds(overlap, seconds):
     assert request(query=f"last-seen=x&overlap={overlap}").past() == ("x", None, seconds, None)
 
 
 @pytest.mark.parametrize(
     ("away", "seconds"), [("", None), ("0", 0.0), ("2.5", 2.5), ("86400", 86400.0), ("9" * 9, 999_999_999.0)]
 )
-def test_how_long_it_was_away_is_seconds(away, seconds):
-    """However many; empty is absent."""
+def test_away_is_parsed_as_seconds(away, seconds):
     assert request(query=f"last-seen=x&away={away}").past() == ("x", None, None, seconds)
 
 
 @pytest.mark.parametrize("name", ["overlap", "away"])
 @pytest.mark.parametrize("seconds", ["-1", "x", "nan", "inf", "1e3", "1.", ".5", "٣", "1,5", "9" * 10])
-def test_what_is_no_number_of_seconds_is_told(name, seconds):
-    """Rather than items lost."""
+def test_invalid_number_of_seconds_is_rejected(name, seconds):
+    """Ignoring it could lose events."""
     with pytest.raises(MalformedRequest, match=f"{name} must be a number of seconds"):
         request(query=f"{name}={seconds}").past()
 
 
-def test_a_browser_s_own_header_is_newer_than_its_url():
-    """An EventSource connects to the same URL again."""
+def test_last_event_id_header_overrides_last_seen():
+    """An EventSource reconnects to its original URL."""
     assert request(query="last-seen=1", last_event_id="2").past().last_seen == "2"
 
 
 @pytest.mark.parametrize("limit", ["-1", "x", "1.5", "٣", "9" * 20])
-def test_a_limit_that_is_no_number_is_404(limit):
-    """Facts 1.4."""
+def test_non_numeric_limit_raises_not_found(limit):
+    """Ztreamy responds with 404."""
     with pytest.raises(NotFound):
         request(query=f"past-events-limit={limit}").past()
 
 
-def test_what_is_not_of_the_protocol_is_for_filters():
-    """In their order, repeated ones too."""
+def test_filter_parameters_exclude_protocol_parameters():
     asked = request(query="source=a&last-seen=1&overlap=5&away=9&source=b&non-blocking=1&event-type=T")
     assert asked.conditions() == (("source", "a"), ("source", "b"), ("event-type", "T"))
     assert asked.non_blocking
@@ -107,13 +101,11 @@ def test_what_is_not_of_the_protocol_is_for_filters():
         ("text/event-stream", EVENTS),
     ],
 )
-def test_the_form_is_by_accept(accept, form):
-    """A substring, as in Ztreamy."""
+def test_accept_header_selects_wire_format(accept, form):
     assert request(accept=accept).form() is form
 
 
-def test_long_polls_have_forms_of_their_own():
-    """JSON and gzip, where they are asked for."""
+def test_long_poll_negotiates_json_and_gzip():
     assert request(accept="application/json, text/javascript, */*; q=0.01").takes_json
     assert not request(accept="*/*").takes_json
     assert request(accept_encoding="gzip").takes_gzip
@@ -130,13 +122,11 @@ def test_long_polls_have_forms_of_their_own():
         ("a;x=y;q=0.3", {"a": 0.3}),
     ],
 )
-def test_weights(header, found):
-    """What is none is passed over."""
+def test_accept_encoding_weights_are_parsed_and_invalid_ones_ignored(header, found):
     assert qualities(header) == found
 
 
-def test_tokens():
-    """Bearer and one; another scheme is as none."""
+def test_only_bearer_authorization_yields_a_token():
     assert request(authorization="bearer abc").token() == "abc"
     assert request(authorization="Basic abc").token() is None
     assert request().token() is None
@@ -149,8 +139,7 @@ def socket(query="", **headers):
     return StreamRequest("GET", "/events/stream", query, named, "1.1", keep_alive=False, websocket=True)
 
 
-def test_a_websocket_may_have_its_token_in_the_url():
-    """Browsers can set no header there; others have it in the header only, and it is never a filter's condition."""
+def test_only_websocket_may_pass_token_in_url():
     assert socket("access_token=a.b~c").token() == "a.b~c"
     assert (
         socket(
@@ -164,13 +153,12 @@ def test_a_websocket_may_have_its_token_in_the_url():
 
 
 @pytest.mark.parametrize("query", ["access_token=", "access_token=a%20b", "access_token=a%0d%0ab"])
-def test_a_token_in_the_url_that_is_none(query):
-    """As in the header."""
+def test_malformed_url_token_is_rejected(query):
     with pytest.raises(Unauthorized):
         socket(query).token()
 
 
-def test_one_token_is_enough():
-    """RFC 6750, 2: a client must not use two ways at once."""
+def test_token_in_both_header_and_url_is_rejected():
+    """RFC 6750, 2 forbids using two methods at once."""
     with pytest.raises(Unauthorized, match="one in the URL"):
         socket("access_token=abc", authorization="Bearer abc").token()

@@ -1,4 +1,4 @@
-"""The stream port over real sockets: what each access answers, and to whom."""
+"""Tests for the stream port's endpoints, over real sockets."""
 
 from __future__ import annotations
 
@@ -24,8 +24,7 @@ from ..serving import Client, item, on_uvloop, serving
 DEFLATE = "Accept-Encoding: deflate;q=1, identity;q=0.5"
 
 
-async def test_a_consumer_gets_what_is_published():
-    """The head at once, each batch one chunk of whole items with nothing between them."""
+async def test_consumer_receives_published_batch_as_one_chunk():
     async with serving() as port:
         consumer = await port.follow()
         assert consumer.headers["content-type"] == "application/ztreamy-stream"
@@ -60,8 +59,7 @@ async def test_a_consumer_gets_what_is_published():
         ("/events/priority", "deflate", False),
     ],
 )
-async def test_compression_is_chosen_by_the_path_and_the_client(path, accept_encoding, deflated):
-    """As Ztreamy has it, but never 400 or 406 for a header that says something else."""
+async def test_compression_is_chosen_by_endpoint_and_accept_encoding(path, accept_encoding, deflated):
     async with serving() as port:
         consumer = await port.follow(path, f"Accept-Encoding: {accept_encoding}")
         assert (consumer.headers.get("content-encoding") == "deflate") is deflated
@@ -70,8 +68,7 @@ async def test_compression_is_chosen_by_the_path_and_the_client(path, accept_enc
 
 
 @on_uvloop
-async def test_newcomers_to_the_compressed_stream_and_the_elders_all_read_on():
-    """Joins between batches, histories, and merges of groups, over the wire."""
+async def test_compressed_consumers_joining_at_any_time_decode_all_events():
     async with serving() as port:
         consumers, expected = [], []
         for number in range(60):
@@ -87,8 +84,7 @@ async def test_newcomers_to_the_compressed_stream_and_the_elders_all_read_on():
 
 
 @pytest.mark.parametrize("access", ["stream", "compressed", "priority"])
-async def test_who_comes_back_gets_what_it_missed(access):
-    """From its last item on, and then live; an unknown id gets all that is kept (facts 1.4)."""
+async def test_reconnecting_consumer_gets_missed_events_then_live_events(access):
     async with serving({"window_s": 60, "window_most_s": 60}) as port:
         await port.publish(1, 2, 3)
         await until(lambda: port.stream.sent)
@@ -109,8 +105,7 @@ async def test_who_comes_back_gets_what_it_missed(access):
             assert consumer.nothing_more()
 
 
-async def test_who_saw_an_item_that_is_still_to_leave_does_not_get_it_again():
-    """It came from /priority, and goes on at /stream."""
+async def test_pending_event_seen_on_priority_is_not_sent_again():
     async with serving({"window_s": 60, "window_most_s": 60}) as port:
         await port.publish(1)
         await until(lambda: port.stream.sent)
@@ -125,8 +120,7 @@ async def test_who_saw_an_item_that_is_still_to_leave_does_not_get_it_again():
         assert await compressed.ids(2) == ["3", "4"]
 
 
-async def test_priority_does_not_wait_for_the_window():
-    """The item is at the relay while the window is open."""
+async def test_priority_endpoint_has_no_batching_delay():
     async with serving({"window_s": 600, "window_most_s": 600}) as port:
         await port.publish(1)
         await until(lambda: port.stream.sent)
@@ -136,8 +130,7 @@ async def test_priority_does_not_wait_for_the_window():
         assert port.stream.sent == 1
 
 
-async def test_lines_of_json():
-    """By Accept, on both streams; each line ends with CRLF (facts 1.7)."""
+async def test_ldjson_is_served_plain_and_compressed():
     async with serving() as port:
         plain = await port.follow("/events/stream", "Accept: application/x-ldjson")
         compressed = await port.follow("/events/compressed", "Accept: application/x-ldjson")
@@ -149,8 +142,7 @@ async def test_lines_of_json():
         assert [json.loads(line)["Event-Id"] for line in text.splitlines()] == ["1", "2"]
 
 
-async def test_server_sent_events():
-    """By Accept; a browser says itself what it has seen."""
+async def test_server_sent_events_resume_from_last_event_id():
     async with serving() as port:
         await port.publish(1, 2)
         page = await port.follow(
@@ -164,8 +156,7 @@ async def test_server_sent_events():
 
 
 @on_uvloop
-async def test_http_1_0_has_no_chunks():
-    """The body is the items, and goes on."""
+async def test_http_1_0_response_is_not_chunked():
     async with serving() as port:
         plain = await port.follow(version="1.0")
         compressed = await port.follow("/events/compressed", version="1.0")
@@ -177,8 +168,7 @@ async def test_http_1_0_has_no_chunks():
         assert await compressed.reader.readexactly(2) == b"\x78\x9c"
 
 
-async def test_a_long_poll_is_answered_at_once_or_with_the_next_batch():
-    """Nothing to say: it waits; JSON and gzip where they are asked for; the connection stays."""
+async def test_long_poll_returns_available_events_or_waits_for_next_batch():
     async with serving() as port:
         client = await port.connect()
         await client.ask("GET", "/events/long-polling")
@@ -195,25 +185,23 @@ async def test_a_long_poll_is_answered_at_once_or_with_the_next_batch():
         await until(lambda: not port.server._readers)
 
 
-async def test_who_polls_for_much_gets_it_in_parts(monkeypatch):
-    """The oldest first, each from the last that it was given; who says how many it wants gets the newest."""
+async def test_long_poll_pages_through_large_history(monkeypatch):
     monkeypatch.setattr(server, "_POLLED", 2)
     async with serving() as port:
         await port.publish(1, 2, 3, 4, 5)
-        client, last, got = await port.connect(), "unknown", []
+        client, last, received = await port.connect(), "unknown", []
         for _ in range(3):
             await client.ask("GET", f"/events/long-polling?last-seen={last}")
             assert await client.head() == 200
-            got.append([each.event_id for each in ItemReader().feed(await client.body())])
-            last = got[-1][-1]
-        assert got == [["1", "2"], ["3", "4"], ["5"]]
+            received.append([each.event_id for each in ItemReader().feed(await client.body())])
+            last = received[-1][-1]
+        assert received == [["1", "2"], ["3", "4"], ["5"]]
         await client.ask("GET", "/events/long-polling?past-events-limit=3")
         await client.head()
         assert [each.event_id for each in ItemReader().feed(await client.body())] == ["3", "4", "5"]
 
 
-async def test_a_filter_is_prepared_before_it_is_needed():
-    """Whoever waits for that does not hold up the others; without a filter there is nothing to prepare."""
+async def test_filter_is_prepared_before_feed_is_selected():
     asked = []
 
     def select(feed, conditions):
@@ -234,8 +222,7 @@ async def test_a_filter_is_prepared_before_it_is_needed():
             asked.clear()
 
 
-async def test_a_poll_that_does_not_block_may_be_empty():
-    """An empty list, or nothing at all."""
+async def test_non_blocking_poll_returns_empty_response():
     async with serving() as port:
         client = await port.connect()
         path = "/events/long-polling?past-events-limit=5&non-blocking=1"
@@ -247,8 +234,7 @@ async def test_a_poll_that_does_not_block_may_be_empty():
         assert client.headers["content-length"] == "0"
 
 
-async def test_a_poll_ends_after_a_while():
-    """With nothing, which clients take for: ask again."""
+async def test_long_poll_times_out_with_empty_response():
     async with serving(gate={"poll_s": 0.01}) as port:
         client = await port.connect()
         await client.ask("GET", "/events/long-polling")
@@ -257,8 +243,7 @@ async def test_a_poll_ends_after_a_while():
 
 
 @on_uvloop
-async def test_clients_that_leave_are_not_waited_for():
-    """A poll and consumers of each kind: nothing is left of them, though nothing was sent."""
+async def test_disconnected_clients_are_removed_while_stream_is_idle():
     async with serving() as port:
         for path in ("stream", "compressed", "priority"):
             await port.follow(f"/events/{path}")
@@ -291,8 +276,7 @@ async def test_clients_that_leave_are_not_waited_for():
         ("POST", "/events/publish", 400),
     ],
 )
-async def test_what_is_not_there(method, path, status):
-    """404 and 405 as in Ztreamy, SEPA's error object, and the connection stays for the next request."""
+async def test_invalid_path_or_method_gets_error_and_keeps_connection(method, path, status):
     async with serving() as port:
         client = await port.request(method, path)
         assert client.status == status
@@ -303,8 +287,7 @@ async def test_what_is_not_there(method, path, status):
         assert await client.head() == 200
 
 
-async def test_head_and_options():
-    """The head without a body, and the answer that a browser asks for beforehand."""
+async def test_head_returns_headers_and_options_allows_cors():
     async with serving() as port:
         client = await port.request("HEAD", "/events/compressed")
         assert client.headers["content-encoding"] == "deflate"
@@ -315,8 +298,8 @@ async def test_head_and_options():
         assert "content-type" in client.headers["access-control-allow-headers"].lower()
 
 
-async def test_too_many_consumers_are_told_to_come_back():
-    """503 and Retry-After: after a 4xx a client never would (facts 1.9)."""
+async def test_consumer_over_limit_gets_503_with_retry_after():
+    """Ztreamy's clients never reconnect after a 4xx."""
     async with serving(gate={"consumers": 1}) as port:
         await port.follow()
         client = await port.request("GET", "/events/stream")
@@ -327,16 +310,14 @@ async def test_too_many_consumers_are_told_to_come_back():
         await port.follow()
 
 
-async def test_too_many_connections_are_told_to_come_back():
-    """Those that do not follow have a limit of their own."""
+async def test_connection_over_socket_limit_gets_503():
     async with serving(limits={"sockets": 1}) as port:
         await port.connect()
         client = await port.connect()
         assert await client.head() == 503
 
 
-async def test_who_says_nothing_is_cut():
-    """A head that does not come, and a connection that is not used any more."""
+async def test_idle_connections_are_aborted_but_consumers_stay():
     async with serving(gate={"header_timeout_s": 40, "keep_alive_s": 40}) as port:
         silent = await port.connect()
         idle = await port.request("GET", "/")
@@ -351,8 +332,7 @@ async def test_who_says_nothing_is_cut():
 
 
 @on_uvloop
-async def test_the_end_of_the_server_ends_responses_cleanly():
-    """The last chunk, and an empty answer: clients come back with what they saw last."""
+async def test_server_shutdown_ends_responses_cleanly():
     async with serving() as port:
         plain, compressed = await port.follow(), await port.follow("/events/compressed")
         poll = await port.connect()
@@ -366,8 +346,7 @@ async def test_the_end_of_the_server_ends_responses_cleanly():
         assert port.server.consumers == 0
 
 
-async def test_the_end_of_a_stream_ends_its_consumers():
-    """Those of other streams stay."""
+async def test_closing_stream_ends_its_consumers():
     async with serving() as port:
         consumer = await port.follow()
         await port.publish(1)
@@ -377,34 +356,33 @@ async def test_the_end_of_a_stream_ends_its_consumers():
         assert (await port.request("GET", "/events/stream")).status == 404
 
 
-KNOWN = {
+ACCESS_BY_TOKEN = {
     "all": Access("ann"),
     "other": Access("bob", rights=Rights(follow=frozenset({"x"}), publish=frozenset({"x"}))),
     "query": Access("cyd", scopes=frozenset({Scope.QUERY})),
 }
 
 
-class Bouncer:
+class FixedTokenAuthority:
     """An authority that knows three tokens."""
 
-    def known(self, token):  # noqa: ARG002 - an authority's own form
+    def known(self, token):  # noqa: ARG002 - signature of `Authority`
         return None
 
     async def access(self, token):
-        if token not in KNOWN:
+        if token not in ACCESS_BY_TOKEN:
             raise Unauthorized("no token")
-        return KNOWN[token]
+        return ACCESS_BY_TOKEN[token]
 
-    def listen(self, changed):  # noqa: ARG002 - an authority's own form
+    def listen(self, changed):  # noqa: ARG002 - signature of `Authority`
         return lambda: None
 
 
 @pytest.mark.parametrize(
     ("token", "status"), [("all", 200), ("other", 403), ("query", 403), ("wrong", 401), ("", 401)]
 )
-async def test_tokens(token, status):
-    """Scopes, and rights to single streams; without a token nobody learns what is there."""
-    async with serving(authority=Bouncer()) as port:
+async def test_token_scopes_and_stream_rights_are_enforced(token, status):
+    async with serving(authority=FixedTokenAuthority()) as port:
         header = f"Authorization: Bearer {token}" if token else "X-No: token"
         for path in ("stream", "priority", "long-polling?non-blocking=1"):
             assert (await port.request("GET", f"/events/{path}", header)).status == status
@@ -415,8 +393,7 @@ async def test_tokens(token, status):
 
 
 @on_uvloop
-async def test_over_tls(tmp_path):
-    """Streams, errors, and one that does not read; in the same lanes as the others."""
+async def test_fast_and_slow_tls_consumers_receive_all_events(tmp_path):
     authority = LocalAuthority(tmp_path)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(authority.certificate, authority.key)

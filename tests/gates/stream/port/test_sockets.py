@@ -1,4 +1,4 @@
-"""Sockets that several processes can have."""
+"""Tests for listening sockets that several processes share."""
 
 from __future__ import annotations
 
@@ -9,20 +9,18 @@ import pytest
 from triplewire.gates.stream.port.connections import bound, listening
 
 
-def closed(sockets):
+def close_all(sockets):
     for opened in sockets:
         opened.close()
 
 
-def test_all_addresses_of_a_host_have_the_same_port():
-    """Any free one where 0 is asked for."""
+def test_all_addresses_of_a_host_get_the_same_port():
     sockets = listening("localhost", 0)
     assert len({opened.getsockname()[1] for opened in sockets}) == 1
-    closed(sockets)
+    close_all(sockets)
 
 
-def test_a_port_is_shared_by_those_who_say_so():
-    """The one who holds it does not listen, and gets no connection."""
+def test_shared_port_can_be_bound_only_with_shared_flag():
     (held,) = listening("127.0.0.1", 0, shared=True)
     worker = bound(held.family, held.getsockname(), shared=True)
     worker.listen()
@@ -32,4 +30,4 @@ def test_a_port_is_shared_by_those_who_say_so():
         accepted.close()
     with pytest.raises(OSError, match="in use"):
         bound(held.family, held.getsockname())
-    closed([held, worker])
+    close_all([held, worker])

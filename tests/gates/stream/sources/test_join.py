@@ -1,4 +1,4 @@
-"""Streams made of streams."""
+"""Tests for streams that join or filter other streams."""
 
 from __future__ import annotations
 
@@ -19,16 +19,15 @@ from triplewire.gates.stream.sources.join import JoinedSource
 LIMITS = LimitsConfig()
 
 
-def passing(**settings):
+def configured_filter(**settings):
     return passing_of("f", StreamConfig(kind="filter", of=("events",), **settings), LIMITS)
 
 
-async def test_a_join_takes_the_items_of_several():
-    """From now on, each stream's in its order, at once whatever their windows; it adds its own id."""
+async def test_join_forwards_new_events_of_all_inputs_in_order():
     one, other = (opened(name, window_s=30.0, window_most_s=30.0) for name in "ab")
     joined = opened("both")
     one.take([item("old")], "us")
-    async with running(JoinedSource(joined, [one, other], passing()).run()):
+    async with running(JoinedSource(joined, [one, other], configured_filter()).run()):
         one.take([item("a1"), item("a2")], "us")
         other.take([item("b1")], "us")
         await until(lambda: len(joined.history) == 3)
@@ -40,10 +39,9 @@ async def test_a_join_takes_the_items_of_several():
     assert last.aggregator_ids == (one.source_id, joined.source_id)
 
 
-async def test_what_is_in_two_of_them_comes_once():
-    """By its id."""
+async def test_event_in_two_inputs_is_forwarded_once():
     one, other, joined = opened("a"), opened("b"), opened("both")
-    async with running(JoinedSource(joined, [one, other], passing()).run()):
+    async with running(JoinedSource(joined, [one, other], configured_filter()).run()):
         one.take([item("same")], "us")
         other.take([item("same")], "us")
         other.take([item("end")], "us")
@@ -51,10 +49,12 @@ async def test_what_is_in_two_of_them_comes_once():
     assert sorted(kept(joined)) == ["end", "same"]
 
 
-async def test_a_ring_comes_to_rest():
-    """An item that has been here is not taken again."""
+async def test_cyclic_joins_do_not_loop_events():
     one, other = opened("a", history_items=1), opened("b", history_items=1)
-    there, back = JoinedSource(other, [one], passing()), JoinedSource(one, [other], passing())
+    there, back = (
+        JoinedSource(other, [one], configured_filter()),
+        JoinedSource(one, [other], configured_filter()),
+    )
     async with running(there.run()), running(back.run()):
         for number in range(3):
             one.take([item(f"e{number}")], "us")
@@ -63,8 +63,7 @@ async def test_a_ring_comes_to_rest():
     assert (one.counts.taken, other.counts.taken) == (3, 3)
 
 
-async def test_a_filter_passes_some():
-    """As in URLs, and by a function that remembers."""
+async def test_filter_stream_applies_conditions_and_stateful_plugin():
     module = types.ModuleType("filters_for_a_test")
 
     class EachSourceOnce:
@@ -79,7 +78,9 @@ async def test_a_filter_passes_some():
     module.once = EachSourceOnce
     sys.modules[module.__name__] = module
     try:
-        chosen = passing(only=("event-type=alarm", "event-type=fire"), python="filters_for_a_test:once")
+        chosen = configured_filter(
+            only=("event-type=alarm", "event-type=fire"), python="filters_for_a_test:once"
+        )
     finally:
         del sys.modules[module.__name__]
     events, alarms = opened(), opened("alarms")
@@ -97,10 +98,9 @@ async def test_a_filter_passes_some():
     assert kept(alarms) == ["e2", "e4"]
 
 
-async def test_what_is_let_go_of_is_told():
-    """Where a source is faster than its reader, for longer than it keeps: counted, and by a marker with the times."""
+async def test_evicted_events_are_counted_and_replaced_by_gap_marker():
     one, joined = opened("a", history_items=2), opened("b")
-    source = JoinedSource(joined, [one], passing(only=("event-type=none", "source=src-1")))
+    source = JoinedSource(joined, [one], configured_filter(only=("event-type=none", "source=src-1")))
     before = time.time()
     one.take([item(f"e{number}", event_type="none") for number in range(5)], "us")
     async with running(source.run()):
@@ -115,20 +115,18 @@ async def test_what_is_let_go_of_is_told():
     assert marker.source_id == joined.source_id
 
 
-async def test_a_marker_of_a_gap_passes():
-    """What is missing might have passed."""
+async def test_gap_marker_passes_filter_stream():
     news, some = opened("a"), opened("b")
     marker = gap_item(Missing("ab", "them", 1, 2), news.source_id)
-    async with running(JoinedSource(some, [news], passing(only=("source=other",))).run()):
+    async with running(JoinedSource(some, [news], configured_filter(only=("source=other",))).run()):
         news.take([item("e1"), marker, item("e2", source_id="other")], "us")
         await until(lambda: "e2" in kept(some))
     assert kept(some) == [marker.event_id, "e2"]
 
 
-async def test_it_ends_when_its_streams_have():
-    """And has passed on the last by then."""
+async def test_join_ends_after_forwarding_last_events_of_inputs():
     one, joined = opened("a"), opened("b")
-    source = asyncio.create_task(JoinedSource(joined, [one], passing()).run())
+    source = asyncio.create_task(JoinedSource(joined, [one], configured_filter()).run())
     await asyncio.sleep(0)
     one.take([item("e1")], "us")
     one.close()

@@ -1,4 +1,4 @@
-"""Names for the blank nodes of an item."""
+"""Tests for replacing the blank nodes of an event by IRIs."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ BODY = b'<urn:a> <urn:p> [ <urn:q> _:x ] . _:x <urn:q> "_:x" . [] <urn:p> (1 2) 
 
 
 def read(body=BODY, format_=RdfFormat.TURTLE):
-    """As feeding reads it: with other labels each time."""
+    """Convert a body to N-Triples as the store sink does, with new blank node labels each time."""
     return to_ntriples([Document(body, format_)], "urn:g", 100)
 
 
@@ -24,8 +24,7 @@ def triples(text):
     return pyoxigraph.Dataset(pyoxigraph.parse(text, format=RdfFormat.N_TRIPLES))
 
 
-def test_the_same_item_has_the_same_names_each_time():
-    """Whatever labels its nodes are given; another item's are others."""
+def test_same_event_gets_same_iris_and_other_event_different_ones():
     assert read() != read()
     named = skolemized(read(), "1 e1")
     assert named == skolemized(read(), "1 e1")
@@ -34,8 +33,7 @@ def test_the_same_item_has_the_same_names_each_time():
     )
 
 
-def test_it_says_the_same():
-    """The graph with IRIs is the one with blank nodes, but for their names; literals that look like nodes stay."""
+def test_skolemized_graph_is_isomorphic_to_original():
     named = skolemized(read(), "1")
     assert "_:" not in named.replace('"_:x"', "")
     assert '"_:x"' in named
@@ -47,21 +45,18 @@ def test_it_says_the_same():
     assert len(whole) == 8
 
 
-def test_nodes_in_triple_terms_are_named_too():
-    """RDF 1.2: a triple may be what another one is about, to any depth."""
+def test_blank_nodes_in_triple_terms_are_skolemized():
     body = b"_:a <urn:r> <<( _:b <urn:p> <<( _:a <urn:p> 1 )>> )>> ."
     named = skolemized(read(body), "1")
     assert "_:" not in named
     assert len(set(re.findall("urn:uuid:[^>]*", named))) == 2
 
 
-def test_without_blank_nodes_nothing_is_touched():
-    """Not even read."""
+def test_text_without_blank_nodes_is_returned_unparsed():
     assert skolemized("<a> <b> nonsense", "1") == "<a> <b> nonsense"
 
 
-def test_every_syntax_keeps_its_order():
-    """The names follow from the places of the nodes."""
+def test_skolemization_is_deterministic_for_json_ld_and_rdf_xml():
     documents = {
         RdfFormat.JSON_LD: b'[{"urn:p": {"urn:q": 1}}, {"urn:p": [{"urn:q": 2}, {"@id": "_:x"}]}]',
         RdfFormat.RDF_XML: b"<r:RDF xmlns:r='http://www.w3.org/1999/02/22-rdf-syntax-ns#' xmlns:e='urn:e:'>"
@@ -76,8 +71,7 @@ def test_every_syntax_keeps_its_order():
 
 
 @given(st.lists(st.tuples(st.integers(0, 5), st.integers(0, 5)), min_size=1))
-def test_nodes_stay_apart(edges):
-    """As many names as nodes, whatever graph it is."""
+def test_distinct_blank_nodes_get_distinct_iris(edges):
     body = "".join(f"_:n{one} <urn:p> _:n{other} .\n" for one, other in edges)
     named = skolemized(read(body.encode()), "1")
     nodes = {each for edge in edges for each in edge}

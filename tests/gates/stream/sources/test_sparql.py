@@ -1,4 +1,4 @@
-"""A stream of the changes of an answer."""
+"""Tests for streams that carry the notifications of a SPARQL subscription."""
 
 from __future__ import annotations
 
@@ -30,17 +30,16 @@ def put(*values):
 
 @pytest.fixture
 async def broker():
-    made = Running()
-    yield made
-    await made.scheduler.close()
+    created = Running()
+    yield created
+    await created.scheduler.close()
 
 
 def items(stream):
     return [entry.item for entry in stream.history]
 
 
-async def test_each_notification_is_an_item(broker):
-    """The first results, what came, what went, and both; as WebSocket clients get them."""
+async def test_each_notification_becomes_one_event(broker):
     stream = opened("answers")
     source = SparqlSource(stream, Query(VALUES), broker.scheduler, LimitsConfig())
     await broker.scheduler.submit(put(1))
@@ -50,21 +49,20 @@ async def test_each_notification_is_an_item(broker):
             count = len(stream.history)
             await broker.scheduler.submit(change)
             await until(lambda count=count: len(stream.history) == count + 1)
-    found = items(stream)
-    assert [each.event_type for each in found] == ["first", "added", "removed", "changed"]
-    assert {each.syntax for each in found} == {"application/sparql-results+json"}
-    told = [decode_broker(each.body) for each in found]
-    assert all(isinstance(each, Notification) for each in told)
-    assert [each.event_id for each in found] == [f"{each.spuid}#{each.sequence}" for each in told]
-    assert [each.sequence for each in told] == [0, 1, 2, 3]
-    rows = [json.loads(each.body)["notification"]["addedResults"]["results"]["bindings"] for each in found]
+    results = items(stream)
+    assert [each.event_type for each in results] == ["first", "added", "removed", "changed"]
+    assert {each.syntax for each in results} == {"application/sparql-results+json"}
+    notifications = [decode_broker(each.body) for each in results]
+    assert all(isinstance(each, Notification) for each in notifications)
+    assert [each.event_id for each in results] == [f"{each.spuid}#{each.sequence}" for each in notifications]
+    assert [each.sequence for each in notifications] == [0, 1, 2, 3]
+    rows = [json.loads(each.body)["notification"]["addedResults"]["results"]["bindings"] for each in results]
     assert [[row["v"]["value"] for row in each] for each in rows] == [["1"], ["2"], [], ["3"]]
-    assert {each.source_id for each in found} == {stream.source_id}
-    assert found[0].aggregator_ids == (stream.source_id,)
+    assert {each.source_id for each in results} == {stream.source_id}
+    assert results[0].aggregator_ids == (stream.source_id,)
 
 
-async def test_triples_come_as_turtle(broker):
-    """Those that go in an item of their own, before those that come; an empty first answer is an item, too."""
+async def test_construct_changes_become_removed_and_added_turtle_events(broker):
     stream = opened("graph")
     source = SparqlSource(stream, Query(GRAPH), broker.scheduler, LimitsConfig())
     async with running(source.run()):
@@ -75,16 +73,15 @@ async def test_triples_come_as_turtle(broker):
         await until(lambda: len(stream.history) == 4)
         await broker.scheduler.submit(Update("DELETE WHERE { ?s <urn:v> ?v }"))
         await until(lambda: len(stream.history) == 5)
-    found = items(stream)
-    assert [each.event_type for each in found] == ["first", "added", "removed", "added", "removed"]
-    assert {each.syntax for each in found} == {"text/turtle"}
-    values = [[quad.subject.value for quad in parse(each.body, format=RdfFormat.TURTLE)] for each in found]
+    results = items(stream)
+    assert [each.event_type for each in results] == ["first", "added", "removed", "added", "removed"]
+    assert {each.syntax for each in results} == {"text/turtle"}
+    values = [[quad.subject.value for quad in parse(each.body, format=RdfFormat.TURTLE)] for each in results]
     assert values == [[], ["urn:s1"], ["urn:s1"], ["urn:s2"], ["urn:s2"]]
     assert len(set(kept(stream))) == 5
 
 
-async def test_a_select_over_such_names_is_no_graph(broker):
-    """The form of the query decides."""
+async def test_select_with_triple_variable_names_is_not_treated_as_graph(broker):
     stream = opened("rows")
     query = Query("SELECT ?subject ?predicate ?object { ?subject ?predicate ?object }")
     async with running(SparqlSource(stream, query, broker.scheduler, LimitsConfig()).run()):
@@ -92,8 +89,7 @@ async def test_a_select_over_such_names_is_no_graph(broker):
     assert items(stream)[0].syntax == "application/sparql-results+json"
 
 
-async def test_a_query_that_can_t_be_held_is_tried_again(broker):
-    """It may be the store's fault; why is in the broker's health."""
+async def test_failing_subscription_is_retried_and_reported(broker):
     stream = opened("wrong")
     source = SparqlSource(
         stream,
@@ -107,8 +103,7 @@ async def test_a_query_that_can_t_be_held_is_tried_again(broker):
     assert source.subscriptions == 0
 
 
-async def test_a_subscription_that_ends_is_made_again(broker):
-    """With first results, and other ids."""
+async def test_ended_subscription_is_recreated_with_initial_results(broker):
     stream = opened("answers")
     source = SparqlSource(stream, Query(VALUES), broker.scheduler, LimitsConfig())
     async with running(source.run()):
@@ -121,8 +116,7 @@ async def test_a_subscription_that_ends_is_made_again(broker):
     assert [each.event_type for each in items(stream)] == ["first", "first"]
 
 
-async def test_it_ends_with_the_stream_s_task(broker):
-    """And leaves the scheduler."""
+async def test_canceling_source_unsubscribes(broker):
     stream = opened("answers")
     async with running(SparqlSource(stream, Query(VALUES), broker.scheduler, LimitsConfig()).run()):
         await until(lambda: len(stream.history) == 1)
@@ -130,8 +124,7 @@ async def test_it_ends_with_the_stream_s_task(broker):
     assert broker.scheduler.subscribers == 0
 
 
-def test_the_query_may_be_in_a_profile(tmp_path):
-    """With forced bindings and its graphs; those of the settings go before."""
+def test_query_is_loaded_from_jsap_with_setting_overrides(tmp_path):
     profile = tmp_path / "p.jsap"
     profile.write_text(
         json.dumps(
@@ -149,9 +142,9 @@ def test_the_query_may_be_in_a_profile(tmp_path):
         )
     )
     settings = {"kind": "subscription", "jsap": str(profile), "id": "V"}
-    found = query_of("streams.s", StreamConfig(**settings, bindings={"s": "urn:s9"}))
-    assert "<urn:s9>" in found.sparql
-    assert found.default_graphs == ("urn:g",)
+    results = query_of("streams.s", StreamConfig(**settings, bindings={"s": "urn:s9"}))
+    assert "<urn:s9>" in results.sparql
+    assert results.default_graphs == ("urn:g",)
     assert query_of("streams.s", StreamConfig(**settings, default_graphs=("urn:h",))).default_graphs == (
         "urn:h",
     )
@@ -160,7 +153,6 @@ def test_the_query_may_be_in_a_profile(tmp_path):
             query_of("streams.s", StreamConfig(**settings | wrong))
 
 
-def test_the_query_as_it_is():
-    """With its graphs."""
+def test_inline_query_keeps_its_configured_graphs():
     settings = StreamConfig(kind="subscription", query=VALUES, named_graphs=("urn:g",))
     assert query_of("streams.s", settings) == Query(VALUES, (), ("urn:g",))

@@ -1,4 +1,4 @@
-"""From a stream into the store."""
+"""Tests for storing the RDF of a stream's events in a graph."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ from triplewire.gates.stream.stream import open_stream
 GRAPH = "urn:graph"
 
 
-class Writes:
-    """A store that notes what it is told, is held up while `gate` is not set, and fails as it is told."""
+class FakeWriter:
+    """A store that records writes, blocks while `gate` is clear, and raises the errors in `failures`."""
 
     def __init__(self):
         self.texts = []
@@ -48,14 +48,13 @@ class Writes:
         return Updated()
 
 
-def stored(writes, **settings):
+def store_sink(writes, **settings):
     return StoreSink(opened(**settings), GRAPH, writes, 100)
 
 
-async def test_what_items_say_is_in_the_graph():
-    """In a real store, in every RDF syntax; blank nodes of two items are two; others are in the stream only."""
+async def test_rdf_events_are_stored_in_graph_and_others_are_skipped():
     broker = Running()
-    feed = stored(broker.scheduler)
+    feed = store_sink(broker.scheduler)
     try:
         async with running(feed.run()):
             await feed.publish(
@@ -77,10 +76,9 @@ async def test_what_items_say_is_in_the_graph():
         await broker.scheduler.close()
 
 
-async def test_many_items_are_one_update():
-    """In their order."""
-    writes = Writes()
-    feed = stored(writes)
+async def test_events_are_stored_in_batched_updates():
+    writes = FakeWriter()
+    feed = store_sink(writes)
     await feed.publish([item(f"e{n}", b"<urn:a> <urn:p> %d ." % n) for n in range(150)], "us")
     async with running(feed.run()):
         await until(lambda: not feed.behind)
@@ -89,11 +87,10 @@ async def test_many_items_are_one_update():
     assert {(write.graph, write.edit.name) for write in writes.texts} == {(GRAPH, "MERGE")}
 
 
-async def test_a_publisher_that_is_faster_is_refused():
-    """With 503, once so many wait; nothing of it is in the stream; later it goes on."""
-    writes = Writes()
+async def test_publisher_gets_503_while_backlog_is_full():
+    writes = FakeWriter()
     writes.gate.clear()
-    feed = stored(writes, history_items=3000)
+    feed = store_sink(writes, history_items=3000)
     async with running(feed.run()):
         await feed.publish([item(f"e{n}") for n in range(MOST_BEHIND)], "us")
         with pytest.raises(Overloaded, match="wait to be stored") as refused:
@@ -106,11 +103,10 @@ async def test_a_publisher_that_is_faster_is_refused():
         await until(lambda: feed.stored == MOST_BEHIND + 1)
 
 
-async def test_the_bound_is_within_what_is_kept():
-    """So that nothing is let go of before it is stored."""
-    writes = Writes()
+async def test_backlog_limit_is_half_of_small_history():
+    writes = FakeWriter()
     writes.gate.clear()
-    feed = stored(writes, history_items=10)
+    feed = store_sink(writes, history_items=10)
     async with running(feed.run()):
         for number in range(5):
             await feed.publish([item(f"e{number}")], "us")
@@ -122,34 +118,32 @@ async def test_the_bound_is_within_what_is_kept():
     "bounds",
     [{"history_items": 50}, {"history_bytes": 2_000}, {"history_bytes": 10}, {"history_s": 0.001}],
 )
-async def test_what_is_not_stored_yet_is_not_let_go_of(bounds):
-    """One body can have more than is kept, or a store take long: who was answered is stored; then the bounds count."""
-    writes = Writes()
+async def test_unstored_events_are_not_evicted(bounds):
+    writes = FakeWriter()
     writes.gate.clear()
-    feed = stored(writes, **bounds)
+    feed = store_sink(writes, **bounds)
     async with running(feed.run()):
         await feed.publish([item(f"e{n}", b"<urn:a> <urn:p> %d ." % n) for n in range(500)], "us")
         await run_ready_tasks()
         assert len(feed.history) == 500
         writes.gate.set()
         await until(lambda: not feed.behind)
-    told = [int(line.split('"')[1]) for write in writes.texts for line in write.triples.splitlines()]
-    assert told == list(range(500))
+    reported = [int(line.split('"')[1]) for write in writes.texts for line in write.triples.splitlines()]
+    assert reported == list(range(500))
     assert (feed.stored, feed.missed) == (500, 0)
     assert len(feed.history) <= 50
     assert not feed.history.is_over
 
 
-async def test_what_is_held_is_bounded():
-    """By the bytes as well: while the stream is over its bounds a publisher is refused, however few items wait."""
-    writes = Writes()
+async def test_publisher_is_refused_while_history_exceeds_byte_limit():
+    writes = FakeWriter()
     writes.gate.clear()
-    feed = stored(writes, history_bytes=10_000)
+    feed = store_sink(writes, history_bytes=10_000)
     large = b"<urn:a> <urn:p> <urn:%s> ." % (b"x" * 6_000)
     async with running(feed.run()):
         for number in range(2):
             await feed.publish([item(f"e{number}", large)], "us")
-        with pytest.raises(Overloaded, match="2 items of events wait to be stored"):
+        with pytest.raises(Overloaded, match=r"2 events .* wait to be stored"):
             await feed.publish([item("e2", large)], "us")
         writes.gate.set()
         await until(lambda: not feed.behind)
@@ -157,10 +151,9 @@ async def test_what_is_held_is_bounded():
         await until(lambda: feed.stored == 3)
 
 
-async def test_what_was_let_go_of_all_the_same_is_told():
-    """By a figure; it goes on with what is there."""
-    writes = Writes()
-    feed = stored(writes, history_items=2)
+async def test_events_evicted_before_storing_are_counted_as_missed():
+    writes = FakeWriter()
+    feed = store_sink(writes, history_items=2)
     feed.history.free_upto = lambda: math.inf
     await feed.publish([item(f"e{n}", b"<urn:a> <urn:p> %d ." % n) for n in range(5)], "us")
     async with running(feed.run()):
@@ -168,10 +161,9 @@ async def test_what_was_let_go_of_all_the_same_is_told():
     assert (feed.missed, feed.stored) == (3, 2)
 
 
-async def test_a_store_that_is_busy_is_asked_again():
-    """What fails for another reason is tried one by one, counted and passed over."""
-    writes = Writes()
-    feed = stored(writes)
+async def test_overloaded_store_is_retried_and_rejected_event_is_skipped():
+    writes = FakeWriter()
+    feed = store_sink(writes)
     writes.failures = [Overloaded("later"), EngineError("no"), EngineError("not the first")]
     await feed.publish([item("e1", b"<urn:a> <urn:p> 1 ."), item("e2", b"<urn:a> <urn:p> 2 .")], "us")
     async with running(feed.run()):
@@ -180,10 +172,9 @@ async def test_a_store_that_is_busy_is_asked_again():
     assert kept(feed) == ["e1", "e2"]
 
 
-async def test_a_large_item_is_read_beside_the_loop():
-    """And is stored like any other."""
-    writes = Writes()
-    feed = stored(writes)
+async def test_large_event_is_stored_completely():
+    writes = FakeWriter()
+    feed = store_sink(writes)
     body = b"".join(b"<urn:a> <urn:p> %d .\n" % number for number in range(2000))
     await feed.publish([item("e1", body)], "us")
     async with running(feed.run()):
@@ -191,10 +182,9 @@ async def test_a_large_item_is_read_beside_the_loop():
     assert writes.texts[0].triples.count("\n") == 2000
 
 
-async def test_it_ends_with_the_stream():
-    """When all is stored."""
-    writes = Writes()
-    feed = stored(writes)
+async def test_sink_ends_after_storing_last_event():
+    writes = FakeWriter()
+    feed = store_sink(writes)
     task = asyncio.create_task(feed.run())
     await feed.publish([item("e1")], "us")
     feed._feed.close()
@@ -202,8 +192,8 @@ async def test_it_ends_with_the_stream():
     assert feed.stored == 1
 
 
-class Kept:
-    """A kept stream that is stored, as the hub makes it, in a folder; it can be begun again."""
+class PersistentSink:
+    """A persistent stream with a store sink and checkpoint in `folder`, as the hub creates them."""
 
     def __init__(self, folder, writes, **settings):
         config = StreamConfig(keep=True, **settings)
@@ -213,25 +203,24 @@ class Kept:
         self.feed = StoreSink(self.stream, GRAPH, writes, 100, self.mark)
 
     async def stores(self, count):
-        """Run until that many items were stored, and no more wait."""
+        """Run the sink until it has stored `count` events and has no backlog."""
         async with running(self.feed.run()):
             await until(lambda: self.feed.stored == count and not self.feed.behind)
 
     def die(self):
-        """Its files are as they were, nothing is stored any more."""
+        """Simulate a crash by closing the files without storing anything more."""
         self.stream.history.close()
         self.mark.close()
 
 
 def body(number):
-    """An item with a node of its own."""
+    """Return an event body with its own blank node."""
     return b"<urn:%d> <urn:p> [ <urn:v> %d ] ." % (number, number)
 
 
-async def test_what_waited_is_stored_at_the_next_start(tmp_path):
-    """Where the stream is kept; once, in order, and not again at the start after that."""
-    writes = Writes()
-    before = Kept(tmp_path, writes)
+async def test_backlog_is_stored_once_after_restart(tmp_path):
+    writes = FakeWriter()
+    before = PersistentSink(tmp_path, writes)
     await before.feed.publish([item("e1", body(1))], "us")
     await before.stores(1)
     async with running(before.feed.run()):
@@ -240,7 +229,7 @@ async def test_what_waited_is_stored_at_the_next_start(tmp_path):
         await run_ready_tasks()
     before.die()
     for stored_then in (2, 0):
-        after = Kept(tmp_path, writes)
+        after = PersistentSink(tmp_path, writes)
         writes.gate.set()
         assert after.feed.behind == stored_then
         await after.stores(stored_then)
@@ -248,27 +237,25 @@ async def test_what_waited_is_stored_at_the_next_start(tmp_path):
     assert [write.triples.count("<urn:p>") for write in writes.texts] == [1, 2]
 
 
-async def test_what_waited_over_the_bounds_is_stored_at_the_next_start(tmp_path):
-    """The history is read before it is known what waits, and lets nothing of it go."""
-    writes = Writes()
-    before = Kept(tmp_path, writes, history_items=10)
+async def test_backlog_beyond_history_limit_is_stored_after_restart(tmp_path):
+    writes = FakeWriter()
+    before = PersistentSink(tmp_path, writes, history_items=10)
     await before.feed.publish([item("e0", body(0))], "us")
     await before.stores(1)
     await before.feed.publish([item(f"e{n}", body(n)) for n in range(1, 100)], "us")
     before.die()
-    after = Kept(tmp_path, writes, history_items=10)
+    after = PersistentSink(tmp_path, writes, history_items=10)
     assert after.feed.behind == 99
     await after.stores(99)
     assert (after.feed.missed, len(after.stream.history)) == (0, 10)
     after.die()
 
 
-async def test_what_was_stored_and_not_marked_is_there_once(tmp_path):
-    """The store has it, the mark has not: storing it again changes nothing, blank nodes and all."""
+async def test_storing_events_again_does_not_duplicate_blank_nodes(tmp_path):
     broker = Running()
     try:
         for _ in range(3):
-            kept_one = Kept(tmp_path, broker.scheduler)
+            kept_one = PersistentSink(tmp_path, broker.scheduler)
             if not kept_one.stream.history.last:
                 await kept_one.feed.publish([item(f"e{n}", body(n)) for n in range(5)], "us")
             await kept_one.stores(5)
@@ -280,11 +267,10 @@ async def test_what_was_stored_and_not_marked_is_there_once(tmp_path):
         await broker.scheduler.close()
 
 
-async def test_what_a_busy_store_did_not_take_in_the_end_is_not_marked(tmp_path):
-    """The broker ends, the store has no time: it is stored at the next start."""
-    writes = Writes()
+async def test_checkpoint_does_not_advance_if_store_is_overloaded_at_shutdown(tmp_path):
+    writes = FakeWriter()
     writes.failures = [Overloaded("later")] * 1000
-    before = Kept(tmp_path, writes)
+    before = PersistentSink(tmp_path, writes)
     await before.feed.publish([item("e1", body(1))], "us")
     task = asyncio.create_task(before.feed.run())
     await run_ready_tasks()
@@ -292,13 +278,13 @@ async def test_what_a_busy_store_did_not_take_in_the_end_is_not_marked(tmp_path)
     await asyncio.wait_for(task, 30)
     assert (before.feed.stored, before.feed.behind) == (0, 1)
     writes.failures = []
-    after = Kept(tmp_path, writes)
+    after = PersistentSink(tmp_path, writes)
     await after.stores(1)
     after.die()
 
 
-def published(broker, first):
-    """Publish numbered items one after the other until the broker is killed, at a random moment."""
+def publish_until_killed(broker, first):
+    """Publish numbered events until the broker is killed at a random time, and return the next number."""
     killer = threading.Timer(random.Random(first).uniform(0.2, 0.6), broker.kill)
     number = first
     with httpx.Client(trust_env=False, timeout=30) as client:
@@ -307,7 +293,7 @@ def published(broker, first):
                 items = b"".join(encode_item(item(str(n), body(n))) for n in range(number, number + 5))
                 headers = {"Content-Type": "application/ztreamy-event"}
                 answer = client.post(f"{broker.streams}/events/publish", content=items, headers=headers)
-                if answer.status_code == 503:  # it waits for the store
+                if answer.status_code == 503:  # The store's backlog is full.
                     continue
                 assert answer.status_code == 200
                 number += 5
@@ -315,12 +301,11 @@ def published(broker, first):
                     killer.start()
         except httpx.HTTPError:
             killer.join()
-            return number + 5  # the last five may have been taken, or not
+            return number + 5  # The last five may or may not have been accepted.
 
 
 @pytest.mark.slow
-def test_kill_9_of_the_broker_loses_nothing_and_stores_nothing_twice(tmp_path):
-    """At random moments, between taking and storing among them: the graph says what the stream has, each once."""
+def test_sigkill_neither_loses_nor_duplicates_stored_events(tmp_path):
     arguments = [
         "--data",
         str(tmp_path),
@@ -336,18 +321,18 @@ def test_kill_9_of_the_broker_loses_nothing_and_stores_nothing_twice(tmp_path):
     number = 0
     for _ in range(2):
         broker = RunningBroker.start(*arguments, memory=False)
-        number = published(broker, number)
+        number = publish_until_killed(broker, number)
     broker = RunningBroker.start(*arguments, memory=False)
     try:
         with httpx.Client(base_url=broker.http, trust_env=False, timeout=30) as client:
             wait_until(lambda: not client.get("/health").json()["streams"]["store_behind"])
             health = client.get("/health").json()["streams"]
             query = f"SELECT ?s ?v {{ GRAPH <{GRAPH}> {{ ?s <urn:p> ?node . ?node <urn:v> ?v }} }}"
-            found = client.get("/query", params={"query": query}).json()["results"]["bindings"]
+            results = client.get("/query", params={"query": query}).json()["results"]["bindings"]
             limits = {"past-events-limit": 100000, "non-blocking": 1}
             kept_items = client.get(f"{broker.streams}/events/long-polling", params=limits).content
         ids = sorted(int(each.event_id) for each in ItemReader().feed(kept_items))
-        assert sorted(int(row["v"]["value"]) for row in found) == ids
+        assert sorted(int(row["v"]["value"]) for row in results) == ids
         assert len(ids) == len(set(ids)) == health["kept"] > 20
     finally:
         broker.stop()

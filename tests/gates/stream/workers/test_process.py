@@ -1,4 +1,4 @@
-"""What tells that a worker must be replaced."""
+"""Tests for detecting that a worker process must be replaced."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from triplewire.gates.stream.channel import Ready, Stats, Took
 from triplewire.gates.stream.workers.process import SILENT_S, WorkerProcess
 
 
-class Owner:
-    """Keeps what it is told."""
+class FakeSupervisor:
+    """A supervisor that records its callbacks."""
 
     def __init__(self):
         self.told = []
@@ -24,16 +24,15 @@ class Owner:
         self.told.append(worker)
 
 
-class Channel:
-    """What is unread."""
+class FakeChannel:
+    """A channel with only the state of its write buffer."""
 
     unread_since = None
     unread_bytes = 0
 
 
-async def test_a_worker_that_is_well():
-    """It has a while to begin, and then says something every second."""
-    worker = WorkerProcess(Owner(), 0, Ledger(Quotas(LimitsConfig())))
+async def test_worker_is_healthy_during_startup_and_while_it_reports():
+    worker = WorkerProcess(FakeSupervisor(), 0, Ledger(Quotas(LimitsConfig())))
     now = worker.began
     assert worker.trouble(now + SILENT_S + 1) is None
     assert worker.trouble(now + 60) is not None
@@ -44,13 +43,12 @@ async def test_a_worker_that_is_well():
     assert worker.trouble(now + 1) is None
 
 
-async def test_one_that_is_silent_or_does_not_read():
-    """Or has too much to read."""
-    worker = WorkerProcess(Owner(), 0, Ledger(Quotas(LimitsConfig())))
+async def test_silent_stalled_or_backlogged_worker_is_unhealthy():
+    worker = WorkerProcess(FakeSupervisor(), 0, Ledger(Quotas(LimitsConfig())))
     worker._on_message(Ready())
     now = asyncio.get_running_loop().time()
-    worker.channel = Channel()
-    assert worker.trouble(now + SILENT_S + 1).startswith("said nothing")
+    worker.channel = FakeChannel()
+    assert worker.trouble(now + SILENT_S + 1).startswith("sent nothing")
     worker.heard = now + SILENT_S
     worker.channel.unread_since = now - 1
     assert worker.trouble(now + SILENT_S).startswith("read nothing")
@@ -60,9 +58,8 @@ async def test_one_that_is_silent_or_does_not_read():
     assert worker.trouble(now + SILENT_S) is not None
 
 
-async def test_what_it_says_is_passed_on():
-    """How long its writes took, and that it has gone."""
-    owner = Owner()
+async def test_send_time_and_channel_loss_reach_supervisor():
+    owner = FakeSupervisor()
     worker = WorkerProcess(owner, 0, Ledger(Quotas(LimitsConfig())))
     worker._on_message(Took("e", 0.1))
     worker._on_lost()

@@ -1,4 +1,4 @@
-"""A copy of a stream does what the stream does."""
+"""Tests that a worker's copy of a stream behaves like the original."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from triplewire.gates.stream.workers.workers import opened
 from ..serving import item
 
 
-class Main:
-    """The channel and the asking of a copy."""
+class FakeMainProcess:
+    """A stand-in for a worker's channel and calls, which records all messages."""
 
     def __init__(self):
         self.sent = []
@@ -41,23 +41,22 @@ def ids(batches):
     st.lists(st.sampled_from(["publish", "leave", "now", "copy"]), max_size=20),
     st.integers(0, 4),
 )
-def test_copies_made_at_any_time_tell_what_the_stream_tells(walk, kept):  # noqa: C901 - a walk
-    """The same batches, and the same entries at once; nothing twice, whatever is under way when they begin."""
+def test_copy_created_at_any_time_delivers_same_events_as_stream(walk, kept):  # noqa: C901 - one branch per step
 
     async def run():
         loop = asyncio.get_running_loop()
         config = StreamConfig(window_s=60, window_most_s=60, history_items=kept + 3)
         stream = open_stream("events", config, loop)
-        told, copies = {"batches": [], "now": []}, []
+        reported, copies = {"batches": [], "now": []}, []
         pairs = []
 
         def came(batch):
-            told["now"].append(batch)
+            reported["now"].append(batch)
             for copy in copies:
                 copy.came(batch.entries)
 
         def left(batch):
-            told["batches"].append(batch)
+            reported["batches"].append(batch)
             for copy in copies:
                 copy.left(batch.last)
 
@@ -74,20 +73,20 @@ def test_copies_made_at_any_time_tell_what_the_stream_tells(walk, kept):  # noqa
                 stream._send_now()
                 stream._send()
             else:
-                copy = Replica(opened("events", stream), Main(), Main())
-                heard = {"batches": [], "now": []}
-                copy.listen(heard["batches"].append)
-                copy.listen_now(heard["now"].append)
-                pairs.append((copy, heard, stream.sent, stream.history.last))
+                copy = Replica(opened("events", stream), FakeMainProcess(), FakeMainProcess())
+                received = {"batches": [], "now": []}
+                copy.listen(received["batches"].append)
+                copy.listen_now(received["now"].append)
+                pairs.append((copy, received, stream.sent, stream.history.last))
                 copies.append(copy)
         stream._send_now()
         stream._send()
-        for copy, heard, sent, last in pairs:
-            # What was kept no more when the copy was made can't be in it
-            flat = [int(each) for batch in ids(heard["batches"]) for each in batch]
+        for copy, received, sent, last in pairs:
+            # Events that were evicted before the copy was made cannot be in it.
+            flat = [int(each) for batch in ids(received["batches"]) for each in batch]
             assert flat == list(range(flat[0] if flat else number, number))
             assert flat[0:1] <= [max(sent, 0) + max(0, last - sent - kept - 3)]
-            at_once = [int(each) for batch in ids(heard["now"]) for each in batch]
+            at_once = [int(each) for batch in ids(received["now"]) for each in batch]
             assert at_once == list(range(last, number))
             assert copy.sent == stream.sent
             assert list(copy.history) == list(stream.history)[-len(copy.history) or number :]
@@ -97,10 +96,9 @@ def test_copies_made_at_any_time_tell_what_the_stream_tells(walk, kept):  # noqa
     asyncio.run(run())
 
 
-async def test_what_is_published_is_asked_of_the_main_process():
-    """And so is the window told of the load."""
+async def test_copy_forwards_publish_and_send_time_to_main_process():
     stream = open_stream("events", StreamConfig(), asyncio.get_running_loop())
-    main = Main()
+    main = FakeMainProcess()
     copy = Replica(opened("events", stream), main, main)
     assert (await copy.publish([item(1)], "ann")).taken == 1
     copy.took(0.5)

@@ -1,4 +1,4 @@
-"""What a worker process remembers of tokens."""
+"""Tests for a worker's cache of validated tokens."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from triplewire.broker.rights import Access
 from triplewire.gates.stream.workers.worker import RemoteAuthority
 
 
-class Main:
-    """Answers what a worker asks for."""
+class FakeMainProcess:
+    """A main process that validates tokens and counts the calls."""
 
     def __init__(self):
         self.asked = 0
@@ -25,9 +25,8 @@ class Main:
         return Access(what.token or "", expires=100.0)
 
 
-async def test_what_was_said_of_a_token_holds_until_it_expires():
-    """Or until something has changed."""
-    now, main, changed = 50.0, Main(), []
+async def test_access_is_cached_until_expiry_or_invalidation():
+    now, main, changed = 50.0, FakeMainProcess(), []
     authority = RemoteAuthority(main, now=lambda: now)
     authority.listen(lambda: changed.append(1))
     assert authority.known("a") is None
@@ -42,9 +41,8 @@ async def test_what_was_said_of_a_token_holds_until_it_expires():
     assert main.asked == 2
 
 
-async def test_what_is_not_good_is_not_remembered():
-    """Nor what was said before a change, and came behind it; nor more than so many."""
-    main = Main()
+async def test_rejected_stale_and_excess_tokens_are_not_cached():
+    main = FakeMainProcess()
     main.authority = authority = RemoteAuthority(main, most=2, now=lambda: 0.0)
     with pytest.raises(Unauthorized):
         await authority.access("bad")

@@ -1,4 +1,4 @@
-"""Worker processes on one port: every item once and in order, whoever dies."""
+"""Tests that worker processes on one port deliver every event once and in order, even if some die."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ pytestmark = pytest.mark.slow
 
 @asynccontextmanager
 async def working(count=2, *, stream=None, authority=None, gate=None, limits=None, **more):
-    """So many workers, and the stream `events` here; `port.server` are the workers."""
+    """Run `count` workers for the stream `events`. `port.server` is the worker pool."""
     loop = asyncio.get_running_loop()
     events = open_stream("events", StreamConfig(**(stream or {})), loop)
     feeds = {"events": events}
@@ -46,8 +46,7 @@ async def working(count=2, *, stream=None, authority=None, gate=None, limits=Non
         await workers.close()
 
 
-async def test_all_workers_tell_all_items():
-    """Forty consumers on two processes, plain and compressed, by batches and at once; items come in through any."""
+async def test_all_workers_deliver_all_events():
     async with working() as port:
         await port.publish("before")
         paths = ["stream", "compressed", "priority", "stream?last-seen=x"]
@@ -64,19 +63,17 @@ async def test_all_workers_tell_all_items():
             assert consumer.nothing_more()
 
 
-async def test_the_directory_knows_the_trackers():
-    """As the broker's own."""
+async def test_worker_directory_links_to_trackers():
     trackers = ["http://t.example:8003"]
     async with working(1, stream={"overlay": True}, trackers=trackers) as port:
         client = await port.request("GET", "/streams", "Accept: application/ld+json")
-        (told,) = json.loads(await client.body())["dcat:dataset"]
-        assert told["tw:tracker"] == [{"@id": "http://t.example:8003/#events"}]
+        (reported,) = json.loads(await client.body())["dcat:dataset"]
+        assert reported["tw:tracker"] == [{"@id": "http://t.example:8003/#events"}]
 
 
-async def test_a_feed_hears_how_many_follow_it_anywhere():
-    """And that the copies do, as long as there are workers."""
+async def test_feed_counts_consumers_of_all_workers():
     async with working() as port:
-        changes = [1]  # when they began
+        changes = [1]  # the workers' copies
         port.stream.followed = changes.append
         clients = [await port.follow("/events/stream") for _ in range(6)]
         await until(lambda: sum(changes) == 7)
@@ -86,8 +83,7 @@ async def test_a_feed_hears_how_many_follow_it_anywhere():
     assert sum(changes) == 0
 
 
-async def test_a_worker_that_dies_is_replaced_and_nothing_is_lost():
-    """Its consumers come back with what they saw last, those of the others notice nothing."""
+async def test_killed_worker_is_replaced_without_losing_events():
     async with working() as port:
         seen = {}
         consumers = {index: await port.follow("/events/compressed?last-seen=none") for index in range(24)}
@@ -104,7 +100,7 @@ async def test_a_worker_that_dies_is_replaced_and_nothing_is_lost():
                     seen[index] += await consumers[index].ids(1)
                 except (asyncio.IncompleteReadError, ConnectionError, ValueError):
                     came_back += 1
-                    consumers[index] = await _back(port, seen[index][-1])
+                    consumers[index] = await _reconnect(port, seen[index][-1])
             assert seen[index] == [str(number) for number in range(8)]
         assert 0 < came_back < 24
         await until(lambda: len(port.server._workers) == 2)
@@ -113,8 +109,8 @@ async def test_a_worker_that_dies_is_replaced_and_nothing_is_lost():
         assert port.server.replaced == 1
 
 
-class Steady:
-    """A consumer that comes back whenever it is cut, with what it saw last."""
+class ReconnectingConsumer:
+    """A consumer that reconnects with `last-seen` whenever its connection breaks."""
 
     def __init__(self, port, access):
         self.port = port
@@ -123,7 +119,7 @@ class Steady:
         self.cuts = 0
 
     async def follow(self, count):
-        """Until it has so many items."""
+        """Consume until `count` events have been received."""
         while len(self.seen) < count:
             try:
                 path = f"/events/{self.access}?last-seen={self.seen[-1] if self.seen else 'none'}"
@@ -135,10 +131,11 @@ class Steady:
                 await asyncio.sleep(0.02)
 
 
-async def test_consumers_that_come_back_see_each_item_once_and_in_order():
-    """While workers are killed again and again, and items go on."""
+async def test_consumers_get_each_event_once_while_workers_are_killed():
     async with working() as port:
-        consumers = [Steady(port, ("stream", "compressed", "priority")[n % 3]) for n in range(24)]
+        consumers = [
+            ReconnectingConsumer(port, ("stream", "compressed", "priority")[n % 3]) for n in range(24)
+        ]
         following = [asyncio.create_task(consumer.follow(150)) for consumer in consumers]
         for number in range(150):
             await port.publish(number)
@@ -153,7 +150,7 @@ async def test_consumers_that_come_back_see_each_item_once_and_in_order():
         assert sum(consumer.cuts for consumer in consumers) >= 3
 
 
-async def _back(port, last_seen):
+async def _reconnect(port, last_seen):
     while True:
         try:
             return await port.follow(f"/events/compressed?last-seen={last_seen}")
@@ -161,18 +158,17 @@ async def _back(port, last_seen):
             await asyncio.sleep(0.05)
 
 
-async def test_a_worker_that_hangs_is_replaced(monkeypatch):
-    """It says nothing any more."""
+async def test_unresponsive_worker_is_replaced(monkeypatch):
     monkeypatch.setattr("triplewire.gates.stream.workers.process.SILENT_S", 1.5)
     async with working(1) as port:
         (victim,) = port.server.pids
         os.kill(victim, signal.SIGSTOP)
         await until(lambda: port.server.pids not in ([], [victim]))
         monkeypatch.undo()
-        assert await _published(port)
+        assert await _publish_with_retry(port)
 
 
-async def _published(port):
+async def _publish_with_retry(port):
     while True:
         try:
             return await port.post([item("again")]) == 200
@@ -180,8 +176,7 @@ async def _published(port):
             await asyncio.sleep(0.05)
 
 
-async def test_errors_come_through():
-    """What is wrong with a request, and what the main process says of it."""
+async def test_errors_of_main_process_reach_workers_client():
     async with working(1) as port:
         assert await port.post(b"nonsense") == 400
         assert await port.post([item(1)], "/none/publish") == 404
@@ -190,8 +185,7 @@ async def test_errors_come_through():
         assert (await port.request("GET", "/streams", "Accept: application/ld+json")).status == 200
 
 
-async def test_streams_come_and_go():
-    """Workers are told at once."""
+async def test_workers_serve_added_streams_and_end_closed_ones():
     async with working(1) as port:
         other = open_stream("other", StreamConfig(), asyncio.get_running_loop())
         port.feeds["other"] = other
@@ -204,15 +198,15 @@ async def test_streams_come_and_go():
         assert (await port.request("GET", "/other/stream")).status == 404
 
 
-class Office:
-    """An authority that can change its mind."""
+class RevocableAuthority:
+    """An authority whose tokens can be revoked."""
 
     def __init__(self):
         self.good = {"t1", "t2"}
         self.asked = 0
         self.changed = []
 
-    def known(self, token):  # noqa: ARG002 - an authority's own form
+    def known(self, token):  # noqa: ARG002 - signature of `Authority`
         return None
 
     async def access(self, token):
@@ -229,9 +223,8 @@ class Office:
         return lambda: self.changed.remove(changed)
 
 
-async def test_tokens_are_judged_by_the_main_process():
-    """Once each; and again when something was revoked: who follows by such a token is let go."""
-    office = Office()
+async def test_workers_validate_tokens_once_and_again_after_revocation():
+    office = RevocableAuthority()
     async with working(1, authority=office) as port:
         first = await port.follow("/events/stream", "Authorization: Bearer t1")
         second = await port.follow("/events/stream", "Authorization: Bearer t2")
@@ -249,8 +242,7 @@ async def test_tokens_are_judged_by_the_main_process():
         assert (await port.request("GET", "/events/stream", "Authorization: Bearer t1")).status == 401
 
 
-async def test_the_limit_on_consumers_is_that_of_all():
-    """Each worker has its share of it."""
+async def test_worker_enforces_its_share_of_consumer_limit():
     async with working(1, gate={"consumers": 2}) as port:
         for _ in range(2):
             await port.follow()
@@ -274,8 +266,7 @@ asyncio.run(main())
 """
 
 
-async def test_workers_end_with_the_main_process():
-    """However it ends: nobody is left who has the port."""
+async def test_workers_exit_when_main_process_is_killed():
     main = await asyncio.create_subprocess_exec(
         sys.executable, "-P", "-c", MAIN, stdout=asyncio.subprocess.PIPE
     )
@@ -284,7 +275,7 @@ async def test_workers_end_with_the_main_process():
     main.kill()
     await main.wait()
     await until(lambda: not any(map(_is_alive, pids)))
-    await main.communicate()  # they had its output, too
+    await main.communicate()  # The workers shared its stdout.
 
 
 def _is_alive(pid):
@@ -294,8 +285,7 @@ def _is_alive(pid):
         return False
 
 
-async def test_the_end_ends_everything():
-    """Responses are ended as they should be, and no process is left."""
+async def test_closing_pool_ends_responses_and_processes():
     async with working() as port:
         consumers = [await port.follow() for _ in range(6)]
         pids = port.server.pids
