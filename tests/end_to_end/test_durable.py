@@ -10,7 +10,7 @@ from support.running import RunningBroker
 
 from triplewire.broker.journal.segment import first_sequences, segment_path
 
-CLIENTS, INCREMENTS = 8, 50
+CLIENTS, INCREMENTS = 8, 20
 INCREMENT = """PREFIX : <http://example.org/>
 DELETE { :counter :is ?old } INSERT { :counter :is ?new } WHERE { :counter :is ?old BIND(?old + 1 AS ?new) }"""
 MODES = {

@@ -209,7 +209,7 @@ def test_no_room_for_temporary_files(tmp_path, stopping, kept):
         assert not leftovers(tmp_path / "data")
 
 
-@pytest.mark.parametrize("ahead", ["+1h", "+400d"])
+@pytest.mark.parametrize("ahead", ["+400d", pytest.param("+1h", marks=pytest.mark.soak)])
 def test_a_clock_that_was_ahead(tmp_path, stopping, ahead):
     """One update bears a wrong time; `/health` says so while it is wrong, and later ones bear the right time."""
     clock = tmp_path / "clock"

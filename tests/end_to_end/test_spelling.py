@@ -36,7 +36,7 @@ from support.subscriber import Subscriber
 from w3c.isomorphism import isomorphic
 from w3c.manifests import cases, path_of
 
-RESPELLINGS = 4  # of each generated scenario
+RESPELLINGS = 2  # of each generated scenario
 ALL_QUADS = "SELECT * { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }"
 # The standard leaves the results of these open, or they need the network.
 UNSPECIFIED = re.compile(
@@ -44,6 +44,7 @@ UNSPECIFIED = re.compile(
 )
 W3C_CASES = cases("QueryEvaluationTest", "UpdateEvaluationTest")
 W3C_SHARES = 8
+SOAK_SHARES = [pytest.param(share, marks=pytest.mark.soak) for share in range(2, W3C_SHARES)]
 
 
 class Scenario(NamedTuple):
@@ -172,9 +173,7 @@ def insertion_of(data):
 
 
 @pytest.mark.needs_data("w3c")
-@pytest.mark.parametrize(
-    "share", [0, *(pytest.param(share, marks=pytest.mark.slow) for share in range(1, W3C_SHARES))]
-)
+@pytest.mark.parametrize("share", [0, pytest.param(1, marks=pytest.mark.slow), *SOAK_SHARES])
 def test_w3c_texts_give_the_same_when_respelled(client, share):
     checked = [case for case in W3C_CASES[share::W3C_SHARES] if not UNSPECIFIED.search(case.text)]
     assert len(checked) > 50

@@ -85,17 +85,17 @@ def test_the_dataset_of_a_request(any_broker):
     assert len(found.json()["results"]["bindings"]) == 1
 
 
-@pytest.mark.parametrize(
-    "accept", ["text/csv", "application/sparql-results+xml", "application/sparql-results+json"]
-)
-def test_formats(any_broker, accept):
-    """Every result format, whatever stands behind."""
+RESULT_FORMATS = ["text/csv", "application/sparql-results+xml", "application/sparql-results+json"]
+
+
+def test_every_store_serves_every_result_format(any_broker):
     update(any_broker, "INSERT DATA { ex:a ex:p 1 }")
-    response = httpx.get(
-        f"{any_broker.http}/query", params={"query": "SELECT ?o { ?s ?p ?o }"}, headers={"Accept": accept}
-    )
-    assert response.headers["content-type"].startswith(accept)
-    assert "1" in response.text
+    for accept in RESULT_FORMATS:
+        response = httpx.get(
+            f"{any_broker.http}/query", params={"query": "SELECT ?o { ?s ?p ?o }"}, headers={"Accept": accept}
+        )
+        assert response.headers["content-type"].startswith(accept)
+        assert "1" in response.text
     triples = httpx.get(
         f"{any_broker.http}/query",
         params={"query": "CONSTRUCT WHERE { ?s ?p ?o }"},

@@ -163,14 +163,14 @@ def test_the_wheel_alone_runs_a_broker_and_its_clients(wheel, tmp_path):
     """In an empty environment, in an empty folder: a broker, an update, a notification, an answer, the page."""
     fresh, folder = tmp_path / "venv", tmp_path / "empty"
     folder.mkdir()
-    venv.create(fresh, with_pip=True)
+    venv.create(fresh)
     python, triplewire = str(fresh / "bin" / "python"), str(fresh / "bin" / "triplewire")
     clean = {
         name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "TRIPLEWIRE"))
     }
-    pip = [python, "-m", "pip", "--quiet", "--disable-pip-version-check"]
+    pip = [sys.executable, "-m", "pip", "--python", python, "--quiet", "--disable-pip-version-check"]
     run = partial(subprocess.run, check=True, cwd=folder, env=clean, capture_output=True, text=True)
-    run([*pip, "install", "-c", str(ROOT / "requirements.lock"), str(wheel)])
+    run([*pip, "install", "--no-compile", "-c", str(ROOT / "requirements.lock"), str(wheel)])
     run([*pip, "check"])
     assert VERSION in run([triplewire, "--version"]).stdout
     command = [triplewire, "serve", "--http-port", "0", "--ws-port", "0", "--stream-port", "0"]

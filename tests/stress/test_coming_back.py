@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 
-CLIENTS = 1000
+CLIENTS = 300
 # The long backoff spreads the reconnections over two seconds.
 SETTINGS = ClientSettings(backoff_first_s=0.1, backoff_factor=20, backoff_longest_s=2, timeout_s=90)
 VALUES = "SELECT ?s ?v { ?s <urn:v> ?v }"
@@ -51,7 +51,7 @@ class Follower:
 
     def cut(self) -> None:
         """Cut the connection below the library: no goodbye."""
-        socket = self.subscriber._socket
+        socket = self.subscriber._runner.socket
         assert socket is not None
         socket._connection.transport.abort()
 

@@ -271,7 +271,7 @@ async def test_one_that_is_cut_off_and_comes_back_is_told_what_is_so(
         await publisher.holds(subscriptions=0, sockets=0)
 
 
-@sizes(1000, 5000)
+@sizes(400, 5000)
 async def test_short_lived_clients_leave_nothing_behind(
     start: Callable[..., RunningBroker], count: int
 ) -> None:

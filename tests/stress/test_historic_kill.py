@@ -6,7 +6,7 @@ import csv
 import os
 import signal
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import httpx
@@ -69,43 +69,41 @@ def wait_for(condition):
         time.sleep(0.02)
 
 
-def test_the_driver_is_killed_while_it_maps(inputs, tmp_path):
-    """There are no parts yet: it maps again."""
-    folder, whole = inputs
+def test_import_completes_after_driver_and_executor_are_killed_during_mapping(inputs, tmp_path, monkeypatch):
+    """The first run dies before it has written a part. The second maps again, and Spark retries the lost tasks."""
+    folder, expected = inputs
+    monkeypatch.setenv("SPARK_HOME", str(Path(pyspark.__file__).parent))
+
     with running(tmp_path / "data") as broker:
         with started(tmp_path, *load(folder, broker)) as process:
             wait_for(lambda: list((tmp_path / "state").rglob("_temporary")) or process.poll() is not None)
             assert process.poll() is None
-            process.send_signal(signal.SIGKILL)
+            process.kill()
             process.wait()
         assert not dump(broker.http)
-        done = run(tmp_path, *load(folder, broker), timeout=LONGEST_S)
-        assert done.returncode == 0, done.stderr
-        assert dump(broker.http) == whole
-
-
-def test_an_executor_is_killed_while_it_maps(inputs, tmp_path, monkeypatch):
-    """Spark does its work again elsewhere; no quad is missing, and none is there that should not be."""
-    folder, whole = inputs
-    monkeypatch.setenv("SPARK_HOME", str(Path(pyspark.__file__).parent))
-    with running(tmp_path / "data") as broker:
         with started(tmp_path, *load(folder, broker, "--master", "local-cluster[2,1,1024]")) as process:
             wait_for(lambda: executors(process.pid) or process.poll() is not None)
-            wait_for(lambda: list((tmp_path / "state").rglob("_temporary")) or process.poll() is not None)
+            since = time.time()  # the first run may have left temporary folders behind
+            wait_for(lambda: is_writing_parts(tmp_path / "state", since) or process.poll() is not None)
             assert process.poll() is None
             os.kill(executors(process.pid)[0], signal.SIGKILL)
             errors = process.communicate(timeout=LONGEST_S)[1]
             assert process.returncode == 0, errors
-        assert dump(broker.http) == whole
+        assert dump(broker.http) == expected
 
 
-@pytest.mark.parametrize("victims", ["driver", "both"])
-def test_a_driver_is_killed_while_it_loads(victims, tmp_path):
-    """Several times, the broker with it or not: it goes on behind what the broker had answered."""
+def is_writing_parts(state_folder, since):
+    """Check whether Spark has changed a temporary output folder after the given time."""
+    with suppress(FileNotFoundError):
+        return any(path.stat().st_mtime > since for path in state_folder.rglob("_temporary"))
+    return False
+
+
+def test_load_resumes_after_driver_is_killed_with_or_without_broker(tmp_path):
     lines = observations(30_000)
     files = write_parts(tmp_path / "parts", lines, 4, gzipped=True)
     port = 0
-    for _ in range(3):
+    for victims in ("driver", "both", "driver", "both"):
         with running(tmp_path / "data", port) as broker:
             port = httpx.URL(broker.http).port
             # The driver saves its progress after the first chunk, before it sends the second.

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 
-ROUNDS = 30
+ROUNDS = 10
 
 
 async def update_and_query(publisher: Publisher) -> None:

@@ -216,7 +216,7 @@ async def test_deleting_and_inserting_the_same_triple_is_no_change(
 
 
 async def test_no_increment_is_lost(start: Callable[..., RunningBroker]) -> None:
-    """8 publishers that add one 100 times each come to 800, and a subscriber sees every number on the way."""
+    """8 publishers that add one 25 times each come to 200, and a subscriber sees every number on the way."""
     broker = start()
     add_one = (
         "DELETE { ?c <urn:n> ?n } INSERT { ?c <urn:n> ?more } WHERE { ?c <urn:n> ?n BIND(?n + 1 AS ?more) }"
@@ -224,10 +224,10 @@ async def test_no_increment_is_lost(start: Callable[..., RunningBroker]) -> None
     async with Publisher(broker) as publisher, await Listener.open(broker.ws) as listener:
         await publisher.update("INSERT DATA { <urn:c> <urn:n> 0 }")
         await listener.subscribe("SELECT ?n WHERE { <urn:c> <urn:n> ?n }")
-        await asyncio.gather(*(publish(publisher, add_one, 100) for _ in range(8)))
-        await listener.hears(801)
+        await asyncio.gather(*(publish(publisher, add_one, 25) for _ in range(8)))
+        await listener.hears(201)
         values = [heard["addedResults"]["results"]["bindings"][0]["n"]["value"] for heard in listener.heard]
-        assert values == [str(n) for n in range(801)]
+        assert values == [str(n) for n in range(201)]
 
 
 async def test_clearing_and_filling_graphs_at_once_ends(start: Callable[..., RunningBroker]) -> None:

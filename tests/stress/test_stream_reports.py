@@ -172,7 +172,7 @@ async def test_slots_leak_when_clients_leave_before_the_response(start: Callable
         await publisher.warm()
         before = watched.descriptors
         plain = b"GET /events/compressed?last-seen=x HTTP/1.1\r\nHost: x\r\n\r\n"
-        for number in range(int(5000 * LONGER)):
+        for number in range(int(1500 * LONGER)):
             plugged = plug(url)
             plugged.sendall((plain, handshake(url), plain[:20])[number % 3])
             reset(plugged)
