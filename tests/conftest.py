@@ -19,7 +19,7 @@ from support.running import RunningBroker, RunningOxigraph
 # `--hypothesis-profile=full` is read after this.
 settings.load_profile("quick")
 
-# Each client would read all the system's certificates anew, for 30 ms.
+# Otherwise each client spends 30 ms on loading the system's certificates.
 httpx._transports.default.create_ssl_context = cache(httpx.create_ssl_context)
 
 # Requests without a timeout of their own wait 30 s, because a busy machine can overrun httpx's 5 s.
@@ -31,13 +31,13 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 if sysconfig.get_config_var("Py_GIL_DISABLED"):
-    os.environ["AIOKAFKA_NO_EXTENSIONS"] = "1"  # its compiled parts would turn Python's lock on again
-    os.environ["MIMALLOC_PURGE_DELAY"] = "0"  # as docs/install.md tells users
+    os.environ["AIOKAFKA_NO_EXTENSIONS"] = "1"  # its C extensions would re-enable the GIL
+    os.environ["MIMALLOC_PURGE_DELAY"] = "0"  # as docs/install.md recommends
 
 
 @pytest.fixture(scope="module")
 def broker():
-    """One broker for the tests of a module; memory store, free ports."""
+    """Broker that the tests of a module share, with a memory store and free ports."""
     running = RunningBroker.start()
     yield running
     assert running.stop() == 0
@@ -45,7 +45,7 @@ def broker():
 
 @pytest.fixture
 def fresh_broker():
-    """A broker of its own for one test."""
+    """New broker for one test."""
     running = RunningBroker.start()
     yield running
     if running.alive:
@@ -62,7 +62,7 @@ def oxigraph():
 
 @pytest.fixture(scope="module")
 def kafka(tmp_path_factory):
-    """One Kafka for the tests of a module."""
+    """Kafka server that the tests of a module share."""
     from support.kafka import RunningKafka
 
     running = RunningKafka.start(tmp_path_factory.mktemp("kafka"))
@@ -72,7 +72,7 @@ def kafka(tmp_path_factory):
 
 @pytest.fixture
 def mosquitto_with(tmp_path):
-    """Starts an MQTT broker for one test, with lines of configuration on top of the usual ones."""
+    """Function that starts an MQTT broker with additional configuration lines."""
     from support.applications import MOSQUITTO, Mosquitto
 
     if MOSQUITTO is None:
@@ -96,7 +96,7 @@ def mosquitto(mosquitto_with):
 
 @pytest.fixture
 def quick():
-    """Settings for clients that are to try again soon."""
+    """Client settings with short retry delays."""
     from triplewire.clients import ClientSettings
 
     return ClientSettings(backoff_first_s=0.02, backoff_longest_s=0.2)
@@ -119,14 +119,14 @@ def pytest_unconfigure(config):
 
 @pytest.hookimpl(tryfirst=True)  # before tests are deselected by their marks
 def pytest_collection_modifyitems(items):
-    """Start with the files that have slow tests, so that no worker is left alone with one at the end."""
+    """Run files with slow tests first, so that the workers finish at about the same time."""
     slow_files = {item.path for item in items if item.get_closest_marker("slow")}
     items.sort(key=lambda item: (item.path not in slow_files, item.path))
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector):
-    """Each worker imports the files in an order of its own, and so finds most of them compiled by another."""
+    """Shuffle the import order per worker, so that most files are already compiled by another worker."""
     report = yield
     worker = getattr(collector.config, "workerinput", None)
     if worker and isinstance(collector, pytest.Directory):
@@ -135,19 +135,19 @@ def pytest_make_collect_report(collector):
 
 
 def pytest_sessionstart(session):
-    """To look for garbage among the tests while they are collected takes a sixth of that time."""
+    """Disable garbage collection while tests are collected, where it takes a sixth of the time."""
     if not session.config.pluginmanager.has_plugin("dsession"):  # xdist's controller collects nothing
         gc.disable()
 
 
 def pytest_collection_finish():
-    """The tests' own garbage is looked for again, less often than Python would."""
+    """Enable garbage collection again, with a higher threshold than the default."""
     gc.set_threshold(10_000)
     gc.enable()
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _settled():
-    """Thousands of tests, and what other files have cached, are no garbage: no collection in this file looks at them."""
+def _freeze_existing_objects():
+    """Exclude the collected tests and earlier modules' caches from garbage collection."""
     gc.collect()
     gc.freeze()

@@ -1,4 +1,4 @@
-"""The hooks of the documentation can be imported, as MkDocs does it."""
+"""Make the documentation's hooks importable, as MkDocs does."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The documentation is built as `make docs` does it: no broken link, no page left out, nothing from elsewhere."""
+"""The documentation builds as in `make docs`, with no broken links, missing pages or external resources."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module")
 def book(tmp_path_factory):
-    """The built pages; every warning is an error."""
+    """Folder of the built site. Every warning fails the build."""
     site = tmp_path_factory.mktemp("book")
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-m", "mkdocs", "build", "--strict", "--site-dir", str(site)],
         cwd=ROOT,
         env=os.environ | {"NO_MKDOCS_2_WARNING": "1"},
@@ -29,7 +29,7 @@ def book(tmp_path_factory):
         text=True,
         check=False,
     )
-    assert done.returncode == 0, done.stderr
+    assert result.returncode == 0, result.stderr
     return site
 
 
@@ -39,52 +39,49 @@ def pages(book):
     }
 
 
-def test_every_page_is_there_and_the_generated_ones_say_something(book):
-    """Those of the folder, and those that are made."""
-    there = pages(book)
-    written = {
+def test_site_has_all_written_and_generated_pages(book):
+    built_pages = pages(book)
+    source_pages = {
         path.relative_to(ROOT / "docs").with_suffix(".html").as_posix()
         for path in (ROOT / "docs").rglob("*.md")
         if "examples" not in path.parts
     }
-    assert written < set(there)
-    assert "scheduler.queue_size" in there["reference/settings.html"]
-    assert "triplewire journal restore" in there["reference/command-line.html"]
-    assert "on_first_results" in there["reference/python.html"]
-    assert "Report a vulnerability" in there["reference/security.html"]
+    assert source_pages < set(built_pages)
+    assert "scheduler.queue_size" in built_pages["reference/settings.html"]
+    assert "triplewire journal restore" in built_pages["reference/command-line.html"]
+    assert "on_first_results" in built_pages["reference/python.html"]
+    assert "Report a vulnerability" in built_pages["reference/security.html"]
 
 
-def test_nothing_is_fetched_from_elsewhere(book):
-    """No font, script, style or picture of another host: it works offline, and tells nobody who reads it."""
+def test_pages_load_no_external_resources(book):
+    """The site must work offline and must not reveal its readers to other hosts."""
     loading = re.compile(r"<(?:script|link|img|iframe|source)\b[^>]*?\b(?:src|href)=[\"']?([^\"'\s>]+)")
     for name, text in pages(book).items():
-        elsewhere = [url for url in loading.findall(text) if re.match(r"(https?:)?//", url)]
-        assert not elsewhere, (name, elsewhere)
+        external_urls = [url for url in loading.findall(text) if re.match(r"(https?:)?//", url)]
+        assert not external_urls, (name, external_urls)
     for path in book.rglob("*.css"):
         assert not re.search(r"(url\(|@import )[\"']?(https?:)?//", path.read_text(encoding="utf-8")), path
 
 
-def test_no_directive_is_left_as_text(book):
-    """What mkdocstrings or the hooks did not understand would stand in the page."""
+def test_no_mkdocstrings_directive_is_left_unexpanded(book):
     for name, text in pages(book).items():
-        shown = unescape(re.sub(r"<code.*?</code>", "", text, flags=re.DOTALL))
-        assert "::: triplewire" not in shown, name
+        prose = unescape(re.sub(r"<code.*?</code>", "", text, flags=re.DOTALL))
+        assert "::: triplewire" not in prose, name
 
 
-def test_it_can_be_read_from_a_folder_in_light_and_dark(book):
-    """As the system has it; the search finds, and nothing but files is asked for."""
-    asked, backgrounds = [], {}
+def test_search_and_color_schemes_work_from_local_files(book):
+    requested, backgrounds = [], {}
     with headless_chromium() as chromium:
         for scheme in ("light", "dark"):
             page = chromium.new_page(color_scheme=scheme)
-            page.on("request", lambda request: asked.append(request.url))
-            page.on("pageerror", lambda error: asked.append(str(error)))
+            page.on("request", lambda request: requested.append(request.url))
+            page.on("pageerror", lambda error: requested.append(str(error)))
             page.goto((book / "index.html").as_uri())
             backgrounds[scheme] = page.evaluate("getComputedStyle(document.body).backgroundColor")
             page.locator("input.md-search__input").click()
             page.keyboard.type("restore to a time")
-            found = page.locator(".md-search-result__link", has_text="restore to a time")
-            found.first.wait_for(state="attached", timeout=30_000)
+            results = page.locator(".md-search-result__link", has_text="restore to a time")
+            results.first.wait_for(state="attached", timeout=30_000)
             page.close()
     assert backgrounds["light"] != backgrounds["dark"]
-    assert not [url for url in asked if not url.startswith(("file:", "data:", "blob:", "about:"))]
+    assert not [url for url in requested if not url.startswith(("file:", "data:", "blob:", "about:"))]

@@ -1,4 +1,4 @@
-"""What runs the book's blocks finds them all, and can tell that something is wrong."""
+"""The runner of documentation examples finds every code block and detects mistakes."""
 
 from __future__ import annotations
 
@@ -17,16 +17,14 @@ triplewire query 'SELECT * { ?s ?p ?o }'
 """
 
 
-def test_fences_are_found_with_what_they_say():
-    """A language alone, or classes and a title."""
+def test_fence_language_classes_and_title_are_parsed():
     plain, full = blocks_of(PAGE)
     assert (plain.language, plain.classes, plain.title) == ("sh", frozenset(), "")
     assert plain.text == "triplewire query 'SELECT * { ?s ?p ?o }'\n"
     assert (full.language, full.classes, full.title) == ("json", {"sent"}, "a.json")
 
 
-def test_commands_are_found_in_lines_and_over_their_ends():
-    """Behind pipes and variables, too; not in comments."""
+def test_commands_are_found_in_pipes_and_continued_lines_but_not_comments():
     text = "# triplewire serve\nexport A=1\necho x | triplewire publish URL \\\n    --source a\n"
     assert commands_of(text) == [["triplewire", "publish", "URL", "--source", "a"]]
 
@@ -40,19 +38,17 @@ def test_commands_are_found_in_lines_and_over_their_ends():
         "if true; then",
     ],
 )
-def test_what_can_not_be_run_is_looked_at(text):
-    """An option that there is not, or a text that is no shell's."""
+def test_static_check_rejects_unknown_options_and_invalid_shell(text):
     with pytest.raises(AssertionError):
         look_at(text)
 
 
-def test_what_can_be_run_elsewhere_passes():
-    """With options of a command in a group, and those that stand behind `=`."""
+def test_static_check_accepts_valid_subcommand_options():
     look_at("sudo triplewire history load --mapping m.toml --max-rejected=2% a.csv && systemctl restart x")
 
 
 @pytest.mark.parametrize(
-    ("came", "expected", "is_like"),
+    ("actual", "expected", "is_like"),
     [
         ({"a": ["sepa://1"]}, {"a": ["sepa://…"]}, True),
         ({"a": ["x"]}, {"a": ["sepa://…"]}, False),
@@ -61,10 +57,9 @@ def test_what_can_be_run_elsewhere_passes():
         ({"a": 1}, {"a": 2}, False),
     ],
 )
-def test_json_is_compared_but_for_the_dots(came, expected, is_like):
-    """Members and lengths as well."""
+def test_json_comparison_is_exact_except_for_ellipses(actual, expected, is_like):
     if is_like:
-        assert_like(came, expected)
+        assert_like(actual, expected)
     else:
         with pytest.raises(AssertionError):
-            assert_like(came, expected)
+            assert_like(actual, expected)

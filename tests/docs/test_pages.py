@@ -1,4 +1,4 @@
-"""Each fenced block of the documentation is run, sent or read; `support/book_pages.py` says how."""
+"""Every code block of the documentation is run or checked, as described in `support/book_pages.py`."""
 
 from __future__ import annotations
 
@@ -23,8 +23,7 @@ def _parameter(path):
 
 
 @pytest.mark.parametrize("path", [_parameter(path) for path in PAGES])
-def test_a_page_does_what_it_says(path, tmp_path, monkeypatch):
-    """From its first block to its last, as a reader would."""
+def test_page_examples_run_as_documented(path, tmp_path, monkeypatch):
     blocks = blocks_of(path.read_text(encoding="utf-8"))
     monkeypatch.chdir(tmp_path)
     page = PageRun(tmp_path)
@@ -35,8 +34,8 @@ def test_a_page_does_what_it_says(path, tmp_path, monkeypatch):
         page.close()
 
 
-def test_no_fence_is_missed():
-    """Each has an end and a language: what the runner does not see would not be run."""
+def test_every_code_fence_is_closed_and_has_a_language():
+    """The runner would skip other fences."""
     for path in PAGES:
         text = path.read_text(encoding="utf-8")
         fences = re.findall(r"^\s*```", text, re.MULTILINE)

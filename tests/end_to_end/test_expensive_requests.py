@@ -20,9 +20,9 @@ from support.subscriber import Subscriber, values
 pytestmark = pytest.mark.slow
 
 QUADS = 3_000
-PRODUCT = "?a ?b ?c . ?d ?e ?f . ?g ?h ?i"  # more solutions than anybody can wait for
-COUNTED = f"SELECT (COUNT(*) AS ?n) {{ {PRODUCT} }}"
-ENDLESS_UPDATE = f"INSERT {{ <urn:x> <urn:y> ?n }} WHERE {{ {{ {COUNTED} }} }}"
+PRODUCT = "?a ?b ?c . ?d ?e ?f . ?g ?h ?i"  # too many solutions to enumerate
+ENDLESS_COUNT = f"SELECT (COUNT(*) AS ?n) {{ {PRODUCT} }}"
+ENDLESS_UPDATE = f"INSERT {{ <urn:x> <urn:y> ?n }} WHERE {{ {{ {ENDLESS_COUNT} }} }}"
 NO_LIMITS = ("limits.query_s=600", "limits.update_s=600", "scheduler.timeout_s=600")
 ROUNDS = 20
 
@@ -62,7 +62,7 @@ def sparql(broker):
 
 def test_endless_subscription_does_not_block_other_clients(broker, sparql):
     with Subscriber(broker.ws) as client:
-        client.say({"subscribe": {"sparql": COUNTED}})
+        client.say({"subscribe": {"sparql": ENDLESS_COUNT}})
         sparql.wait_for_health(waiting=1)
         for number in range(ROUNDS):
             sparql.update(f"INSERT DATA {{ <urn:others> <urn:n> {number} }}")
@@ -70,7 +70,7 @@ def test_endless_subscription_does_not_block_other_clients(broker, sparql):
         assert client.all_so_far() == []
 
 
-@pytest.mark.parametrize("query", [COUNTED, f"SELECT * {{ {PRODUCT} }}"], ids=["count", "rows"])
+@pytest.mark.parametrize("query", [ENDLESS_COUNT, f"SELECT * {{ {PRODUCT} }}"], ids=["count", "rows"])
 def test_endless_subscription_fails_and_names_the_limit(tmp_path, engine, query):
     with filled_broker(tmp_path, engine, "limits.query_s=1") as broker, Subscriber(broker.ws) as client:
         error = client.exchange({"subscribe": {"sparql": query, "alias": "long"}})
@@ -107,8 +107,8 @@ def test_endless_update_fails_and_changes_nothing(tmp_path, engine, before):
         assert not sparql.ask("ASK { <urn:x> <urn:y> ?n }")
 
 
-def test_an_update_can_bring_its_own_endless_product():
-    """That the dataset is empty says nothing of a pattern behind data."""
+def test_update_times_out_on_a_product_of_its_own_inserted_data():
+    """The dataset is empty at first, so its size does not predict the cost of the second operation."""
     running = RunningBroker.start("--set=limits.update_s=1")
     data = f"INSERT DATA {{ <urn:s> <urn:p> {','.join(map(str, range(QUADS)))} }}"
     with Sparql(running.http) as sparql:
@@ -116,20 +116,19 @@ def test_an_update_can_bring_its_own_endless_product():
     assert (response.status_code, running.stop()) == (504, 0)
 
 
-def test_one_long_subscription_does_not_hold_up_the_next_on_its_socket(broker, sparql):
-    """Answers bear their alias, so that they need not come in order."""
+def test_slow_subscribe_does_not_delay_the_next_on_the_same_socket(broker, sparql):
+    """Responses carry their alias, so they may arrive out of order."""
     with Subscriber(broker.ws) as client:
-        client.say({"subscribe": {"sparql": COUNTED, "alias": "long"}})
+        client.say({"subscribe": {"sparql": ENDLESS_COUNT, "alias": "long"}})
         client.say({"subscribe": {"sparql": "ASK {}", "alias": "short"}})
         assert client.notification()["alias"] == "short"
         sparql.wait_for_health(waiting=1)
 
 
 def test_disconnect_cancels_an_endless_subscription(broker, sparql):
-    """On a WebSocket and on an event stream."""
     with Subscriber(broker.ws) as client, Raw(broker.http) as events:
-        client.say({"subscribe": {"sparql": COUNTED}})
-        events.send(f"GET /subscribe?query={quote(f'{COUNTED} #')} HTTP/1.1\r\nHost: x\r\n")
+        client.say({"subscribe": {"sparql": ENDLESS_COUNT}})
+        events.send(f"GET /subscribe?query={quote(f'{ENDLESS_COUNT} #')} HTTP/1.1\r\nHost: x\r\n")
         events.send("Accept: text/event-stream\r\n\r\n")
         sparql.wait_for_health(waiting=2)
     sparql.wait_for_health(waiting=0)
@@ -155,13 +154,13 @@ def test_shutdown_does_not_wait_for_an_endless_subscription(tmp_path):
         Sparql(broker.http) as sparql,
         Subscriber(broker.ws) as client,
     ):
-        client.say({"subscribe": {"sparql": COUNTED}})
+        client.say({"subscribe": {"sparql": ENDLESS_COUNT}})
         sparql.wait_for_health(waiting=1)
         assert broker.stop() == 0
 
 
-def test_blank_nodes_of_a_rehearsal_are_new_ones(broker, sparql):
-    """Also where it is done in copies of the broker, which all have the same past."""
+def test_dry_runs_create_distinct_blank_nodes(broker, sparql):
+    """Dry runs happen in forked processes, which all inherit the same generator state."""
     text = "INSERT DATA { _:b <urn:r> 1 } ; INSERT { ?s <urn:made> _:n } WHERE { ?s <urn:p>|<urn:r> ?o }"
     for _ in range(3):
         sparql.update(text)

@@ -1,6 +1,6 @@
-"""What was acknowledged survives SIGKILL, at any moment of the broker's life.
+"""Acknowledged updates survive SIGKILL at any time.
 
-`TRIPLEWIRE_KILLS` says how often each broker is killed (a few times where it is not set).
+`TRIPLEWIRE_KILLS` sets how often each broker is killed.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ pytestmark = pytest.mark.slow
 
 KILLS = int(os.environ.get("TRIPLEWIRE_KILLS", "4"))
 WRITERS = 3
-# Everything happens all the time: new segments, snapshots, renewals, and segments that go.
-BUSY = [
+# Small limits, so that kills interrupt segment rotation, snapshots, compaction and segment removal.
+FREQUENT_MAINTENANCE = [
     "--set=journal.segment_bytes=20000",
     "--set=journal.snapshot_bytes=60000",
     "--set=journal.keep_bytes=30000",
@@ -34,7 +34,7 @@ WHERE {{ OPTIONAL {{ :last{writer} :is ?old }} }}"""
 
 
 class Writer(threading.Thread):
-    """Sends numbered updates until the broker is gone; notes each that was acknowledged."""
+    """Thread that sends numbered updates until the broker dies, and records the acknowledged ones."""
 
     def __init__(self, url, writer, first):
         super().__init__()
@@ -61,15 +61,15 @@ class Writer(threading.Thread):
             connection.close()
 
 
-def rows(broker, query):
-    answer = httpx.post(
+def query_rows(broker, query):
+    response = httpx.post(
         f"{broker.http}/query",
         data={"query": f"PREFIX : <http://example.org/> {query}"},
         headers={"Accept": "text/csv"},
         timeout=60,
     )
-    answer.raise_for_status()
-    return [line.split(",") for line in answer.text.split("\r\n")[1:-1]]
+    response.raise_for_status()
+    return [line.split(",") for line in response.text.split("\r\n")[1:-1]]
 
 
 @pytest.mark.parametrize(
@@ -81,17 +81,16 @@ def rows(broker, query):
     ],
     ids=["memory", "disk", "memory-fsync"],
 )
-def test_an_acknowledged_update_survives_a_kill(tmp_path, mode):
-    """None lost, none half there, whatever the broker was doing."""
+def test_acknowledged_updates_survive_a_kill(tmp_path, mode):
     rng = random.Random(str(mode))
-    arguments = ["--data", str(tmp_path / "data"), *mode, *BUSY]
+    arguments = ["--data", str(tmp_path / "data"), *mode, *FREQUENT_MAINTENANCE]
     acknowledged: set[int] = set()
     latest = [0] * WRITERS
     first = 0
     for _ in range(KILLS):
         broker = RunningBroker.start(*arguments, memory=False)
         try:
-            check(broker, acknowledged, latest)
+            assert_updates_are_intact(broker, acknowledged, latest)
             writers = [Writer(broker.http, writer, first) for writer in range(WRITERS)]
             for writer in writers:
                 writer.start()
@@ -107,21 +106,23 @@ def test_an_acknowledged_update_survives_a_kill(tmp_path, mode):
         first += 10 * WRITERS
     broker = RunningBroker.start(*arguments, memory=False)
     try:
-        check(broker, acknowledged, latest)
+        assert_updates_are_intact(broker, acknowledged, latest)
         print(f"{KILLS} kills, {len(acknowledged)} acknowledged updates")
         assert len(acknowledged) > KILLS
     finally:
         broker.stop()
 
 
-def check(broker, acknowledged, latest):
-    """Every acknowledged update is whole; one that was not acknowledged is whole or not there."""
-    there = {int(row[0]): row[1] for row in rows(broker, "SELECT ?a ?b { ?n :a ?a . OPTIONAL { ?n :b ?b } }")}
-    only_b = rows(broker, "SELECT ?b { ?n :b ?b FILTER NOT EXISTS { ?n :a ?a } }")
+def assert_updates_are_intact(broker, acknowledged, latest):
+    """Assert that every acknowledged update is stored, and that no update is stored in part."""
+    stored = {
+        int(row[0]): row[1] for row in query_rows(broker, "SELECT ?a ?b { ?n :a ?a . OPTIONAL { ?n :b ?b } }")
+    }
+    only_b = query_rows(broker, "SELECT ?b { ?n :b ?b FILTER NOT EXISTS { ?n :a ?a } }")
     assert not only_b
-    assert all(str(a) == b for a, b in there.items())
-    assert acknowledged <= there.keys()
-    for writer, least in enumerate(latest):
-        values = [int(row[0]) for row in rows(broker, f"SELECT ?o {{ :last{writer} :is ?o }}")]
+    assert all(str(a) == b for a, b in stored.items())
+    assert acknowledged <= stored.keys()
+    for writer, latest_acknowledged in enumerate(latest):
+        values = [int(row[0]) for row in query_rows(broker, f"SELECT ?o {{ :last{writer} :is ?o }}")]
         assert len(values) <= 1
-        assert not least or values[0] >= least
+        assert not latest_acknowledged or values[0] >= latest_acknowledged

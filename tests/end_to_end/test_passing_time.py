@@ -1,4 +1,4 @@
-"""What time alone changes reaches everybody once: followers, events, streams, and Python clients over a restart."""
+"""Changes of `NOW()` queries reach followers, event streams, streams and Python clients exactly once."""
 
 from __future__ import annotations
 
@@ -18,26 +18,26 @@ from support.subscriber import values
 from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.clients import AsyncSubscriber, ClientSettings, Subscriber
 
-DUE = "SELECT ?s { ?s <urn:due> ?t FILTER(?t <= NOW()) }"
-QUICK = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.1)
+DUE_QUERY = "SELECT ?s { ?s <urn:due> ?t FILTER(?t <= NOW()) }"
+FAST_RECONNECT = ClientSettings(backoff_first_s=0.01, backoff_longest_s=0.1)
 
 
-def due_at(broker, moment, *names):
-    quads = " ".join(f"<urn:{name}> <urn:due> '{moment.isoformat()}'^^xsd:dateTime ." for name in names)
+def insert_due_at(broker, due_time, *names):
+    quads = " ".join(f"<urn:{name}> <urn:due> '{due_time.isoformat()}'^^xsd:dateTime ." for name in names)
     httpx.post(f"{broker.http}/update", data={"update": f"INSERT DATA {{ {quads} }}"}).raise_for_status()
 
 
-def in_s(seconds):
+def seconds_from_now(seconds):
     return datetime.now(UTC) + timedelta(seconds=seconds)
 
 
-def wait_for(moment):
-    time.sleep(max(0.0, (moment - datetime.now(UTC)).total_seconds()))
+def sleep_until(due_time):
+    time.sleep(max(0.0, (due_time - datetime.now(UTC)).total_seconds()))
 
 
 @pytest.fixture
-def started(tmp_path):
-    """Starts brokers that keep their data in one directory."""
+def start_broker(tmp_path):
+    """Function that starts brokers, by default on one shared data directory."""
     running = []
 
     def start(*arguments, data="data"):
@@ -51,92 +51,95 @@ def started(tmp_path):
             assert broker.stop() == 0
 
 
-def test_a_follower_tells_by_its_own_clock(started):
-    """What the leader has been told, in the same order, and each once."""
-    leader = started()
-    follower = started("--follow", leader.http, data=None)
-    heard = [], []
+def test_follower_and_leader_notify_due_rows_once_in_the_same_order(start_broker):
+    leader = start_broker()
+    follower = start_broker("--follow", leader.http, data=None)
+    received = [], []
     subscribers = [Subscriber(broker.ws) for broker in (leader, follower)]
     try:
-        for subscriber, told in zip(subscribers, heard, strict=True):
+        for subscriber, changes in zip(subscribers, received, strict=True):
             subscriber.subscribe(
-                DUE, on_added=lambda rows, told=told: told.extend(r["s"].value for r in rows)
+                DUE_QUERY, on_added=lambda rows, changes=changes: changes.extend(r["s"].value for r in rows)
             )
         for name, broker in (("a", leader), ("b", follower), ("last", leader)):
-            due_at(broker, in_s(0.3), name)
-            until(lambda name=name: all(f"urn:{name}" in names for names in heard))
-        assert heard == (["urn:a", "urn:b", "urn:last"],) * 2
+            insert_due_at(broker, seconds_from_now(0.3), name)
+            until(lambda name=name: all(f"urn:{name}" in names for names in received))
+        assert received == (["urn:a", "urn:b", "urn:last"],) * 2
     finally:
         for subscriber in subscribers:
             subscriber.close()
 
 
-def test_an_event_stream_that_was_away_hears_what_became_due(started):
-    """As one event, and not again."""
-    broker = started()
+def test_resumed_event_stream_gets_rows_that_became_due_while_disconnected(start_broker):
+    broker = start_broker()
     with httpx.Client(base_url=broker.http, timeout=30) as client:
-        with EventStream(client, DUE) as stream:
+        with EventStream(client, DUE_QUERY) as stream:
             first = stream.next_event()
-        moment = in_s(0.3)
-        due_at(broker, moment, "a", "b")
-        wait_for(moment + timedelta(seconds=0.3))
-        with EventStream(client, DUE, headers={"Last-Event-ID": first.id}) as stream:
+        due_time = seconds_from_now(0.3)
+        insert_due_at(broker, due_time, "a", "b")
+        sleep_until(due_time + timedelta(seconds=0.3))
+        with EventStream(client, DUE_QUERY, headers={"Last-Event-ID": first.id}) as stream:
             missed = stream.next_event().notification
-            due_at(broker, in_s(0.3), "c")
-            told = stream.next_event().notification
+            insert_due_at(broker, seconds_from_now(0.3), "c")
+            changes = stream.next_event().notification
     assert sorted(row["s"] for row in values(missed["addedResults"])) == ["urn:a", "urn:b"]
-    assert [row["s"] for row in values(told["addedResults"])] == ["urn:c"]
-    assert [missed["sequence"], told["sequence"]] == [1, 2]
+    assert [row["s"] for row in values(changes["addedResults"])] == ["urn:c"]
+    assert [missed["sequence"], changes["sequence"]] == [1, 2]
 
 
-def test_a_stream_made_of_a_query_has_an_event_for_each_moment(started):
-    """Also for consumers that come later."""
-    settings = ("streams.due.kind=subscription", f"streams.due.query={DUE}")
-    broker = started(*(part for each in settings for part in ("--set", each)))
-    asked = {"past-events-limit": "100", "non-blocking": "1"}
+def test_subscription_stream_has_one_event_per_due_time(start_broker):
+    settings = ("streams.due.kind=subscription", f"streams.due.query={DUE_QUERY}")
+    broker = start_broker(*(part for setting in settings for part in ("--set", setting)))
+    params = {"past-events-limit": "100", "non-blocking": "1"}
 
     def events():
-        answer = httpx.get(f"{broker.streams}/due/long-polling", params=asked, timeout=30)
-        return ItemReader().feed(answer.content) if answer.content else []
+        response = httpx.get(f"{broker.streams}/due/long-polling", params=params, timeout=30)
+        return ItemReader().feed(response.content) if response.content else []
 
     until(events)
-    due_at(broker, in_s(0.3), "a")
+    insert_due_at(broker, seconds_from_now(0.3), "a")
     until(lambda: len(events()) >= 2)
-    due_at(broker, in_s(0.3), "b")
+    insert_due_at(broker, seconds_from_now(0.3), "b")
     until(lambda: len(events()) >= 3)
-    told = [(item.event_type, json.loads(item.body)["notification"]["addedResults"]) for item in events()]
-    names = [(kind, [row["s"] for row in values(added)]) for kind, added in told]
+    changes = [(item.event_type, json.loads(item.body)["notification"]["addedResults"]) for item in events()]
+    names = [(kind, [row["s"] for row in values(added)]) for kind, added in changes]
     assert names == [("first", []), ("added", ["urn:a"]), ("added", ["urn:b"])]
 
 
 @pytest.mark.slow
-async def test_python_clients_hear_once_what_became_due_while_the_broker_was_away(started):
-    """What was told before it stopped is not told again; the rest is."""
-    broker = started()
+async def test_python_clients_get_rows_that_became_due_during_a_restart_once(start_broker):
+    broker = start_broker()
     ports = [
         f"--set=http.port={urlsplit(broker.http).port}",
         f"--set=websocket.port={urlsplit(broker.ws).port}",
     ]
-    heard = {"blocking": [], "async": []}
+    received = {"blocking": [], "async": []}
 
-    def hears(name):
-        return lambda rows: heard[name].extend((True, row["s"].value) for row in rows)
+    def record_added(name):
+        return lambda rows: received[name].extend((True, row["s"].value) for row in rows)
 
-    def loses(name):
-        return lambda rows: heard[name].extend((False, row["s"].value) for row in rows)
+    def record_removed(name):
+        return lambda rows: received[name].extend((False, row["s"].value) for row in rows)
 
-    async with AsyncSubscriber(broker.ws, settings=QUICK) as there:
-        with Subscriber(broker.ws, settings=QUICK) as subscriber:
-            await there.subscribe(DUE, on_added=hears("async"), on_removed=loses("async"))
-            subscriber.subscribe(DUE, on_added=hears("blocking"), on_removed=loses("blocking"))
-            due_at(broker, in_s(0), "before")
-            moment = in_s(1)
-            due_at(broker, moment, "meanwhile")
-            await until_async(lambda: all(heard.values()))
+    async with AsyncSubscriber(broker.ws, settings=FAST_RECONNECT) as async_subscriber:
+        with Subscriber(broker.ws, settings=FAST_RECONNECT) as subscriber:
+            await async_subscriber.subscribe(
+                DUE_QUERY, on_added=record_added("async"), on_removed=record_removed("async")
+            )
+            subscriber.subscribe(
+                DUE_QUERY, on_added=record_added("blocking"), on_removed=record_removed("blocking")
+            )
+            insert_due_at(broker, seconds_from_now(0), "before")
+            due_time = seconds_from_now(1)
+            insert_due_at(broker, due_time, "meanwhile")
+            await until_async(lambda: all(received.values()))
             broker.stop()
-            wait_for(moment)
-            broker = started(*ports)
-            due_at(broker, in_s(0.3), "after")
-            await until_async(lambda: all((True, "urn:after") in told for told in heard.values()))
+            sleep_until(due_time)
+            broker = start_broker(*ports)
+            insert_due_at(broker, seconds_from_now(0.3), "after")
+            await until_async(lambda: all((True, "urn:after") in changes for changes in received.values()))
     expected = [(True, "urn:after"), (True, "urn:before"), (True, "urn:meanwhile")]
-    assert {name: sorted(told) for name, told in heard.items()} == {"blocking": expected, "async": expected}
+    assert {name: sorted(changes) for name, changes in received.items()} == {
+        "blocking": expected,
+        "async": expected,
+    }

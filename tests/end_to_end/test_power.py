@@ -1,4 +1,4 @@
-"""A loss of power takes what was not synced: with `journal.fsync = "always"` nothing that was acknowledged."""
+"""A power loss discards unsynced data. With `journal.fsync = "always"`, no acknowledged update is lost."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ class Writers:
             thread.start()
 
     def _write(self, broker, numbers):
-        with suppress(httpx.TransportError), Asking(broker) as asking:
+        with suppress(httpx.TransportError), Asking(broker) as client:
             for number in numbers:
-                assert asking.insert(number, 600)
+                assert client.insert(number, 600)
                 self.acknowledged[number] = time.monotonic()
 
     def join(self):
@@ -53,14 +53,18 @@ def write_and_kill(folder, count, *settings):
     folder.mkdir()
     power = Power(folder)
     broker = RunningBroker.start(
-        "--data", str(folder / "data"), *(f"--set={each}" for each in settings), memory=False, env=power.env
+        "--data",
+        str(folder / "data"),
+        *(f"--set={setting}" for setting in settings),
+        memory=False,
+        env=power.env,
     )
     try:
         early = Writers(broker, range(count))
         early.join()
         assert len(early.acknowledged) == count
-        with Asking(broker) as asking:
-            until(lambda: asking.health()["journal"]["unsynced_bytes"] == 0)
+        with Asking(broker) as client:
+            until(lambda: client.health()["journal"]["unsynced_bytes"] == 0)
         late = Writers(broker, range(count, 1_000_000))
         until(lambda: len(late.acknowledged) >= 100)
     finally:
@@ -70,58 +74,57 @@ def write_and_kill(folder, count, *settings):
 
 
 def numbers(directory):
-    """What a broker would have there."""
+    """Recover a data directory and return the numbers that it contains."""
     store = pyoxigraph.Store()
     recover(directory, store)
     return {int(quad.subject.value.removeprefix("urn:n")) for quad in store}
 
 
-def number_of(text):
+def parse_number(text):
     return int(text.partition("urn:n")[2].partition(">")[0])
 
 
-def test_no_answer_comes_before_its_sync(tmp_path):
-    """Of each update that was ever acknowledged: its record was safe by then, its segment's name, too."""
+def test_update_is_acknowledged_only_after_record_and_segment_name_are_synced(tmp_path):
     power, acknowledged = write_and_kill(
         tmp_path / "one", 200, "journal.fsync=always", "journal.segment_bytes=50000"
     )
     data = tmp_path / "one" / "data"
     assert len(first_sequences(data)) > 1
-    safe = {}
+    durable_at = {}
     for first in first_sequences(data):
         path = segment_path(data, first)
         syncs = [(at, size) for at, synced, size, _ in power.syncs() if synced == str(path)]
-        named = min(at for at, _, _, names in power.syncs() if names and path.name in names)
+        name_synced_at = min(at for at, _, _, names in power.syncs() if names and path.name in names)
         reader = SegmentReader(path)
         for frame in reader.frames():
             end = reader.offset
             at = min((at for at, size in syncs if size >= end), default=float("inf"))
-            safe[number_of(decode(frame).inserted.decode())] = max(at, named)
+            durable_at[parse_number(decode(frame).inserted.decode())] = max(at, name_synced_at)
         reader.close()
-    late = {number for number, at in acknowledged.items() if safe[number] > at}
+    late = {number for number, at in acknowledged.items() if durable_at[number] > at}
     assert not late
 
 
 @pytest.mark.parametrize("fsync", ["always", "interval"])
-def test_what_is_left(tmp_path, fsync):
-    """Snapshots, segments that go, and a tail that is cut at any byte: all that should be safe is there."""
+def test_synced_updates_survive_power_loss_at_any_byte(tmp_path, fsync):
+    """Snapshots are written and segments are removed during the run."""
     settings = [f"journal.fsync={fsync}"]
     busy = ["journal.segment_bytes=100000", "journal.snapshot_bytes=200000", "journal.keep_bytes=100000"]
     count = 700
     power, acknowledged = write_and_kill(tmp_path / "one", count, *settings, *busy)
     data = tmp_path / "one" / "data"
-    wanted = set(acknowledged if fsync == "always" else range(count))
+    expected = set(acknowledged if fsync == "always" else range(count))
     last = segment_path(data, first_sequences(data)[-1])
     synced = max((size for _, path, size, _ in power.syncs() if path == str(last)), default=0)
     unsynced = last.stat().st_size - synced
-    for more in sorted({0, 1, unsynced, *range(0, unsynced, max(1, unsynced // 40))}):
-        left = power.lost(data, tmp_path / "left", more)
-        assert wanted <= numbers(left), more
-        power.forget(left)
+    for surviving_bytes in sorted({0, 1, unsynced, *range(0, unsynced, max(1, unsynced // 40))}):
+        remains = power.lost(data, tmp_path / "left", surviving_bytes)
+        assert expected <= numbers(remains), surviving_bytes
+        power.forget(remains)
     broker = RunningBroker.start(
         "--data", str(power.lost(data, tmp_path / "left", unsynced // 2)), memory=False
     )
-    with Asking(broker) as asking:
-        assert wanted <= asking.numbers()
-        assert asking.insert(1_000_000)
+    with Asking(broker) as client:
+        assert expected <= client.numbers()
+        assert client.insert(1_000_000)
     assert broker.stop() == 0

@@ -1,4 +1,4 @@
-"""Queries that would run for hours: each is ended at its limit, its place is free again, and nobody else waits."""
+"""Queries that would run for hours are killed at their limit and do not block other clients."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def start(request, tmp_path):
 
 
 def test_runaway_queries_time_out_and_free_their_readers(start):
-    """There are more queries than readers, so each but the first two needs the place of one that was killed."""
+    """There are more queries than readers, so the later queries need the slots of killed readers."""
     with Sparql(start(query_s=0.5).http, timeout_s=90) as sparql, ThreadPoolExecutor(4) as pool:
         for name, response in zip(RUNAWAYS, pool.map(sparql.query, RUNAWAYS.values()), strict=True):
             assert response.status_code == 504, (name, response.text[:300])
@@ -63,8 +63,8 @@ def test_runaway_queries_time_out_and_free_their_readers(start):
         until(lambda: sparql.query("ASK { ?s ?p ?o }").status_code == 200)  # the short limit applies here too
 
 
-def test_runaway_query_blocks_nobody_and_ends_with_its_connection(start):
-    """The limit is never reached, so the query is still running when the others are answered."""
+def test_runaway_query_blocks_no_other_client_and_ends_with_its_connection(start):
+    """The limit is never reached, so the query is still running when the other clients are served."""
     broker = start(query_s=600)
     with Sparql(broker.http) as sparql:
         with Raw(broker.http) as raw:

@@ -1,4 +1,4 @@
-"""A broker that is closed: what strangers get, what a token is good for, and what nobody is told by the way."""
+"""A broker in secure mode: unauthenticated requests, scopes, graph rights, and information leaks."""
 
 from __future__ import annotations
 
@@ -8,10 +8,18 @@ import pytest
 from support.events import EventStream
 from support.secured import PERMISSIONS, SecuredBroker
 
-SERVES = ("/query", "/update", "/sparql", "/subscribe", "/rdf-graph-store", "/rdf-graph-store/a", "/journal")
-CLOSED = (
-    *SERVES,
-    *(f"/secure{path}" for path in SERVES),
+SERVICE_PATHS = (
+    "/query",
+    "/update",
+    "/sparql",
+    "/subscribe",
+    "/rdf-graph-store",
+    "/rdf-graph-store/a",
+    "/journal",
+)
+PROTECTED_PATHS = (
+    *SERVICE_PATHS,
+    *(f"/secure{path}" for path in SERVICE_PATHS),
     "/journal/snapshot",
     "/units",
     "/metrics",
@@ -27,7 +35,7 @@ CLOSED = (
     "/.well-known/",
     "/health/",
 )
-ANSWER = "SELECT ?o { GRAPH ?g { ?s <p> ?o } }"
+NAMED_GRAPHS_QUERY = "SELECT ?o { GRAPH ?g { ?s <p> ?o } }"
 
 
 @pytest.fixture(scope="module")
@@ -38,33 +46,31 @@ def broker(tmp_path_factory):
 
 
 @pytest.fixture
-def filled(broker):
-    """A quad in the default graph, one in a graph that `some` may read, one in one that it may not."""
+def filled_broker(broker):
+    """Broker with one quad each in the default graph, a graph that client `some` may read, and a hidden graph."""
     text = "DROP ALL; INSERT DATA { <a> <p> 1 . GRAPH <g> { <a> <p> 2 } GRAPH <hidden> { <a> <p> 3 } }"
     assert broker.update(text).status_code == 200
     return broker
 
 
-def refused(answer, status, code):
-    """SEPA's flat form, and RFC 6750's header."""
-    assert (answer.status_code, answer.json()["error"]) == (status, code), answer.text
-    assert set(answer.json()) == {"error", "status_code", "error_description"}
-    assert answer.headers["www-authenticate"].startswith("Bearer")
-    return answer.headers["www-authenticate"]
+def assert_refused(response, status, code):
+    """Assert that the response has SEPA's flat error body and an RFC 6750 challenge. Return the challenge."""
+    assert (response.status_code, response.json()["error"]) == (status, code), response.text
+    assert set(response.json()) == {"error", "status_code", "error_description"}
+    assert response.headers["www-authenticate"].startswith("Bearer")
+    return response.headers["www-authenticate"]
 
 
-@pytest.mark.parametrize("path", CLOSED)
+@pytest.mark.parametrize("path", PROTECTED_PATHS)
 @pytest.mark.parametrize("method", ["GET", "POST", "PUT", "DELETE", "PATCH"])
-def test_a_stranger_gets_nothing(broker, path, method):
-    """Nor learns whether there is something."""
-    answer = broker.http.request(method, path, params={"query": "ASK {}"})
+def test_request_without_token_gets_401_whether_or_not_the_path_exists(broker, path, method):
+    response = broker.http.request(method, path, params={"query": "ASK {}"})
 
-    assert refused(answer, 401, "invalid_request") == 'Bearer realm="triplewire"'
+    assert assert_refused(response, 401, "invalid_request") == 'Bearer realm="triplewire"'
 
 
 @pytest.mark.parametrize("path", ["/", "/health", "/oauth/jwks", "/.well-known/oauth-authorization-server"])
-def test_what_is_open(broker, path):
-    """The page, whether the broker is well, the keys and where tokens come from; also by plain HTTP, and HEAD."""
+def test_public_path_needs_no_valid_token(broker, path):
     assert broker.http.get(path).status_code == 200
     assert broker.http.head(path).status_code == 200
     assert broker.http.get(f"{broker.running.http}{path}").status_code == 200
@@ -72,21 +78,19 @@ def test_what_is_open(broker, path):
     assert wrong.status_code == 200
 
 
-def test_a_preflight_is_answered(broker):
-    """A browser sends it without a token; what it lets the page read has the challenge."""
-    asked = {"Origin": "https://a.example", "Access-Control-Request-Method": "POST"}
-    asked["Access-Control-Request-Headers"] = "authorization"
-    answer = broker.http.options("/query", headers=asked)
-    assert answer.status_code == 204
-    assert answer.headers["access-control-allow-headers"] == "authorization"
-    answer = broker.http.get("/query", headers={"Origin": "https://a.example"})
+def test_cors_preflight_needs_no_token_and_challenge_is_exposed(broker):
+    request_headers = {"Origin": "https://a.example", "Access-Control-Request-Method": "POST"}
+    request_headers["Access-Control-Request-Headers"] = "authorization"
+    response = broker.http.options("/query", headers=request_headers)
+    assert response.status_code == 204
+    assert response.headers["access-control-allow-headers"] == "authorization"
+    response = broker.http.get("/query", headers={"Origin": "https://a.example"})
 
-    assert answer.headers["access-control-allow-origin"] == "https://a.example"
-    assert "WWW-Authenticate" in answer.headers["access-control-expose-headers"]
+    assert response.headers["access-control-allow-origin"] == "https://a.example"
+    assert "WWW-Authenticate" in response.headers["access-control-expose-headers"]
 
 
-def test_health_tells_strangers_whether_it_is_well(broker):
-    """Administrators are told the rest."""
+def test_health_details_are_only_for_administrators(broker):
     assert broker.http.get("/health").json() == {"status": "ok"}
     assert broker.http.get("/health", headers=broker.headers()).json() == {"status": "ok"}
     assert "updates" in broker.http.get("/health", headers=broker.headers("admin")).json()
@@ -104,30 +108,30 @@ def test_health_tells_strangers_whether_it_is_well(broker):
         ("bearer a, Bearer b", "invalid_request"),
     ],
 )
-def test_a_wrong_header_is_refused(broker, given, code):
-    """In the same form."""
-    answer = broker.http.get("/query", params={"query": "ASK {}"}, headers={"Authorization": given.encode()})
+def test_malformed_authorization_header_is_refused(broker, given, code):
+    response = broker.http.get(
+        "/query", params={"query": "ASK {}"}, headers={"Authorization": given.encode()}
+    )
 
-    refused(answer, 401, code)
+    assert_refused(response, 401, code)
 
 
-def test_the_scheme_is_of_any_case(broker):
-    """RFC 9110, 11.1."""
+def test_bearer_scheme_is_case_insensitive(broker):
+    """RFC 9110, section 11.1."""
     for scheme in ("Bearer", "bearer", "BEARER"):
         headers = {"Authorization": f"{scheme} {broker.token()}"}
         assert broker.http.get("/query", params={"query": "ASK {}"}, headers=headers).status_code == 200
 
 
-def test_a_tampered_token_is_refused(broker):
-    """As invalid_grant, which has SEPA's clients fetch another."""
+def test_tampered_token_is_refused(broker):
     token = broker.token()
     head, payload, signature = token.split(".")
     for wrong in (f"{head}.{payload}.{signature[::-1]}", f"{head}.{payload[::-1]}.{signature}"):
-        answer = broker.http.get(
+        response = broker.http.get(
             "/query", params={"query": "ASK {}"}, headers={"Authorization": f"Bearer {wrong}"}
         )
-        assert answer.status_code == 401
-        assert answer.json()["error"] in {"invalid_grant", "invalid_request"}
+        assert response.status_code == 401
+        assert response.json()["error"] in {"invalid_grant", "invalid_request"}
 
 
 OPERATIONS = {
@@ -148,7 +152,7 @@ OPERATIONS = {
     "clients": ("GET", "/oauth/clients", {}),
     "what is not there": ("GET", "/nowhere", {}),
 }
-MAY = {
+ALLOWED_OPERATIONS = {
     "reader": {"query", "sparql query", "description", "read"},
     "all": set(OPERATIONS) - {"journal", "snapshot", "units", "metrics", "clients", "what is not there"},
     "admin": set(OPERATIONS),
@@ -156,74 +160,76 @@ MAY = {
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
-@pytest.mark.parametrize("client", MAY)
-def test_a_scope_is_what_a_token_is_good_for(broker, client, operation):
-    """403 with the code of RFC 6750 for anything else."""
+@pytest.mark.parametrize("client", ALLOWED_OPERATIONS)
+def test_operation_outside_token_scope_gets_403(broker, client, operation):
     method, path, request = OPERATIONS[operation]
     headers = broker.headers(client)
     if method in {"PUT", "POST"} and "data" not in request:
         request = request | {"content": ""}
         headers["Content-Type"] = "text/turtle"
-    answer = broker.http.request(method, path, headers=headers, **request)
-    if operation in MAY[client]:
-        assert answer.status_code not in {401, 403}, answer.text
+    response = broker.http.request(method, path, headers=headers, **request)
+    if operation in ALLOWED_OPERATIONS[client]:
+        assert response.status_code not in {401, 403}, response.text
     else:
-        assert refused(answer, 403, "insufficient_scope") == 'Bearer error="insufficient_scope"'
+        assert assert_refused(response, 403, "insufficient_scope") == 'Bearer error="insufficient_scope"'
 
 
-def test_a_client_sees_what_it_may_read(filled):
-    """In answers, also of the graph store and of event streams."""
-    some = filled.headers("some")
-    answer = filled.http.get("/query", params={"query": ANSWER}, headers=some).json()
-    assert [row["o"]["value"] for row in answer["results"]["bindings"]] == ["2"]
-    assert filled.http.get("/rdf-graph-store", params={"graph": "g"}, headers=some).status_code == 403
-    own = {"graph": "http://localhost/g"}
-    assert filled.http.get("/rdf-graph-store", params=own, headers=some).status_code == 200
+def test_client_sees_only_readable_graphs(filled_broker):
+    some = filled_broker.headers("some")
+    response = filled_broker.http.get("/query", params={"query": NAMED_GRAPHS_QUERY}, headers=some).json()
+    assert [row["o"]["value"] for row in response["results"]["bindings"]] == ["2"]
+    assert filled_broker.http.get("/rdf-graph-store", params={"graph": "g"}, headers=some).status_code == 403
+    readable = {"graph": "http://localhost/g"}
+    assert filled_broker.http.get("/rdf-graph-store", params=readable, headers=some).status_code == 200
     texts = set()
     for graph in ("http://localhost/hidden", "http://localhost/nothing"):
-        answer = filled.http.get("/rdf-graph-store", params={"graph": graph}, headers=some)
-        assert answer.status_code == 403
-        texts.add(answer.json()["error_description"].replace(graph, "?"))
+        response = filled_broker.http.get("/rdf-graph-store", params={"graph": graph}, headers=some)
+        assert response.status_code == 403
+        texts.add(response.json()["error_description"].replace(graph, "?"))
     assert len(texts) == 1
-    assert filled.http.get("/rdf-graph-store?default", headers=some).status_code == 403
-    with EventStream(filled.http, ANSWER, headers=some) as events:
+    assert filled_broker.http.get("/rdf-graph-store?default", headers=some).status_code == 403
+    with EventStream(filled_broker.http, NAMED_GRAPHS_QUERY, headers=some) as events:
         (row,) = events.next_event().notification["addedResults"]["results"]["bindings"]
         assert row["o"]["value"] == "2"
 
 
-def test_the_whole_dataset_is_what_a_client_may_read(filled):
-    """And only who may write all graphs replaces it."""
+def test_dataset_export_is_filtered_and_replacing_it_needs_all_rights(filled_broker):
     quads = {"Accept": "application/n-quads", "Content-Type": "application/n-quads"}
-    some = filled.headers("some") | quads
-    (line,) = filled.http.get("/rdf-graph-store", headers=some).text.splitlines()
+    some = filled_broker.headers("some") | quads
+    (line,) = filled_broker.http.get("/rdf-graph-store", headers=some).text.splitlines()
     assert line.endswith("<http://localhost/g> .")
-    put = filled.http.put("/rdf-graph-store", content=f"{line}\n", headers=some)
+    put = filled_broker.http.put("/rdf-graph-store", content=f"{line}\n", headers=some)
     assert put.status_code == 403
-    assert len(filled.http.get("/rdf-graph-store", headers=filled.headers() | quads).text.splitlines()) == 3
+    assert (
+        len(
+            filled_broker.http.get(
+                "/rdf-graph-store", headers=filled_broker.headers() | quads
+            ).text.splitlines()
+        )
+        == 3
+    )
 
 
-def test_an_update_s_answer_tells_what_may_be_read(filled):
-    """No number of notifications, no quads of other graphs, no record's number."""
-    some, all_ = filled.headers("some"), filled.headers()
+def test_update_response_hides_activity_in_unreadable_graphs(filled_broker):
+    some, all_ = filled_broker.headers("some"), filled_broker.headers()
     text = "INSERT DATA {{ GRAPH <g> {{ <b> <p> {0} }} GRAPH <hidden> {{ <b> <p> {0} }} }}"
-    told = filled.update(text.format(4), some, quads="")
-    assert [quad["graph"]["value"] for quad in told.json()["quads"]["added"]] == ["http://localhost/g"]
-    assert told.json()["response"]["body"] == "Update done"
-    assert "triplewire-sequence" not in told.headers
-    told = filled.update(text.format(5), all_, quads="")
-    assert len(told.json()["quads"]["added"]) == 2
-    assert "notifications" in told.json()["response"]["body"]
-    assert "triplewire-sequence" in told.headers
+    result = filled_broker.update(text.format(4), some, quads="")
+    assert [quad["graph"]["value"] for quad in result.json()["quads"]["added"]] == ["http://localhost/g"]
+    assert result.json()["response"]["body"] == "Update done"
+    assert "triplewire-sequence" not in result.headers
+    result = filled_broker.update(text.format(5), all_, quads="")
+    assert len(result.json()["quads"]["added"]) == 2
+    assert "notifications" in result.json()["response"]["body"]
+    assert "triplewire-sequence" in result.headers
 
 
-def test_a_graph_that_can_t_be_read_is_written_without_a_word(filled):
-    """Whether it was there is not told: by PUT, by DELETE."""
-    some = filled.headers("some") | {"Content-Type": "text/turtle"}
+def test_write_to_unreadable_graph_does_not_reveal_whether_it_exists(filled_broker):
+    some = filled_broker.headers("some") | {"Content-Type": "text/turtle"}
     hidden = {"graph": "http://localhost/hidden"}
 
     def statuses(method, **request):
         return [
-            filled.http.request(
+            filled_broker.http.request(
                 method, "/rdf-graph-store", params=hidden, headers=some, **request
             ).status_code
             for _ in range(2)
@@ -231,23 +237,24 @@ def test_a_graph_that_can_t_be_read_is_written_without_a_word(filled):
 
     assert statuses("DELETE") == [204, 204]
     assert statuses("PUT", content="<a> <b> <c> .") == [204, 204]
-    own = {"graph": "http://localhost/g"}
-    request = {"params": own, "headers": some}
-    assert filled.http.delete("/rdf-graph-store", **request).status_code == 204
-    assert filled.http.delete("/rdf-graph-store", **request).status_code == 404
+    readable = {"graph": "http://localhost/g"}
+    request = {"params": readable, "headers": some}
+    assert filled_broker.http.delete("/rdf-graph-store", **request).status_code == 204
+    assert filled_broker.http.delete("/rdf-graph-store", **request).status_code == 404
 
 
-def test_an_update_beyond_its_rights_is_refused(filled):
-    """Whole: 403, and nothing is written."""
-    answer = filled.update(
+def test_update_beyond_rights_is_refused_and_writes_nothing(filled_broker):
+    response = filled_broker.update(
         "INSERT DATA { GRAPH <g> { <z> <p> 9 } } ; DELETE WHERE { GRAPH <o> { ?s ?p ?o } } ; DROP DEFAULT",
-        filled.headers("some"),
+        filled_broker.headers("some"),
     )
-    assert answer.status_code == 403, answer.text
-    headers = filled.headers()
-    found = filled.http.get("/query", params={"query": "ASK { GRAPH ?g { <z> ?p ?o } }"}, headers=headers)
+    assert response.status_code == 403, response.text
+    headers = filled_broker.headers()
+    check = filled_broker.http.get(
+        "/query", params={"query": "ASK { GRAPH ?g { <z> ?p ?o } }"}, headers=headers
+    )
 
-    assert found.json()["boolean"] is False
+    assert check.json()["boolean"] is False
 
 
 def open_events(broker, query, headers):
@@ -260,8 +267,7 @@ def open_events(broker, query, headers):
     pytest.fail("the event stream was refused each time")
 
 
-def test_an_event_stream_ends_with_its_token(tmp_path):
-    """An `error` event; with another token its client is told what it missed."""
+def test_event_stream_ends_when_token_expires_and_resumes_with_a_new_token(tmp_path):
     with SecuredBroker(tmp_path, "security.token_s=2", "limits.resume_s=600") as broker:
         query = "SELECT ?o { ?s <p> ?o }"
         events, first = open_events(broker, query, {})
@@ -279,45 +285,43 @@ def test_an_event_stream_ends_with_its_token(tmp_path):
         assert row["o"]["value"] == "2"
 
 
-def test_a_revoked_client_hears_nothing_more(tmp_path):
-    """At once, on its open connection; and its token is good for nothing."""
+def test_revoking_a_client_ends_its_subscriptions_and_tokens(tmp_path):
     with SecuredBroker(tmp_path) as broker, broker.subscriber() as client:
         token = broker.token()
         spuid = client.subscribe("SELECT ?o { ?s <p> ?o }", authorization=token)["spuid"]
-        answer = broker.http.delete("/oauth/clients/all", headers=broker.headers("admin"))
-        assert answer.status_code == 204, answer.text
-        heard = client.hear()
-        assert (heard["error"], heard["status_code"], heard["spuid"]) == ("invalid_grant", 401, spuid)
+        response = broker.http.delete("/oauth/clients/all", headers=broker.headers("admin"))
+        assert response.status_code == 204, response.text
+        error = client.hear()
+        assert (error["error"], error["status_code"], error["spuid"]) == ("invalid_grant", 401, spuid)
         broker.update("INSERT DATA { <a> <p> 1 }", broker.headers("admin"))
         # A notification of the update would arrive before the answer to this subscribe.
         marker = client.subscribe("ASK {}", authorization=broker.token("admin"), alias="marker")
         assert marker["alias"] == "marker"
-        answer = broker.http.get(
+        response = broker.http.get(
             "/query", params={"query": "ASK {}"}, headers={"Authorization": f"Bearer {token}"}
         )
-        refused(answer, 401, "invalid_grant")
+        assert_refused(response, 401, "invalid_grant")
 
 
-def test_permissions_are_read_again(tmp_path):
-    """On SIGHUP: who may read other graphs by now subscribes anew; a wrong file changes nothing."""
+def test_sighup_reloads_valid_permissions_and_ends_affected_subscriptions(tmp_path):
     with SecuredBroker(tmp_path) as broker, broker.subscriber() as client:
-        query = {"params": {"query": ANSWER}, "headers": broker.headers("some")}
-        spuid = client.subscribe(ANSWER, authorization=broker.token("some"), alias="x")["spuid"]
+        query = {"params": {"query": NAMED_GRAPHS_QUERY}, "headers": broker.headers("some")}
+        spuid = client.subscribe(NAMED_GRAPHS_QUERY, authorization=broker.token("some"), alias="x")["spuid"]
         broker.permissions.write_text("[clients.some]\nscopes = 7\n")
+        log_length = len(broker.running.log)
         broker.running.process.send_signal(signal.SIGHUP)
-        broker.wait(lambda: "stay as they were" in broker.running.log)
+        broker.wait(lambda: "scopes" in broker.running.log[log_length:])
         assert broker.http.get("/query", **query).status_code == 200
         more = PERMISSIONS.replace('read = ["http://localhost/g"]', 'read = ["*"]')
         broker.permissions.write_text(more)
         broker.running.process.send_signal(signal.SIGHUP)
-        heard = client.hear()
-        assert (heard["status_code"], heard["alias"], heard["spuid"]) == (403, "x", spuid)
+        error = client.hear()
+        assert (error["status_code"], error["alias"], error["spuid"]) == (403, "x", spuid)
         broker.update("INSERT DATA { <a> <p> 1 . GRAPH <hidden> { <a> <p> 3 } }")
         assert len(broker.http.get("/query", **query).json()["results"]["bindings"]) == 1
-        assert client.subscribe(ANSWER, authorization=broker.token("some"))["sequence"] == 0
+        assert client.subscribe(NAMED_GRAPHS_QUERY, authorization=broker.token("some"))["sequence"] == 0
 
 
-def test_a_start_that_can_not_be_is_told(tmp_path):
-    """A setting's path, rather than a broker that is open."""
+def test_invalid_permissions_file_prevents_start(tmp_path):
     with pytest.raises(RuntimeError, match="clients"):
         SecuredBroker(tmp_path, permissions="[clients.some]\nscope = []\n")

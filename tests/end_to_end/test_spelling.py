@@ -53,7 +53,7 @@ class Scenario(NamedTuple):
     updates: tuple[str, ...]
 
 
-class Client:
+class ScenarioRunner:
     """Runs scenarios, and records all that the broker answers."""
 
     def __init__(self, broker):
@@ -69,23 +69,27 @@ class Client:
         """List (label, rows) for each answer and notification."""
         assert self._post("update", f"{PROLOGUE} DROP ALL ; {scenario.data}", keep_alive=True)[0] == 200
         query = spell(scenario.query)
-        seen = [(f"query {again}", self._query(query, keep_alive=again)) for again in (False, True, True)]
+        observations = [
+            (f"query {again}", self._query(query, keep_alive=again)) for again in (False, True, True)
+        ]
         first = self._subscriber.exchange({"subscribe": {"sparql": query.text}})
-        seen.append(("subscription", _notified_rows([first], query)))
+        observations.append(("subscription", _notified_rows([first], query)))
         for number, update in enumerate(scenario.updates):
             text = spell(update).text
             statuses, messages = [], []
             for _ in range(2):
                 statuses.append((self._post("update", text, keep_alive=keep_alive)[0],))
                 messages += self._subscriber.all_so_far()
-            seen.append((f"update {number}: {text!r}", statuses))
-            seen.append((f"notifications of update {number}: {text!r}", _notified_rows(messages, query)))
+            observations.append((f"update {number}: {text!r}", statuses))
+            observations.append(
+                (f"notifications of update {number}: {text!r}", _notified_rows(messages, query))
+            )
         if "notification" in first:
             reply = self._subscriber.exchange({"unsubscribe": {"spuid": first["notification"]["spuid"]}})
             assert "unsubscribed" in reply
         if scenario.updates:
-            seen.append(("stored quads", self._query(Respelled(ALL_QUADS, {}), keep_alive=True)))
-        return query.text, seen
+            observations.append(("stored quads", self._query(Respelled(ALL_QUADS, {}), keep_alive=True)))
+        return query.text, observations
 
     def _query(self, query, *, keep_alive):
         status, media_type, body = self._post("query", query.text, keep_alive=keep_alive)
@@ -135,7 +139,7 @@ def _notified_rows(messages, query):
 def client():
     # On a busy machine, the default would move evaluations to the background, and their notifications would come later.
     broker = RunningBroker.start("--set", "scheduler.evaluation_s=30")
-    with closing(Client(broker)) as opened:
+    with closing(ScenarioRunner(broker)) as opened:
         yield opened
     assert broker.stop() == 0
 
@@ -152,7 +156,7 @@ def check_respellings(client, scenario, rng, count):
     return expected
 
 
-def insertion_of(data):
+def build_insert_data(data):
     """Build the update that loads the dataset of a W3C test."""
     files = [
         *((file, DefaultGraph()) for file in data.default),
@@ -178,7 +182,7 @@ def test_w3c_texts_give_the_same_when_respelled(client, share):
     checked = [case for case in W3C_CASES[share::W3C_SHARES] if not UNSPECIFIED.search(case.text)]
     assert len(checked) > 50
     for case in checked:
-        text, data = f"BASE <{case.sparql}> {case.text}", insertion_of(case.data)
+        text, data = f"BASE <{case.sparql}> {case.text}", build_insert_data(case.data)
         scenario = (
             Scenario(data, ALL_QUADS, (text,)) if case.is_update else Scenario(data, text, ("DROP ALL",))
         )
@@ -255,8 +259,8 @@ GENERATED = settings(max_examples=examples(150), suppress_health_check=list(Heal
 @GENERATED
 @given(timed_scenarios, st.integers(0, 2**32))
 def test_texts_with_times_give_the_same_when_respelled(client, scenario, seed):
-    seen = check_respellings(client, scenario, Random(seed), RESPELLINGS)
-    assert all(rows == [(200,), (200,)] for label, rows in seen if label.startswith("update"))
+    observations = check_respellings(client, scenario, Random(seed), RESPELLINGS)
+    assert all(rows == [(200,), (200,)] for label, rows in observations if label.startswith("update"))
 
 
 @GENERATED

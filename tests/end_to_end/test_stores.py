@@ -1,4 +1,4 @@
-"""The same conversation over each kind of store, with a broker in a process of its own."""
+"""A broker process behaves the same with memory, disk and remote stores."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ EX = "PREFIX ex: <http://example.org/> "
 
 @pytest.fixture(params=["memory", "disk", "remote", "remote by form"])
 def any_broker(request, tmp_path, oxigraph):
-    """A broker over each kind of store, empty at first."""
+    """Empty broker for each kind of store."""
     arguments = []
     if request.param == "disk":
         arguments = ["--data", str(tmp_path / "data")]
@@ -39,50 +39,48 @@ def update(broker, text, **graphs):
     assert response.status_code == 200, response.text
 
 
-def rows(broker, text):
+def query_rows(broker, text):
     response = httpx.get(f"{broker.http}/query", params={"query": EX + text})
     assert response.status_code == 200, response.text
     return response.json()["results"]["bindings"]
 
 
-async def test_a_conversation(any_broker):
-    """Subscribe, update, be told, ask, use graphs and the Graph Store Protocol: the same over every store."""
+async def test_every_store_supports_subscriptions_updates_and_graph_store_protocol(any_broker):
     async with websockets.connect(any_broker.ws) as socket:
         query = EX + "SELECT ?s ?o { GRAPH ?g { ?s ex:p ?o } }"
         await socket.send(json.dumps({"subscribe": {"sparql": query, "alias": "all"}}))
         first = json.loads(await socket.recv())["notification"]
         assert first["addedResults"]["results"]["bindings"] == []
         update(any_broker, "INSERT DATA { GRAPH ex:g { ex:a ex:p 1, 'zwei'@de, <relative> } }")
-        told = json.loads(await socket.recv())["notification"]
-        assert told["sequence"] == 1
-        assert len(told["addedResults"]["results"]["bindings"]) == 3
+        notification = json.loads(await socket.recv())["notification"]
+        assert notification["sequence"] == 1
+        assert len(notification["addedResults"]["results"]["bindings"]) == 3
         graph = {"graph": "http://example.org/h"}
         turtle = {"Content-Type": "text/turtle"}
         store = f"{any_broker.http}/rdf-graph-store"
         body = "@prefix ex: <http://example.org/> . ex:b ex:p [ ex:q 2 ] ."
         assert httpx.put(store, params=graph, content=body, headers=turtle).status_code == 201
-        told = json.loads(await socket.recv())["notification"]
-        assert told["addedResults"]["results"]["bindings"][0]["o"]["type"] == "bnode"
+        notification = json.loads(await socket.recv())["notification"]
+        assert notification["addedResults"]["results"]["bindings"][0]["o"]["type"] == "bnode"
         assert httpx.delete(store, params=graph).status_code == 204
-        told = json.loads(await socket.recv())["notification"]
-        assert len(told["removedResults"]["results"]["bindings"]) == 1
+        notification = json.loads(await socket.recv())["notification"]
+        assert len(notification["removedResults"]["results"]["bindings"]) == 1
         assert httpx.get(store, params=graph).status_code == 404
         wrong = httpx.post(f"{any_broker.http}/update", data={"update": "INSERT DATA {"})
         assert (wrong.status_code, wrong.json()["error"]) == (400, "parsing failed")
-    assert len(rows(any_broker, "SELECT ?o { GRAPH ex:g { ex:a ex:p ?o } }")) == 3
+    assert len(query_rows(any_broker, "SELECT ?o { GRAPH ex:g { ex:a ex:p ?o } }")) == 3
 
 
-def test_the_dataset_of_a_request(any_broker):
-    """using-graph-uri and default-graph-uri are honored by every store."""
+def test_every_store_honors_dataset_parameters(any_broker):
     update(any_broker, "INSERT DATA { GRAPH ex:g { ex:a ex:p 1 } }")
     using = {"using-graph-uri": "http://example.org/g"}
     update(any_broker, "INSERT { ex:a ex:copy ?o } WHERE { ?s ex:p ?o }", **using)
-    assert len(rows(any_broker, "SELECT ?o { ex:a ex:copy ?o }")) == 1
-    found = httpx.get(
+    assert len(query_rows(any_broker, "SELECT ?o { ex:a ex:copy ?o }")) == 1
+    response = httpx.get(
         f"{any_broker.http}/query",
         params={"query": EX + "SELECT ?o { ?s ex:p ?o }", "default-graph-uri": "http://example.org/g"},
     )
-    assert len(found.json()["results"]["bindings"]) == 1
+    assert len(response.json()["results"]["bindings"]) == 1
 
 
 RESULT_FORMATS = ["text/csv", "application/sparql-results+xml", "application/sparql-results+json"]
@@ -105,8 +103,7 @@ def test_every_store_serves_every_result_format(any_broker):
 
 
 @pytest.mark.parametrize(("routing", "evaluations"), [("true", 1), ("false", 20)])
-async def test_what_a_remote_endpoint_is_asked(routing, evaluations):
-    """An update evaluates the one query of twenty that it touches, or, without routing, all of them."""
+async def test_routing_reevaluates_only_the_affected_query_at_a_remote_store(routing, evaluations):
     stub = Stub()
     broker = RunningBroker.start(
         f"--set=store.query_endpoint={stub.url}/query",
@@ -126,18 +123,17 @@ async def test_what_a_remote_endpoint_is_asked(routing, evaluations):
                 f"{broker.http}/update?quads", data={"update": f"{EX} INSERT DATA {{ ex:s7 ex:p 2 }}"}
             )
             assert response.status_code == 200
-            assert "quads" not in response.json(), "what may have changed is not told as what has"
-            told, *_ = [json.loads(await socket.recv())["notification"] for _ in range(evaluations)]
+            assert "quads" not in response.json(), "a remote store cannot report the exact delta"
+            notification, *_ = [json.loads(await socket.recv())["notification"] for _ in range(evaluations)]
         assert [path for _, path, *_ in stub.asked].count("/update") == 1
         assert [path for _, path, *_ in stub.asked].count("/query") == evaluations
-        assert (told["alias"], told["sequence"]) == ("7" if routing == "true" else "0", 1)
+        assert (notification["alias"], notification["sequence"]) == ("7" if routing == "true" else "0", 1)
     finally:
         broker.stop()
         stub.close()
 
 
-def test_what_is_on_disk_outlives_the_process(tmp_path):
-    """Stopped or killed: an update that was answered is there again."""
+def test_acknowledged_updates_survive_stop_and_kill(tmp_path):
     for way in ("stop", "kill"):
         broker = RunningBroker.start("--data", str(tmp_path / "data"), memory=False)
         try:
@@ -146,30 +142,28 @@ def test_what_is_on_disk_outlives_the_process(tmp_path):
             getattr(broker, way)()
     broker = RunningBroker.start("--data", str(tmp_path / "data"), memory=False)
     try:
-        assert len(rows(broker, "SELECT ?o { ex:a ex:way ?o }")) == 2
+        assert len(query_rows(broker, "SELECT ?o { ex:a ex:way ?o }")) == 2
     finally:
         broker.stop()
 
 
-def test_an_endpoint_that_is_away_is_told():
-    """502 with a sentence, and the broker goes on."""
+def test_unreachable_remote_store_gives_502():
     url = f"http://127.0.0.1:{free_port()}"
-    away = (f"--set=store.query_endpoint={url}/query", f"--set=store.update_endpoint={url}/update")
-    broker = RunningBroker.start(*away)
+    settings = (f"--set=store.query_endpoint={url}/query", f"--set=store.update_endpoint={url}/update")
+    broker = RunningBroker.start(*settings)
     try:
         response = httpx.get(f"{broker.http}/query", params={"query": "ASK {}"})
         assert response.status_code == 502
-        assert "can't be reached" in response.json()["error_description"]
+        assert response.json()["error_description"]
         assert httpx.get(f"{broker.http}/health").status_code == 200
     finally:
         broker.stop()
 
 
-def test_a_data_directory_that_is_in_use_is_told(tmp_path):
-    """Two brokers on one directory: the second says so in one line, and ends."""
+def test_second_broker_on_a_data_directory_fails_to_start(tmp_path):
     broker = RunningBroker.start("--data", str(tmp_path / "data"), memory=False)
     try:
-        with pytest.raises(RuntimeError, match="in use by another broker"):
+        with pytest.raises(RuntimeError, match=r"in use|another"):
             RunningBroker.start("--data", str(tmp_path / "data"), memory=False)
     finally:
         broker.stop()

@@ -1,4 +1,4 @@
-"""A syntax error has the same words over HTTP, over WebSocket and on the command line."""
+"""A syntax error has the same message over HTTP, over WebSocket and on the command line."""
 
 from __future__ import annotations
 

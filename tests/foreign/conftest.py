@@ -1,4 +1,4 @@
-"""Fixtures for the tests that drive other people's programs."""
+"""Fixtures for the tests that run third-party programs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def health(broker: RunningBroker) -> Callable[[str, int], None]:
-    """Waits until a counter of the broker's health document has a value."""
+    """Function that waits until a counter in `/health` has a given value."""
 
     def wait(counter: str, value: int) -> None:
         deadline = time.monotonic() + 30
@@ -30,7 +30,7 @@ def health(broker: RunningBroker) -> Callable[[str, int], None]:
 
 @pytest.fixture(scope="module")
 def jsap(broker: RunningBroker) -> dict[str, object]:
-    """The protocol members of a JSAP for the running broker, on ports that are nobody's default."""
+    """Protocol fields of a JSAP for the running broker."""
     http, ws = urlsplit(broker.http), urlsplit(broker.ws)
     return {
         "host": http.hostname,

@@ -1,7 +1,7 @@
-"""An echo server behind the broker's own ports, for an outside judge of the WebSocket protocol: prints two URLs.
+"""WebSocket echo server for the Autobahn test suite. It prints the URLs of its two ports.
 
-What is judged is the WebSocket port (`listen`) and the WebSocket side of the HTTP port (`upgraded`), with the broker's
-extensions, limits and timeouts; only the handler is another.
+It uses the broker's WebSocket port (`listen`) and the upgrade path of its HTTP port (`upgraded`), with the broker's
+extensions, limits and timeouts. Only the handler differs.
 """
 
 from __future__ import annotations
@@ -10,27 +10,29 @@ import asyncio
 import dataclasses
 import signal
 import socket
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import uvicorn
 from websockets.exceptions import ConnectionClosed
 
 from triplewire.broker.config import HttpConfig, WebSocketConfig
-from triplewire.gates.http.connection import connection_class
+from triplewire.gates.http.connection import ConnectionLimits, HttpConnection
+from triplewire.gates.http.held_bodies import Bodies
 from triplewire.gates.websocket.server import listen, upgraded
 
 if TYPE_CHECKING:
     from websockets.asyncio.server import ServerConnection
 
-LARGEST_MESSAGE = 16 * 1024 * 1024
+MAX_MESSAGE_BYTES = 16 * 1024 * 1024
 
 
-async def nothing_here(scope: Any, receive: Any, send: Any) -> None:
-    """The HTTP port's application: not what is judged."""
+async def empty_app(scope: Any, receive: Any, send: Any) -> None:
+    """Do nothing: plain HTTP is not under test."""
 
 
 async def echo(connection: ServerConnection) -> None:
-    """Send back what comes, as what it came: text or binary."""
+    """Send each message back with the same type."""
     try:
         async for message in connection:
             await connection.send(message)
@@ -39,17 +41,19 @@ async def echo(connection: ServerConnection) -> None:
 
 
 async def main() -> None:
-    """Open both ports, say where, and wait for SIGTERM."""
+    """Open both ports, print their URLs, and wait for SIGTERM."""
     config = dataclasses.replace(WebSocketConfig(), port=0)
     ended = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, ended.set)
-    async with await listen(echo, config, LARGEST_MESSAGE) as server:
+    async with await listen(echo, config, MAX_MESSAGE_BYTES) as server:
         host, port = server.sockets[0].getsockname()[:2]
         http = uvicorn.Server(
             uvicorn.Config(
-                nothing_here,
-                http=connection_class(HttpConfig(), 1000),
-                ws=lambda **_: upgraded(server, config, LARGEST_MESSAGE),  # type: ignore[arg-type]
+                empty_app,
+                http=partial(
+                    HttpConnection, ConnectionLimits(HttpConfig().header_timeout_s, 1000, Bodies(2**63))
+                ),
+                ws=lambda **_: upgraded(server, config, MAX_MESSAGE_BYTES),  # type: ignore[arg-type]
                 lifespan="off",
                 log_level="critical",
             )

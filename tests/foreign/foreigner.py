@@ -1,10 +1,10 @@
-"""A foreign client in a process of its own, told what to do and telling what happened, in JSON lines.
+"""Third-party client in a separate process, controlled through JSON lines.
 
 ::
 
-    to it     {"n":1,"do":"subscribe","with":{"sparql":..}}
-    from it   {"n":1,"value":..}   or   {"n":1,"raised":"KeyError","message":".."}
-              {"of":"messages","event":"added","value":..}         whenever something happens to what it holds
+    command   {"n":1,"do":"subscribe","with":{"sparql":..}}
+    reply     {"n":1,"value":..}   or   {"n":1,"raised":"KeyError","message":".."}
+    event     {"of":"messages","event":"added","value":..}
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ PATIENCE_S = 60.0
 
 
 class Raised(Exception):
-    """The foreign client raised; `kind` is the name of its exception."""
+    """Exception that the third-party client raised. `kind` is the name of its class."""
 
     def __init__(self, kind: str, message: str) -> None:
         super().__init__(f"{kind}: {message}")
@@ -39,7 +39,7 @@ class Foreigner:
         self._process = subprocess.Popen(
             command, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
         )
-        self._news = threading.Condition()
+        self._condition = threading.Condition()
         self._replies: dict[int, dict[str, Any]] = {}
         self._events: defaultdict[tuple[str, str], list[Any]] = defaultdict(list)
         self._errors: list[str] = []
@@ -49,16 +49,16 @@ class Foreigner:
             reader.start()
 
     def do(self, verb: str, **arguments: Any) -> Any:
-        """Have it done; what it came to.
+        """Send a command and return its result.
 
         Raises:
-            Raised: the foreign client raised.
+            DriverError: The third-party client raised an exception.
         """
         self._count += 1
-        order = json.dumps({"n": self._count, "do": verb, "with": arguments})
+        command = json.dumps({"n": self._count, "do": verb, "with": arguments})
         assert self._process.stdin is not None
-        with suppress(BrokenPipeError):  # it has ended; `_wait` tells what it said
-            self._process.stdin.write(order + "\n")
+        with suppress(BrokenPipeError):  # the process has exited; `_wait` reports its stderr
+            self._process.stdin.write(command + "\n")
             self._process.stdin.flush()
         reply = self._wait(lambda: self._replies.pop(self._count, None), f"an answer to {verb}")
         if "raised" in reply:
@@ -66,16 +66,16 @@ class Foreigner:
         return reply.get("value")
 
     def event(self, of: str, name: str) -> Any:
-        """The next event `name` of what was called `of`; waits for it."""
-        waiting = self._events[of, name]
-        return self._wait(lambda: [waiting.pop(0)] if waiting else None, f"the event {name} of {of}")[0]
+        """Wait for the next event `name` of the object named `of`, and return its value."""
+        queue = self._events[of, name]
+        return self._wait(lambda: [queue.pop(0)] if queue else None, f"the event {name} of {of}")[0]
 
     def seen(self, of: str, name: str) -> int:
-        """How many such events have come and were not yet taken."""
+        """Return the number of such events that have arrived and were not yet consumed."""
         return len(self._events[of, name])
 
     def close(self) -> None:
-        """End it; its standard input is closed, which it takes as the end."""
+        """Stop the driver by closing its standard input."""
         assert self._process.stdin is not None
         with suppress(BrokenPipeError):
             self._process.stdin.close()
@@ -87,27 +87,27 @@ class Foreigner:
         for reader in self._readers:
             reader.join()
 
-    def _wait(self, found: Any, what: str) -> Any:
+    def _wait(self, poll: Any, description: str) -> Any:
         deadline = time.monotonic() + PATIENCE_S
-        with self._news:
-            while (value := found()) is None:
-                left = deadline - time.monotonic()
+        with self._condition:
+            while (value := poll()) is None:
+                remaining_s = deadline - time.monotonic()
                 ended = self._process.poll() is not None and not self._readers[0].is_alive()
-                assert left > 0 and not ended, f"no {what}; it said: {''.join(self._errors)}"
-                self._news.wait(min(left, 0.5))
+                assert remaining_s > 0 and not ended, f"no {description}; stderr: {''.join(self._errors)}"
+                self._condition.wait(min(remaining_s, 0.5))
         return value
 
     def _read(self) -> None:
         assert self._process.stdout is not None
         with self._process.stdout as lines:
             for line in lines:
-                said = json.loads(line)
-                with self._news:
-                    if "n" in said:
-                        self._replies[said["n"]] = said
+                message = json.loads(line)
+                with self._condition:
+                    if "n" in message:
+                        self._replies[message["n"]] = message
                     else:
-                        self._events[said["of"], said["event"]].append(said.get("value"))
-                    self._news.notify_all()
+                        self._events[message["of"], message["event"]].append(message.get("value"))
+                    self._condition.notify_all()
 
     def _read_errors(self) -> None:
         assert self._process.stderr is not None

@@ -1,7 +1,8 @@
-"""Other people's programs, installed as they are published, under build/foreign/ (which git ignores).
+"""Installation of third-party programs under build/foreign/, which git ignores.
 
-An install is made once and kept; two test processes that want the same one wait for each other.  Where a registry
-can't be reached the tests that need it are skipped, except in CI, where that is a failure.
+Installations are cached, and locked against concurrent test processes. If a registry is unreachable, the
+tests that need
+it are skipped, except in CI, where they fail.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ HERE = Path(__file__).parent
 FOREIGN = HERE.parents[1] / "build" / "foreign"
 INSTALL_S = 540
 
-# What pip and npm say when the registry is out of reach, and not when the registry refuses something.
+# Messages of pip and npm for an unreachable registry, as opposed to a refused request.
 _UNREACHABLE = re.compile(
     r"NewConnectionError|ConnectTimeout|Failed to establish a new connection|Temporary failure in name resolution"
     r"|Network is unreachable|ENOTFOUND|EAI_AGAIN|ECONNREFUSED|ETIMEDOUT|ENETUNREACH"
@@ -33,12 +34,12 @@ _UNREACHABLE = re.compile(
 
 
 def python_packages(name: str, *requirements: str) -> Path:
-    """A virtual environment of this Python with `requirements`; its interpreter."""
+    """Create a virtual environment with `requirements`, and return its interpreter."""
 
-    def make(place: Path) -> None:
-        venv.create(place, with_pip=True, symlinks=True)
+    def make(folder: Path) -> None:
+        venv.create(folder, with_pip=True, symlinks=True)
         pip = [
-            str(place / "bin" / "python"),
+            str(folder / "bin" / "python"),
             "-m",
             "pip",
             "install",
@@ -51,14 +52,14 @@ def python_packages(name: str, *requirements: str) -> Path:
 
 
 def node_packages(name: str) -> Path:
-    """The dependencies of js/<name>/package.json; the folder to set NODE_PATH to."""
+    """Install the dependencies of js/<name>/package.json, and return the folder for NODE_PATH."""
     manifest = HERE / "js" / name / "package.json"
 
-    def make(place: Path) -> None:
-        shutil.copy(manifest, place)
+    def make(folder: Path) -> None:
+        shutil.copy(manifest, folder)
         run(
             ["npm", "install", "--no-audit", "--no-fund", "--no-update-notifier", "--loglevel=error"],
-            cwd=place,
+            cwd=folder,
         )
 
     program("npm")
@@ -66,20 +67,20 @@ def node_packages(name: str) -> Path:
 
 
 def install(name: str, stamp: str, make: Callable[[Path], None]) -> Path:
-    """The folder that `make` filled, now or in an earlier run with the same `stamp`."""
-    place = FOREIGN / name
-    mark = place / ".installed"
-    with _only_one(name):
-        if not mark.is_file() or mark.read_text(encoding="utf-8") != stamp:
-            shutil.rmtree(place, ignore_errors=True)
-            place.mkdir(parents=True)
-            make(place)
-            mark.write_text(stamp, encoding="utf-8")
-    return place
+    """Return the folder that `make` fills. An earlier installation with the same `stamp` is reused."""
+    folder = FOREIGN / name
+    marker = folder / ".installed"
+    with _install_lock(name):
+        if not marker.is_file() or marker.read_text(encoding="utf-8") != stamp:
+            shutil.rmtree(folder, ignore_errors=True)
+            folder.mkdir(parents=True)
+            make(folder)
+            marker.write_text(stamp, encoding="utf-8")
+    return folder
 
 
 @contextmanager
-def _only_one(name: str) -> Iterator[None]:
+def _install_lock(name: str) -> Iterator[None]:
     FOREIGN.mkdir(parents=True, exist_ok=True)
     with (FOREIGN / f".{name}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -87,9 +88,9 @@ def _only_one(name: str) -> Iterator[None]:
 
 
 def run(command: list[str], cwd: Path | None = None) -> None:
-    """Run one step of an install; skips the test where the registry is out of reach."""
+    """Run an installation command, and skip the test if the registry is unreachable."""
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             command,
             cwd=cwd,
             capture_output=True,
@@ -100,48 +101,48 @@ def run(command: list[str], cwd: Path | None = None) -> None:
         )
     except subprocess.TimeoutExpired:
         missing(f"{command[0]} did not end within {INSTALL_S} s: the package registry does not answer")
-    said = done.stdout + done.stderr
-    if done.returncode and _UNREACHABLE.search(said):
-        missing(f"the package registry can't be reached: {said[-300:]}")
-    assert done.returncode == 0, said
+    output = result.stdout + result.stderr
+    if result.returncode and _UNREACHABLE.search(output):
+        missing(f"the package registry can't be reached: {output[-300:]}")
+    assert result.returncode == 0, output
 
 
 def conda_program(name: str) -> str:
-    """A program of conda-forge, where Debian has none."""
+    """Install a program that Debian lacks from conda-forge, and return its path."""
     micromamba = program("micromamba")
 
-    def make(place: Path) -> None:
-        place.rmdir()  # it makes its own
-        run([micromamba, "create", "-y", "-q", "-p", str(place), "-c", "conda-forge", name])
+    def make(folder: Path) -> None:
+        folder.rmdir()  # micromamba creates the folder
+        run([micromamba, "create", "-y", "-q", "-p", str(folder), "-c", "conda-forge", name])
 
     return str(install(name, name, make) / "bin" / name)
 
 
 def python2() -> Path:
-    """A Python 2.7, which Autobahn's test suite is written in."""
-    for candidate in _pythons2():
-        asked = [str(candidate), "-c", "import sys; sys.stdout.write('%d.%d' % sys.version_info[:2])"]
+    """Return a Python 2.7 interpreter, which Autobahn and Ztreamy need."""
+    for candidate in _find_python2_candidates():
+        command = [str(candidate), "-c", "import sys; sys.stdout.write('%d.%d' % sys.version_info[:2])"]
         try:
-            answer = subprocess.run(asked, capture_output=True, text=True, timeout=30, check=False)
+            result = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
         except OSError:
             continue
-        if answer.stdout == "2.7":
+        if result.stdout == "2.7":
             return candidate
     return missing("Python 2.7")
 
 
-def _pythons2() -> Iterator[Path]:
+def _find_python2_candidates() -> Iterator[Path]:
     versions = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv")) / "versions"
     yield from sorted(versions.glob("2.7.*/bin/python2.7"), reverse=True)
-    if found := shutil.which("python2.7"):
-        yield Path(found)
+    if path := shutil.which("python2.7"):
+        yield Path(path)
 
 
-def environment(**more: str) -> dict[str, str]:
-    """This process's environment without what would change how a foreign program behaves."""
-    kept = {
+def environment(**overrides: str) -> dict[str, str]:
+    """Return this process's environment without the variables that affect Python and Node programs."""
+    inherited = {
         name: value
         for name, value in os.environ.items()
         if not name.startswith(("PYTHON", "NODE_", "COVERAGE"))
     }
-    return kept | more
+    return inherited | overrides

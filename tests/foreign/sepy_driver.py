@@ -1,4 +1,4 @@
-"""Drives sepy, in sepy's own virtual environment: JSON lines in, JSON lines out (see foreigner.py)."""
+"""Driver that runs in sepy's virtual environment. driver_process.py describes the protocol."""
 
 import json
 import sys
@@ -10,19 +10,19 @@ from sepy.SAPObject import SAPObject, YsapTemplate, generate
 from sepy.SEPA import SEPA
 
 OUTPUT = sys.stdout
-ONE_LINE = threading.Lock()
-sys.stdout = sys.stderr  # what sepy prints is not ours
+OUTPUT_LOCK = threading.Lock()
+sys.stdout = sys.stderr  # keep sepy's prints out of the protocol
 
 
-def say(**document):
-    with ONE_LINE:
+def emit(**document):
+    with OUTPUT_LOCK:
         OUTPUT.write(json.dumps(document) + "\n")
         OUTPUT.flush()
 
 
-def heard(name):
+def make_handler(name):
     def handler(added, removed):
-        say(of=name, event="results", value={"added": added, "removed": removed})
+        emit(of=name, event="results", value={"added": added, "removed": removed})
 
     return handler
 
@@ -35,9 +35,9 @@ class Driver:
         self.sepa = SEPA(sapObject=SAPObject(jsap), client_id=client_id)
 
     def open_generated(self, **parts):
-        written = generate(YsapTemplate, **parts)
-        self.sepa = SEPA(sapObject=SAPObject(yaml.safe_load(written)))
-        return written
+        profile = generate(YsapTemplate, **parts)
+        self.sepa = SEPA(sapObject=SAPObject(yaml.safe_load(profile)))
+        return profile
 
     def sparql_update(self, sparql):
         return json.loads(self.sepa.sparql_update(sparql))
@@ -61,10 +61,10 @@ class Driver:
         return tablaze.tablify(results, prefixes, destination=None)
 
     def subscribe(self, name, entry, alias, bindings):
-        return self.sepa.subscribe(entry, alias, bindings, handler=heard(name))
+        return self.sepa.subscribe(entry, alias, bindings, handler=make_handler(name))
 
     def sparql_subscribe(self, name, sparql, alias, default_graph=None):
-        return self.sepa.sparql_subscribe(sparql, alias, heard(name), default_graph=default_graph)
+        return self.sepa.sparql_subscribe(sparql, alias, make_handler(name), default_graph=default_graph)
 
     def unsubscribe(self, spuid):
         self.sepa.unsubscribe(spuid)
@@ -76,13 +76,13 @@ class Driver:
 def main():
     driver = Driver()
     for line in sys.stdin:
-        order = json.loads(line)
+        command = json.loads(line)
         try:
-            value = getattr(driver, order["do"])(**order["with"])
-        except Exception as error:  # noqa: BLE001 - it is told what was raised
-            say(n=order["n"], raised=type(error).__name__, message=str(error))
+            value = getattr(driver, command["do"])(**command["with"])
+        except Exception as error:  # noqa: BLE001 - reported to the test
+            emit(n=command["n"], raised=type(error).__name__, message=str(error))
         else:
-            say(n=order["n"], value=value)
+            emit(n=command["n"], value=value)
 
 
 main()

@@ -1,4 +1,4 @@
-"""Other people's SPARQL stores, each in a process and a folder of its own: Virtuoso (Debian), Fuseki, RDF4J and Blazegraph (Maven Central)."""
+"""Third-party SPARQL stores as processes: Virtuoso from Debian; Fuseki, RDF4J and Blazegraph from Maven Central."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ _LABELS = ', [ ja:cxtName "arq:outputGraphBNodeLabels" ; ja:cxtValue "true" ]'
 
 @dataclass
 class RunningStore:
-    """A store that answers at `query` and `update`."""
+    """Store process with its query and update URLs."""
 
     process: subprocess.Popen[bytes]
     query: str
@@ -82,20 +82,20 @@ class RunningStore:
 
 
 def virtuoso(folder: Path) -> RunningStore:
-    """Anybody may update it; an answer has 100 rows at most."""
+    """Start Virtuoso with anonymous updates and a limit of 100 result rows."""
     server, client = program("virtuoso-t"), program("isql-vt")
     http, sql = free_port(), free_port()
     (folder / "virtuoso.ini").write_text(_VIRTUOSO.format(http=http, sql=sql))
-    process = _started([server, "-f", "-c", "virtuoso.ini"], folder)
+    process = _start_process([server, "-f", "-c", "virtuoso.ini"], folder)
     url = f"http://127.0.0.1:{http}/sparql"
     store = RunningStore(process, url, url)
-    _wait(store, lambda: httpx.get(url, params={"query": "ASK {}"}, timeout=5).is_success)
+    _wait_until_ready(store, lambda: httpx.get(url, params={"query": "ASK {}"}, timeout=5).is_success)
     run([client, str(sql), "dba", "dba", 'exec=grant SPARQL_UPDATE to "SPARQL";'])
     return store
 
 
 def fuseki(folder: Path, *, keeps_labels: bool) -> RunningStore:
-    """A dataset in memory, with 2 s for a query."""
+    """Start Fuseki with an in-memory dataset and a query timeout of 2 s."""
     java, (jar,) = program("java"), from_maven("fuseki", FUSEKI)
     (folder / "config.ttl").write_text(_FUSEKI.format(labels=_LABELS if keeps_labels else ""))
     port = free_port()
@@ -110,67 +110,69 @@ def fuseki(folder: Path, *, keeps_labels: bool) -> RunningStore:
         "--config",
         "config.ttl",
     ]
-    process = _started(command, folder)
+    process = _start_process(command, folder)
     url = f"http://127.0.0.1:{port}/mem"
     store = RunningStore(process, f"{url}/query", f"{url}/update")
-    _wait(store, lambda: httpx.get(store.query, params={"query": "ASK {}"}, timeout=5).is_success)
+    _wait_until_ready(store, lambda: httpx.get(store.query, params={"query": "ASK {}"}, timeout=5).is_success)
     return store
 
 
 def rdf4j(folder: Path) -> RunningStore:
-    """A repository in memory; its default graph has all triples."""
+    """Start RDF4J with an in-memory repository. Its default graph is the union of all graphs."""
     java, (server, jetty) = program("java"), from_maven("rdf4j", RDF4J, JETTY)
     port = free_port()
-    places = ["--host", "127.0.0.1", "--port", str(port), "--path", "/rdf4j-server"]
+    options = ["--host", "127.0.0.1", "--port", str(port), "--path", "/rdf4j-server"]
     data = f"-Dorg.eclipse.rdf4j.appdata.basedir={folder}"
-    process = _started([java, "-Xmx512m", data, "-jar", str(jetty), *places, str(server)], folder)
+    process = _start_process([java, "-Xmx512m", data, "-jar", str(jetty), *options, str(server)], folder)
     url = f"http://127.0.0.1:{port}/rdf4j-server/repositories/mem"
     store = RunningStore(process, url, f"{url}/statements")
     turtle = {"Content-Type": "text/turtle"}
-    _wait(store, lambda: httpx.put(url, content=_REPOSITORY, headers=turtle, timeout=20).is_success)
+    _wait_until_ready(
+        store, lambda: httpx.put(url, content=_REPOSITORY, headers=turtle, timeout=20).is_success
+    )
     return store
 
 
 def blazegraph(folder: Path) -> RunningStore:
-    """Its namespace `kb`, with quads; its default graph has all triples."""
+    """Start Blazegraph with the quad namespace `kb`. Its default graph is the union of all graphs."""
     java, (server, jetty) = program("java"), from_maven("blazegraph", BLAZEGRAPH, JETTY)
     port = free_port()
-    places = ["--host", "127.0.0.1", "--port", str(port), "--path", "/bigdata"]
-    process = _started([java, "-Xmx512m", "-jar", str(jetty), *places, str(server)], folder)
+    options = ["--host", "127.0.0.1", "--port", str(port), "--path", "/bigdata"]
+    process = _start_process([java, "-Xmx512m", "-jar", str(jetty), *options, str(server)], folder)
     url = f"http://127.0.0.1:{port}/bigdata/namespace/kb/sparql"
     store = RunningStore(process, url, url)
-    _wait(store, lambda: httpx.get(url, params={"query": "ASK {}"}, timeout=20).is_success)
+    _wait_until_ready(store, lambda: httpx.get(url, params={"query": "ASK {}"}, timeout=20).is_success)
     return store
 
 
 def from_maven(name: str, *artifacts: str) -> list[Path]:
-    """Files of Maven Central, in this order."""
+    """Download artifacts from Maven Central, and return their paths in order."""
     maven = program("mvn")
 
-    def make(place: Path) -> None:
+    def make(folder: Path) -> None:
         for artifact in artifacts:
-            run([maven, "-q", "dependency:copy", f"-Dartifact={artifact}", f"-DoutputDirectory={place}"])
+            run([maven, "-q", "dependency:copy", f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"])
 
-    place = install(name, " ".join(artifacts), make)
-    return [place / "{1}-{2}.{3}".format(*artifact.split(":")) for artifact in artifacts]
+    folder = install(name, " ".join(artifacts), make)
+    return [folder / "{1}-{2}.{3}".format(*artifact.split(":")) for artifact in artifacts]
 
 
-def _started(command: list[str], folder: Path) -> subprocess.Popen[bytes]:
+def _start_process(command: list[str], folder: Path) -> subprocess.Popen[bytes]:
     with (folder / "out.log").open("wb") as log:
         return subprocess.Popen(
             command, cwd=folder, env=environment(), stdin=subprocess.DEVNULL, stdout=log, stderr=log
         )
 
 
-def _wait(store: RunningStore, answers: Callable[[], bool]) -> None:
-    until = time.monotonic() + START_S
+def _wait_until_ready(store: RunningStore, is_ready: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + START_S
     while True:
         try:
-            if answers():
+            if is_ready():
                 return
         except httpx.HTTPError:
             pass
-        if store.process.poll() is not None or time.monotonic() > until:
+        if store.process.poll() is not None or time.monotonic() > deadline:
             store.stop()
             raise RuntimeError(f"{store.query} does not answer")
         time.sleep(0.2)

@@ -1,4 +1,4 @@
-"""SEPA's chat, its profile as SEPA has it but for the ports: sepy, sepa-js and our client in one room hear the same."""
+"""sepy, sepa-js and our client get the same notifications in SEPA's chat application."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 pytestmark = [pytest.mark.interop, pytest.mark.needs_data("jsap"), pytest.mark.timeout(300)]
-PATIENCE_S = 60
+TIMEOUT_S = 60
 
 
 def in_brackets(bindings: dict[str, str]) -> dict[str, str]:
-    """It takes an IRI without a host for a prefixed name, and leaves one in brackets as it is."""
+    """Wrap URNs in angle brackets, because sepy mistakes an IRI without a host for a prefixed name."""
     return {name: f"<{value}>" if value.startswith("urn:") else value for name, value in bindings.items()}
 
 
-class Sepy:
+class SepyClient:
     """SEPA's client for Python."""
 
     def __init__(self, profile: dict[str, Any]) -> None:
@@ -41,47 +41,50 @@ class Sepy:
     def update(self, entry: str, **bindings: str) -> None:
         self._client.do("update", entry=entry, bindings=in_brackets(bindings))
 
-    def follow(self, entry: str, **bindings: str) -> None:
+    def watch(self, entry: str, **bindings: str) -> None:
         self._client.do("subscribe", name=entry, entry=entry, alias=entry, bindings=in_brackets(bindings))
 
-    def heard(self, entry: str) -> Any:
-        told = self._client.event(entry, "results")
-        return rows(told["added"]), rows(told["removed"])
+    def next_delta(self, entry: str) -> Any:
+        notification_source = self._client.event(entry, "results")
+        return rows(notification_source["added"]), rows(notification_source["removed"])
 
 
-class SepaJs:
+class SepaJsClient:
     """SEPA's client for JavaScript."""
 
     def __init__(self, profile: dict[str, Any]) -> None:
-        places = environment(NODE_PATH=str(node_packages("sepa-js")))
-        self._client = Foreigner([program("node"), str(HERE / "js" / "sepa_driver.cjs")], places)
+        env = environment(NODE_PATH=str(node_packages("sepa-js")))
+        self._client = Foreigner([program("node"), str(HERE / "js" / "sepa_driver.cjs")], env)
         self._client.do("profile", jsap=profile)
         self.close = self._client.close
 
     def update(self, entry: str, **bindings: str) -> None:
         self._client.do("produce", id=entry, bindings=bindings)
 
-    def follow(self, entry: str, **bindings: str) -> None:
+    def watch(self, entry: str, **bindings: str) -> None:
         self._client.do("consume", name=entry, id=entry, bindings=bindings)
 
-    def heard(self, entry: str) -> Any:
-        told = self._client.event(entry, "notification")
-        return tuple(rows(told[side]["results"]["bindings"]) for side in ("addedResults", "removedResults"))
+    def next_delta(self, entry: str) -> Any:
+        notification_source = self._client.event(entry, "notification")
+        return tuple(
+            rows(notification_source[side]["results"]["bindings"])
+            for side in ("addedResults", "removedResults")
+        )
 
 
-class Ours:
+class TriplewireClient:
     """The client of this package."""
 
     def __init__(self, profile: dict[str, Any]) -> None:
         self._client = GenericClient(Profile.of(profile))
-        self._told: dict[str, SimpleQueue[Any]] = {}
+        self._queues: dict[str, SimpleQueue[Any]] = {}
         self.close = self._client.close
 
     def update(self, entry: str, **bindings: str) -> None:
         self._client.update(entry, bindings)
 
-    def follow(self, entry: str, **bindings: str) -> None:
-        told = self._told[entry] = SimpleQueue()
+    def watch(self, entry: str, **bindings: str) -> None:
+        notification_source = self._queues[entry] = SimpleQueue()
 
         def changed(notification: Any) -> None:
             change = notification.delta
@@ -89,22 +92,25 @@ class Ours:
                 [dict(zip(change.vars, row, strict=True)) for row in side]
                 for side in (change.added, change.removed)
             )
-            told.put(
+            notification_source.put(
                 tuple(
                     frozenset((name, term.value) for row in side for name, term in row.items())
                     for side in sides
                 )
             )
 
-        def first(found: Any) -> None:
-            told.put(
-                (frozenset((name, term.value) for row in found for name, term in row.items()), frozenset())
+        def first(rows_found: Any) -> None:
+            notification_source.put(
+                (
+                    frozenset((name, term.value) for row in rows_found for name, term in row.items()),
+                    frozenset(),
+                )
             )
 
         self._client.subscribe(entry, bindings, on_notification=changed, on_first_results=first)
 
-    def heard(self, entry: str) -> Any:
-        return self._told[entry].get(timeout=PATIENCE_S)
+    def next_delta(self, entry: str) -> Any:
+        return self._queues[entry].get(timeout=TIMEOUT_S)
 
 
 def rows(bindings: list[dict[str, Any]]) -> frozenset[tuple[str, str]]:
@@ -115,44 +121,43 @@ def rows(bindings: list[dict[str, Any]]) -> frozenset[tuple[str, str]]:
 def room(jsap: dict[str, Any]) -> Iterator[list[Any]]:
     """One client of each kind."""
     profile = json.loads((JSAP_DATA / "chat.jsap").read_text(encoding="utf-8")) | jsap
-    clients = [kind(profile) for kind in (Sepy, SepaJs, Ours)]
+    clients = [kind(profile) for kind in (SepyClient, SepaJsClient, TriplewireClient)]
     yield clients
     for client in clients:
         client.close()
 
 
-def all_heard(room: list[Any], entry: str) -> Any:
-    """What each heard next, which must be the same."""
-    first, *others = [client.heard(entry) for client in room]
+def next_common_delta(room: list[Any], entry: str) -> Any:
+    """Assert that all clients get the same next delta, and return it."""
+    first, *others = [client.next_delta(entry) for client in room]
     assert others == [first, first], entry
     return first
 
 
-def test_all_hear_the_same(room: list[Any]) -> None:
-    """Users register, write to each other, receive, and remove what was received; each by another client."""
-    nothing = (frozenset(), frozenset())
+def test_all_three_clients_get_the_same_chat_notifications(room: list[Any]) -> None:
+    empty_delta = (frozenset(), frozenset())
     users = {}
     for client in room:
-        client.follow("USERS")
-    assert all_heard(room, "USERS") == nothing
+        client.watch("USERS")
+    assert next_common_delta(room, "USERS") == empty_delta
     for name, client in zip(("Ann", "Bob", "Cyd"), room, strict=True):
         client.update("REGISTER_USER", userName=name)
         client.update("REGISTER_USER", userName=name)
-        added, removed = all_heard(room, "USERS")
-        found = dict(added)
-        assert (found["userName"], removed) == (name, frozenset())
-        users[name] = found["user"]
+        added, removed = next_common_delta(room, "USERS")
+        rows_found = dict(added)
+        assert (rows_found["userName"], removed) == (name, frozenset())
+        users[name] = rows_found["user"]
     for client in room:
-        client.follow("SENT", receiver=users["Bob"])
-        client.follow("RECEIVED", sender=users["Ann"])
-    assert all_heard(room, "SENT") == all_heard(room, "RECEIVED") == nothing
+        client.watch("SENT", receiver=users["Bob"])
+        client.watch("RECEIVED", sender=users["Ann"])
+    assert next_common_delta(room, "SENT") == next_common_delta(room, "RECEIVED") == empty_delta
     for sender, text in zip(room, ("ciao", "გამარჯობა", "it's «me»"), strict=True):
         sender.update("SEND", text=text, sender=users["Ann"], receiver=users["Bob"])
-        sent = dict(all_heard(room, "SENT")[0])
+        sent = dict(next_common_delta(room, "SENT")[0])
         assert (sent["text"], sent["name"]) == (text, "Ann")
         sender.update("SET_RECEIVED", sender=users["Ann"], receiver=users["Bob"], sentTime=sent["time"])
-        received = dict(all_heard(room, "RECEIVED")[0])
+        received = dict(next_common_delta(room, "RECEIVED")[0])
         assert received["message"] == sent["message"]
         sender.update("REMOVE", sender=users["Ann"], time=received["time"])
-        assert dict(all_heard(room, "SENT")[1])["message"] == sent["message"]
-        assert dict(all_heard(room, "RECEIVED")[1])["message"] == sent["message"]
+        assert dict(next_common_delta(room, "SENT")[1])["message"] == sent["message"]
+        assert dict(next_common_delta(room, "RECEIVED")[1])["message"] == sent["message"]

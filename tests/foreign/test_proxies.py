@@ -1,4 +1,4 @@
-"""The proxies of docs/run/proxies.md as they are there: what goes through them is neither lost nor held back."""
+"""The proxy configurations of docs/run/proxies.md neither lose nor delay messages."""
 
 from __future__ import annotations
 
@@ -49,32 +49,32 @@ _CADDY = "{{\n admin off\n auto_https disable_redirects\n skip_install_trust\n g
 
 
 @dataclass(frozen=True)
-class Kind:
-    """A proxy: the page's files, what of them is changed for a port of this machine, how it is started."""
+class ProxyKind:
+    """Description of a proxy: its documented files, the edits for local ports, and its command line."""
 
     files: tuple[str, ...]
     changes: tuple[tuple[str, str], ...]
     command: tuple[str, ...]
     around: str = "{}"
-    below: tuple[str, str] = ("", "")  # where the page's lines for a path belong
+    below: tuple[str, str] = ("", "")  # where to insert the documented lines for a path prefix
     tls: bool = False
 
 
 KINDS = {
-    "nginx": Kind(
+    "nginx": ProxyKind(
         ("nginx.conf",),
         (("listen 80;", "listen 127.0.0.1:PORT;"),),
         ("-p", ".", "-c", "nginx.conf", "-e", "stderr"),
         _NGINX,
         ("listen 127", "{0}; {1};\n  "),
     ),
-    "haproxy": Kind(
+    "haproxy": ProxyKind(
         ("haproxy.cfg",),
         (("bind :80", "bind 127.0.0.1:PORT"),),
         ("-db", "-f", "haproxy.cfg"),
         below=("http-request set-header X-Forwarded-Proto", "{0}\n  {1}\n  "),
     ),
-    "caddy": Kind(
+    "caddy": ProxyKind(
         ("Caddyfile",),
         (("example.org {", "https://localhost:PORT {\n  bind 127.0.0.1\n  tls server.pem server.key"),),
         ("run", "--config", "Caddyfile", "--adapter", "caddyfile"),
@@ -82,7 +82,7 @@ KINDS = {
         ("bind 127", "{0}\n  {1}\n  "),
         tls=True,
     ),
-    "traefik": Kind(
+    "traefik": ProxyKind(
         ("traefik.yaml", "routes.yaml"),
         (('":443"', '"127.0.0.1:PORT"'),),
         ("--configfile=traefik.yaml",),
@@ -91,8 +91,8 @@ KINDS = {
 }
 
 
-class Site:
-    """A broker that can be started anew on the same ports, and a proxy before it, which may have it below a path."""
+class ProxiedBroker:
+    """Restartable broker behind a proxy, optionally under a path prefix."""
 
     def __init__(self, name: str, folder: Path, below: str = "") -> None:
         self.http, self.streams, self.port = free_port(), free_port(), free_port()
@@ -106,17 +106,17 @@ class Site:
         page = PAGE.read_text(encoding="utf-8")
         for file in self.kind.files:
             (text,) = [block.text for block in blocks_of(page) if block.title == file]
-            (folder / file).write_text(self._adapted(name, text, page))
+            (folder / file).write_text(self._adapt_config(name, text, page))
         with (folder / "proxy.log").open("wb") as log:
             command = [conda_program(name) if name == "traefik" else program(name), *self.kind.command]
-            places = environment(HOME=str(folder), XDG_DATA_HOME=str(folder), XDG_CONFIG_HOME=str(folder))
-            self.proxy = subprocess.Popen(command, cwd=folder, env=places, stdout=log, stderr=log)
+            options = environment(HOME=str(folder), XDG_DATA_HOME=str(folder), XDG_CONFIG_HOME=str(folder))
+            self.proxy = subprocess.Popen(command, cwd=folder, env=options, stdout=log, stderr=log)
         self.wait()
 
-    def _adapted(self, name: str, text: str, page: str) -> str:
-        for said, here in self.kind.changes:
-            assert said in text or len(self.kind.files) > 1
-            text = text.replace(said, here.replace("PORT", str(self.port)))
+    def _adapt_config(self, name: str, text: str, page: str) -> str:
+        for documented, local in self.kind.changes:
+            assert documented in text or len(self.kind.files) > 1
+            text = text.replace(documented, local.replace("PORT", str(self.port)))
         if self.below and name == "traefik":
             text = text.replace("PathPrefix(`/", f"PathPrefix(`{self.below}/").replace(
                 '/`)", service: broker', '`)", service: broker'
@@ -132,8 +132,8 @@ class Site:
             place, added = self.kind.below
             text = text.replace(place, added.format(*lines) + place, 1)
         ports = {"127.0.0.1:8000": f"127.0.0.1:{self.http}", "127.0.0.1:8001": f"127.0.0.1:{self.streams}"}
-        for said, here in ports.items():
-            text = text.replace(said, here)
+        for documented, local in ports.items():
+            text = text.replace(documented, local)
         return self.kind.around.format(text)
 
     def start(self) -> None:
@@ -144,14 +144,14 @@ class Site:
             trusted = second.partition("[stream]")[0].replace("[http]", "")
             settings = f'{head}{trusted}[stream]\nurl = "{self.url}"{stream}'
         (self.folder / "broker.toml").write_text(settings)
-        places = (
+        options = (
             f"--http-port={self.http}",
             f"--stream-port={self.streams}",
             f"--data={self.folder / 'data'}",
             f"--config={self.folder / 'broker.toml'}",
             "--set=streams.events.keep=true",
         )
-        self.broker = RunningBroker.start(*places, memory=False)
+        self.broker = RunningBroker.start(*options, memory=False)
 
     def wait(self) -> None:
         deadline = time.monotonic() + 30
@@ -166,7 +166,7 @@ class Site:
         return httpx.get(f"{self.url}{path}", verify=self.verify, **more)
 
     def publish(self, number: int) -> None:
-        """The same number as an event and as a triple."""
+        """Publish a number both as an event and as a triple."""
         with StreamPublisher(f"{self.url}/events", settings=StreamSettings(ca_file=self.trust)) as publisher:
             publisher.publish(Item(f"e{number}", "source", "text/plain", b"x"))
         update = {"update": f"INSERT DATA {{ <urn:a> <urn:p> 'e{number}' }}"}
@@ -174,22 +174,22 @@ class Site:
 
     def close(self) -> None:
         self.proxy.terminate()
-        self.proxy.wait(30)  # some let connections end first
+        self.proxy.wait(30)  # some proxies drain their connections first
         self.broker.stop()
 
 
 @pytest.fixture(params=sorted(KINDS))
-def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
-    one = Site(request.param, tmp_path)
-    yield one
-    one.close()
+def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ProxiedBroker]:
+    proxied = ProxiedBroker(request.param, tmp_path)
+    yield proxied
+    proxied.close()
 
 
-class Watchers:
-    """Four ways to hear of what is published; each keeps the ids that it heard, in order."""
+class Receivers:
+    """Four clients with different transports. Each records the IDs that it receives."""
 
-    def __init__(self, site: Site) -> None:
-        self.heard: dict[str, list[str]] = {"consumer": [], "subscriber": [], "poll": [], "events": []}
+    def __init__(self, site: ProxiedBroker) -> None:
+        self.received: dict[str, list[str]] = {"consumer": [], "subscriber": [], "poll": [], "events": []}
         self.ready: set[str] = set()
         self.ended = threading.Event()
         self._site = site
@@ -203,9 +203,9 @@ class Watchers:
             threading.Thread(target=work, daemon=True) for work in (self._consume, self._poll, self._read)
         ]
 
-    def begin(self) -> None:
+    def start_receiving(self) -> None:
         def added(rows: Any) -> None:
-            self.heard["subscriber"] += [row["o"].value for row in rows]
+            self.received["subscriber"] += [row["o"].value for row in rows]
 
         self._subscriber.subscribe("SELECT ?o { <urn:a> <urn:p> ?o }", on_added=added)
         for thread in self._threads:
@@ -213,8 +213,8 @@ class Watchers:
         until(lambda: self._consumer.last_seen is not None and len(self.ready) == 2)
 
     def wait_for(self, event_id: str) -> None:
-        """Wait until the event has arrived in all four ways."""
-        until(lambda: all(event_id in ids for ids in self.heard.values()), 60, lambda: self.heard)
+        """Wait until all four clients have received the event."""
+        until(lambda: all(event_id in ids for ids in self.received.values()), 60, lambda: self.received)
 
     def close(self) -> None:
         self.ended.set()
@@ -223,12 +223,12 @@ class Watchers:
 
     def _consume(self) -> None:
         for item in self._consumer:
-            self.heard["consumer"].append(item.event_id)
+            self.received["consumer"].append(item.event_id)
 
-    def _again(self, ask: Callable[[], None]) -> None:
+    def _retry(self, request_once: Callable[[], None]) -> None:
         while not self.ended.is_set():
             try:
-                ask()
+                request_once()
             except httpx.HTTPError:
                 time.sleep(0.2)
 
@@ -241,23 +241,23 @@ class Watchers:
         )
         self.ready.add("poll")
 
-        def ask() -> None:
+        def request_once() -> None:
             nonlocal seen
             headers = {"Accept": "application/json"}
-            wanted = {"last-seen": seen}
-            response = httpx.get(url, params=wanted, headers=headers, timeout=120, verify=self._site.verify)
+            params = {"last-seen": seen}
+            response = httpx.get(url, params=params, headers=headers, timeout=120, verify=self._site.verify)
             response.raise_for_status()
             for item in response.json():
                 seen = item["Event-Id"]
-                self.heard["poll"].append(seen)
+                self.received["poll"].append(seen)
 
-        self._again(ask)
+        self._retry(request_once)
 
     def _read(self) -> None:
-        """What an EventSource does, in a page that opens it anew."""
+        """Read server-sent events and reconnect, as a browser's EventSource does."""
         seen = ""
 
-        def ask() -> None:
+        def request_once() -> None:
             nonlocal seen
             headers = {"Accept": "text/event-stream"} | ({"Last-Event-ID": seen} if seen else {})
             url = f"{self._site.url}/events/stream"
@@ -268,24 +268,24 @@ class Watchers:
                         seen = line.removeprefix("id: ")
                         self.ready.add("events")
                     elif line.startswith("data: "):
-                        self.heard["events"].append(seen)
+                        self.received["events"].append(seen)
 
-        self._again(ask)
+        self._retry(request_once)
 
 
 @contextmanager
-def watched(site: Site) -> Iterator[Watchers]:
-    watchers = Watchers(site)
-    watchers.begin()
+def open_receivers(site: ProxiedBroker) -> Iterator[Receivers]:
+    receivers = Receivers(site)
+    receivers.start_receiving()
     try:
-        yield watchers
+        yield receivers
     finally:
-        watchers.close()
+        receivers.close()
 
 
-def test_nothing_is_lost_and_nothing_comes_twice(site: Site) -> None:
-    """Over a silence that is longer than the proxy's patience, before the first event, too, and a restart of the broker."""
-    with watched(site) as watchers:
+def test_no_event_is_lost_or_repeated_across_idle_time_and_broker_restart(site: ProxiedBroker) -> None:
+    """The idle time exceeds the proxy's timeout."""
+    with open_receivers(site) as receivers:
         time.sleep(SILENCE_S)
         site.publish(1)
         assert site.broker.stop() == 0
@@ -293,57 +293,58 @@ def test_nothing_is_lost_and_nothing_comes_twice(site: Site) -> None:
         site.start()
         site.wait()
         site.publish(2)
-        watchers.wait_for("e2")
+        receivers.wait_for("e2")
         site.publish(3)  # a duplicate would arrive before this
-        watchers.wait_for("e3")
-        assert watchers.heard == {way: ["e1", "e2", "e3"] for way in watchers.heard}
+        receivers.wait_for("e3")
+        assert receivers.received == {transport: ["e1", "e2", "e3"] for transport in receivers.received}
 
 
-def test_publishing_is_not_held_back(site: Site) -> None:
-    """Neither events of a request that goes on, nor those of 2 MB."""
-    heard: list[str] = []
+def test_continuous_publishing_is_not_buffered(site: ProxiedBroker) -> None:
+    received: list[str] = []
     settings = StreamSettings(ca_file=site.trust, post_s=600)  # the request outlasts the test
     with StreamConsumer(f"{site.url}/events", settings=settings) as consumer:
 
         def listen() -> None:
-            heard.extend(item.event_id for item in consumer)
+            received.extend(item.event_id for item in consumer)
 
         threading.Thread(target=listen, daemon=True).start()
         until(lambda: consumer.last_seen is not None)
         with ContinuousPublisher(f"{site.url}/events", settings=settings) as publisher:
             # Each item arrives while the request is still open.
             publisher.publish(Item("small", "source", "text/plain", b"x"))
-            until(lambda: heard == ["small"])
+            until(lambda: received == ["small"])
             publisher.publish(Item("large", "source", "text/plain", b"x" * 2_000_000))
-            until(lambda: heard == ["small", "large"])
+            until(lambda: received == ["small", "large"])
 
 
 @pytest.mark.parametrize("name", sorted(KINDS))
-def test_below_a_path(name: str, tmp_path: Path) -> None:
-    """What the broker says of where things are is right for who asks, over TLS, too."""
-    site = Site(name, tmp_path, "/triplewire")
+def test_broker_generates_correct_urls_under_a_path_prefix(name: str, tmp_path: Path) -> None:
+    site = ProxiedBroker(name, tmp_path, "/triplewire")
     try:
         for page in (site.get("/"), site.get("")):
             (module,) = re.findall(r'<script type="module" src="([^"]+)">', page.text)
             assert httpx.get(page.url.join(module), verify=site.verify).is_success
-        away = site.get("/health/")
-        assert (away.status_code, away.headers["location"]) == (307, f"{site.url}/health")
-        described = site.get("/query", headers={"Accept": "application/n-triples"}).text
-        assert f"<{site.url}/query>" in described
+        redirect = site.get("/health/")
+        assert (redirect.status_code, redirect.headers["location"]) == (307, f"{site.url}/health")
+        description = site.get("/query", headers={"Accept": "application/n-triples"}).text
+        assert f"<{site.url}/query>" in description
         turtle = {"Content-Type": "text/turtle"}
-        made = httpx.post(
+        created = httpx.post(
             f"{site.url}/rdf-graph-store", content="<> a <urn:T> .", headers=turtle, verify=site.verify
         )
-        assert made.headers["location"].startswith(f"{site.url}/rdf-graph-store/")
-        assert f"<{made.headers['location']}>" in httpx.get(made.headers["location"], verify=site.verify).text
+        assert created.headers["location"].startswith(f"{site.url}/rdf-graph-store/")
+        assert (
+            f"<{created.headers['location']}>"
+            in httpx.get(created.headers["location"], verify=site.verify).text
+        )
         assert (
             f"{site.url}/events/stream"
             in site.get("/streams", headers={"Accept": "application/ld+json"}).text
         )
         assert site.get("/openapi.json").json()["servers"] == [{"url": "/triplewire"}]
-        with watched(site) as watchers:
+        with open_receivers(site) as receivers:
             site.publish(1)
-            watchers.wait_for("e1")
-            assert watchers.heard == {way: ["e1"] for way in watchers.heard}
+            receivers.wait_for("e1")
+            assert receivers.received == {transport: ["e1"] for transport in receivers.received}
     finally:
         site.close()

@@ -1,4 +1,4 @@
-"""The secure flows of SEPA's clients, unmodified and over TLS, as its test identity: its tokens live for five seconds."""
+"""SEPA's unmodified clients in secure mode over TLS. Tokens of SEPA's test identity expire after five seconds."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
 IDENTITY = "SEPATest"
-LIFE_S = 5.2
+TOKEN_EXPIRY_S = 5.2
 QUERY = "SELECT ?o WHERE { <a> <p> ?o }"
 
 
@@ -36,10 +36,10 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecuredBroker]:
 
 @pytest.fixture(scope="module")
 def jsap(broker: SecuredBroker) -> dict[str, Any]:
-    """As a profile has it; the host is an address, as `localhost` can be two."""
+    """JSAP for the secure broker. It uses an IP address, because `localhost` can resolve to two."""
     https, wss = urlsplit(broker.running.https), urlsplit(broker.running.wss)
     base = f"https://127.0.0.1:{https.port}"
-    place = {"port": wss.port, "path": "/secure/subscribe"}
+    endpoint = {"port": wss.port, "path": "/secure/subscribe"}
     return {
         "host": "127.0.0.1",
         "oauth": {
@@ -53,7 +53,7 @@ def jsap(broker: SecuredBroker) -> dict[str, Any]:
             "query": {"path": "/secure/query", "method": "POST", "format": "JSON"},
             "update": {"path": "/secure/update", "method": "POST", "format": "JSON"},
         },
-        "sparql11seprotocol": {"protocol": "wss", "availableProtocols": {"wss": place}},
+        "sparql11seprotocol": {"protocol": "wss", "availableProtocols": {"wss": endpoint}},
         "options": {},
         "namespaces": {},
         "updates": {},
@@ -73,7 +73,7 @@ def notifications_until_x(js: Foreigner, name: str) -> list[dict[str, Any]]:
     return notifications
 
 
-def cleared(client: Foreigner) -> Foreigner:
+def clear_dataset(client: Foreigner) -> Foreigner:
     client.do("update", sparql="CLEAR ALL")
     return client
 
@@ -83,7 +83,7 @@ def cleared(client: Foreigner) -> Foreigner:
 
 @pytest.fixture
 def unregistered(broker: SecuredBroker) -> Iterator[Foreigner]:
-    """A sepa-js that trusts the broker's authority."""
+    """sepa-js client that trusts the broker's certificate authority."""
     env = environment(NODE_PATH=str(node_packages("sepa-js")), NODE_EXTRA_CA_CERTS=str(broker.authority.ca))
     client = Foreigner([program("node"), str(HERE / "js" / "secure_driver.cjs")], env)
     yield client
@@ -92,29 +92,27 @@ def unregistered(broker: SecuredBroker) -> Iterator[Foreigner]:
 
 @pytest.fixture
 def js(unregistered: Foreigner, jsap: dict[str, Any]) -> Foreigner:
-    """One that has logged in."""
+    """sepa-js client that has logged in."""
     unregistered.do("open", id=IDENTITY, secret=IDENTITY, config=jsap)
     unregistered.do("login")
-    return cleared(unregistered)
+    return clear_dataset(unregistered)
 
 
-def test_sepa_js_registers(unregistered: Foreigner, jsap: dict[str, Any]) -> None:
-    """Its body is doubly encoded; then it logs in, writes and reads."""
+def test_sepa_js_registers_logs_in_updates_and_queries(unregistered: Foreigner, jsap: dict[str, Any]) -> None:
+    """Its registration body is JSON-encoded twice."""
     assert unregistered.do("register", identity=IDENTITY, config=jsap) == IDENTITY
     assert unregistered.do("login") == 5
-    cleared(unregistered)
+    clear_dataset(unregistered)
     assert unregistered.do("update", sparql="INSERT DATA { <a> <p> 'x' }")["status"] == 200
     assert values(unregistered.do("query", sparql=QUERY)) == ["x"]
 
 
-def test_sepa_js_can_not_register_a_stranger(unregistered: Foreigner, jsap: dict[str, Any]) -> None:
-    """An identity that the policy does not know."""
+def test_sepa_js_cannot_register_an_unknown_identity(unregistered: Foreigner, jsap: dict[str, Any]) -> None:
     with pytest.raises(Raised, match="401"):
         unregistered.do("register", identity="a stranger", config=jsap)
 
 
-def test_sepa_js_is_told_of_updates(js: Foreigner) -> None:
-    """Subscribe, notification, unsubscribe."""
+def test_sepa_js_is_notified_of_updates(js: Foreigner) -> None:
     js.do("subscribe", name="one", sparql=QUERY)
     assert js.event("one", "subscribed")["sequence"] == 0
     js.do("update", sparql="INSERT DATA { <a> <p> 'x' }")
@@ -124,39 +122,35 @@ def test_sepa_js_is_told_of_updates(js: Foreigner) -> None:
     assert "unsubscribed" in js.event("one", "unsubscribed")
 
 
-def test_sepa_js_renews_its_token_for_queries_and_updates(js: Foreigner) -> None:
-    """After it has run out: a 401, another token, the same request again."""
+def test_sepa_js_renews_an_expired_token_for_queries_and_updates(js: Foreigner) -> None:
     for number in range(2):
-        time.sleep(LIFE_S)
+        time.sleep(TOKEN_EXPIRY_S)
         assert js.do("update", sparql=f"INSERT DATA {{ <a> <p> '{number}' }}")["status"] == 200
-        time.sleep(LIFE_S)
+        time.sleep(TOKEN_EXPIRY_S)
         assert len(values(js.do("query", sparql=QUERY))) == number + 1
 
 
-def test_sepa_js_subscribes_with_a_token_that_has_run_out(js: Foreigner) -> None:
-    """It is told so with its alias, gets another and subscribes again."""
-    time.sleep(LIFE_S)
+def test_sepa_js_renews_an_expired_token_to_subscribe(js: Foreigner) -> None:
+    time.sleep(TOKEN_EXPIRY_S)
     js.do("subscribe", name="late", sparql=QUERY, alias="late")
     assert js.event("late", "subscribed")["alias"] == "late"
 
 
-def test_sepa_js_goes_on_when_its_token_runs_out(js: Foreigner) -> None:
-    """It subscribes again, for the same alias, and is told all that there is and what comes.
-
-    Alone on its socket, sepa-js closes that first, and has its handlers called twice after it has reconnected: a defect
-    of its own.
-    """
+def test_sepa_js_resubscribes_when_its_token_expires(js: Foreigner) -> None:
+    """With one subscription, sepa-js reconnects and then calls its handlers twice, which is its own defect."""
     js.do("subscribe", name="one", sparql=QUERY, alias="one")
     js.event("one", "subscribed")
     js.event("one", "subscribed")
     js.do("update", sparql="INSERT DATA { <a> <p> 'x' }")
     first, *earlier, last = notifications_until_x(js, "one")
     assert last["spuid"] != first["spuid"]
-    assert all((one["sequence"], values(one["addedResults"])) == (0, []) for one in (first, *earlier))
+    assert all(
+        (notification["sequence"], values(notification["addedResults"])) == (0, [])
+        for notification in (first, *earlier)
+    )
 
 
-def test_sepa_js_s_subscriptions_go_on_on_one_socket(js: Foreigner, broker: SecuredBroker) -> None:
-    """Each subscribes again on the socket that they share; what they held before has ended."""
+def test_sepa_js_resubscribes_on_its_shared_socket(js: Foreigner, broker: SecuredBroker) -> None:
     opened = broker.running.log.count("opened from")
     for name in ("one", "two"):
         js.do("subscribe", name=name, sparql=QUERY, alias=name)
@@ -165,15 +159,14 @@ def test_sepa_js_s_subscriptions_go_on_on_one_socket(js: Foreigner, broker: Secu
         assert js.event(name, "subscribed")["alias"] == name
     js.do("update", sparql="INSERT DATA { <a> <p> 'x' }")
     for name in ("one", "two"):
-        assert [one["sequence"] for one in notifications_until_x(js, name)] == [0, 0, 1]
+        assert [notification["sequence"] for notification in notifications_until_x(js, name)] == [0, 0, 1]
     assert broker.running.log.count("opened from") == opened + 1
 
 
-def test_sepa_js_unsubscribes_with_a_token_that_has_run_out(js: Foreigner) -> None:
-    """Another token, and the same again on the same socket."""
+def test_sepa_js_renews_an_expired_token_to_unsubscribe(js: Foreigner) -> None:
     js.do("subscribe", name="one", sparql=QUERY)
     js.event("one", "subscribed")
-    time.sleep(LIFE_S - 0.5)
+    time.sleep(TOKEN_EXPIRY_S - 0.5)
     js.do("unsubscribe", name="one")
     assert "unsubscribed" in js.event("one", "unsubscribed")
 
@@ -193,21 +186,20 @@ def sepy(jsap: dict[str, Any]) -> Iterator[Foreigner]:
     client.close()
 
 
-def test_sepy_registers_logs_in_and_works(sepy: Foreigner) -> None:
-    """By its first update."""
+def test_sepy_registers_and_logs_in_on_its_first_update(sepy: Foreigner) -> None:
     sepy.do("sparql_update", sparql="CLEAR ALL")
     sepy.do("sparql_update", sparql="INSERT DATA { <a> <p> 'x' }")
 
     assert values(sepy.do("sparql_query", sparql=QUERY)) == ["x"]
 
 
-def test_sepy_may_begin_with_a_query(sepy: Foreigner) -> None:
-    """It mixes up the two URLs then; either takes what belongs to the other."""
+def test_sepy_can_start_with_a_query(sepy: Foreigner) -> None:
+    """sepy then swaps the registration and token URLs, so each must accept the other's request."""
     assert sepy.do("sparql_query", sparql="SELECT ?o { <nobody> <p> ?o }")["results"]["bindings"] == []
 
 
-def test_sepy_is_told_of_updates(sepy: Foreigner) -> None:
-    """Its token is beside the subscribe, and within the unsubscribe."""
+def test_sepy_is_notified_of_updates(sepy: Foreigner) -> None:
+    """sepy puts its token next to the subscribe object, but inside the unsubscribe object."""
     sepy.do("sparql_update", sparql="CLEAR ALL")
     spuid = sepy.do("sparql_subscribe", name="one", sparql=QUERY, alias="one")
     assert sepy.event("one", "results") == {"added": [], "removed": []}
@@ -216,10 +208,9 @@ def test_sepy_is_told_of_updates(sepy: Foreigner) -> None:
     sepy.do("unsubscribe", spuid=spuid)
 
 
-def test_sepy_gets_another_token(sepy: Foreigner) -> None:
-    """It raises once, as its users know; then it works again, and its subscription goes on by its next one."""
+def test_sepy_raises_once_on_an_expired_token_and_then_renews_it(sepy: Foreigner) -> None:
     sepy.do("sparql_update", sparql="CLEAR ALL")
-    time.sleep(LIFE_S)
+    time.sleep(TOKEN_EXPIRY_S)
     with pytest.raises(Raised, match="TokenExpired"):
         sepy.do("sparql_update", sparql="INSERT DATA { <a> <p> 'x' }")
     sepy.do("sparql_update", sparql="INSERT DATA { <a> <p> 'x' }")

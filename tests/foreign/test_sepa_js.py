@@ -1,4 +1,4 @@
-"""@arces-wot/sepa-js, SEPA's JavaScript client, as it is published: nothing of it is changed."""
+"""Compatibility with the unmodified @arces-wot/sepa-js, SEPA's JavaScript client."""
 
 from __future__ import annotations
 
@@ -62,8 +62,8 @@ def sepa(modules: Path, jsap: dict[str, Any]) -> Iterator[Foreigner]:
 
 
 @pytest.fixture
-def nowhere(jsap: dict[str, Any]) -> dict[str, Any]:
-    """A configuration whose ports nobody listens on."""
+def unreachable_jsap(jsap: dict[str, Any]) -> dict[str, Any]:
+    """JSAP with ports on which nothing listens."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port = probe.getsockname()[1]
@@ -80,34 +80,30 @@ def values(result: dict[str, Any], variable: str) -> list[str]:
 # The core API.
 
 
-def test_a_query_answers_with_results_json(sepa: Foreigner) -> None:
-    """The data that a query's promise brings is a parsed document with head and bindings."""
-    answer = sepa.do("query", sparql=HELLO + " LIMIT 1")
-    assert answer["head"]["vars"] == ["said"]
-    assert answer["results"]["bindings"] == []
+def test_query_returns_json_results(sepa: Foreigner) -> None:
+    results = sepa.do("query", sparql=HELLO + " LIMIT 1")
+    assert results["head"]["vars"] == ["said"]
+    assert results["results"]["bindings"] == []
 
 
-def test_an_update_is_answered_with_200(sepa: Foreigner) -> None:
-    """sepa-js hands on the status and its text; both are those of success."""
+def test_update_returns_status_200(sepa: Foreigner) -> None:
     assert sepa.do("update", sparql="INSERT DATA { <js> <says> 'hello' }") == {
         "status": 200,
         "statusText": "OK",
     }
 
 
-def test_relative_iris_are_resolved_alike_everywhere(sepa: Foreigner) -> None:
-    """What is written with relative IRIs is found with them, by query and by subscription."""
+def test_relative_iris_resolve_the_same_in_updates_queries_and_subscriptions(sepa: Foreigner) -> None:
     sepa.do("update", sparql="INSERT DATA { <hello> <from> 'js' }")
-    answer = sepa.do("query", sparql="select * where { ?s ?p 'js' }")
-    assert answer["head"]["vars"] == ["s", "p"]
-    assert values(answer, "s")[0].endswith("/hello")
+    results = sepa.do("query", sparql="select * where { ?s ?p 'js' }")
+    assert results["head"]["vars"] == ["s", "p"]
+    assert values(results, "s")[0].endswith("/hello")
     assert values(sepa.do("query", sparql="select ?o where { <hello> <from> ?o }"), "o") == ["js"]
     sepa.do("subscribe", name="relative", sparql="select ?o where { <hello> <from> ?o }")
     assert values(sepa.event("relative", "added"), "o") == ["js"]
 
 
-def test_a_subscription_begins_with_sequence_zero(sepa: Foreigner) -> None:
-    """`subscribed` and `notification` are told of the same first message: spuid, alias and both sides in full."""
+def test_subscription_starts_with_sequence_zero(sepa: Foreigner) -> None:
     alias = sepa.do("subscribe", name="first", sparql=HELLO)
     first = sepa.event("first", "subscribed")
     assert first == sepa.event("first", "notification")
@@ -117,8 +113,7 @@ def test_a_subscription_begins_with_sequence_zero(sepa: Foreigner) -> None:
         assert first[side] == {"head": {"vars": ["said"]}, "results": {"bindings": []}}
 
 
-def test_an_update_is_notified(sepa: Foreigner) -> None:
-    """After the first results comes one notification for each update that changes the answer."""
+def test_only_updates_that_change_results_are_notified(sepa: Foreigner) -> None:
     sepa.do("subscribe", name="hello", sparql=HELLO)
     assert sepa.event("hello", "notification")["sequence"] == 0
     sepa.do("update", sparql="INSERT DATA { <js> <says> 'hello' }")
@@ -131,8 +126,9 @@ def test_an_update_is_notified(sepa: Foreigner) -> None:
     assert values(removed["addedResults"], "said") == []
 
 
-def test_unsubscribing_ends_it(sepa: Foreigner, health: Callable[[str, int], None]) -> None:
-    """`unsubscribed` names the subscription; sepa-js then closes a socket that nobody needs."""
+def test_unsubscribe_ends_the_subscription_and_closes_the_socket(
+    sepa: Foreigner, health: Callable[[str, int], None]
+) -> None:
     sepa.do("subscribe", name="hello", sparql=HELLO)
     spuid = sepa.event("hello", "subscribed")["spuid"]
     health("subscriptions", 1)
@@ -142,8 +138,8 @@ def test_unsubscribing_ends_it(sepa: Foreigner, health: Callable[[str, int], Non
     health("sockets", 0)
 
 
-def test_a_malformed_subscribe_is_an_error_event(sepa: Foreigner) -> None:
-    """sepa-js finds whose error it is by the alias alone."""
+def test_malformed_subscribe_emits_an_error_with_its_alias(sepa: Foreigner) -> None:
+    """sepa-js matches an error to its subscription only by the alias."""
     alias = sepa.do("subscribe", name="bad", sparql="SELECTED ?x WHERE { ?x ?y ?z }", alias="mine")
     error = sepa.event("bad", "error")
     assert error["alias"] == alias == "mine"
@@ -153,8 +149,7 @@ def test_a_malformed_subscribe_is_an_error_event(sepa: Foreigner) -> None:
     assert sepa.seen("bad", "notification") == 0
 
 
-def test_a_malformed_subscribe_harms_no_other_on_its_socket(sepa: Foreigner) -> None:
-    """The socket stays open and its other subscription is still told."""
+def test_malformed_subscribe_does_not_affect_others_on_the_socket(sepa: Foreigner) -> None:
     sepa.do("subscribe", name="good", sparql=HELLO)
     sepa.event("good", "subscribed")
     sepa.do("subscribe", name="bad", sparql="SELECT ?x WHERE {", alias="bad")
@@ -166,8 +161,9 @@ def test_a_malformed_subscribe_harms_no_other_on_its_socket(sepa: Foreigner) -> 
     assert sepa.seen("good", "error") == 0
 
 
-def test_two_subscriptions_share_a_socket(sepa: Foreigner, health: Callable[[str, int], None]) -> None:
-    """One socket, two ids, each hears its own; ending one leaves the other, ending both closes the socket."""
+def test_two_subscriptions_on_one_socket_are_independent(
+    sepa: Foreigner, health: Callable[[str, int], None]
+) -> None:
     for name in ("one", "two"):
         sepa.do("subscribe", name=name, sparql=f"SELECT ?o WHERE {{ <{name}> <is> ?o }}")
     ids = {sepa.event(name, "subscribed")["spuid"] for name in ("one", "two")}
@@ -179,8 +175,8 @@ def test_two_subscriptions_share_a_socket(sepa: Foreigner, health: Callable[[str
     sepa.do("update", sparql="INSERT DATA { <two> <is> 'second' }")
     for name, value in (("one", "first"), ("two", "second")):
         assert sepa.event(name, "notification")["sequence"] == 0
-        heard = sepa.event(name, "notification")
-        assert (heard["sequence"], values(heard["addedResults"], "o")) == (1, [value])
+        received = sepa.event(name, "notification")
+        assert (received["sequence"], values(received["addedResults"], "o")) == (1, [value])
 
     sepa.do("unsubscribe", name="one")
     sepa.event("one", "unsubscribed")
@@ -195,17 +191,13 @@ def test_two_subscriptions_share_a_socket(sepa: Foreigner, health: Callable[[str
 
 @pytest.mark.parametrize("verb", ["query", "update"])
 def test_malformed_sparql_rejects_the_promise(sepa: Foreigner, verb: str) -> None:
-    """The rejection holds the broker's status and its error object."""
     with pytest.raises(Raised, match="400") as caught:
         sepa.do(verb, sparql="this is { not SPARQL")
     assert '"status_code":400' in caught.value.message
     assert sepa.do("query", sparql=HELLO)["results"]["bindings"] == []
 
 
-def test_the_ready_made_client_is_told_where_to_go_call_by_call(
-    sepa: Foreigner, jsap: dict[str, Any]
-) -> None:
-    """The exported `client` reaches the broker with a configuration in each call."""
+def test_exported_client_accepts_a_configuration_per_call(sepa: Foreigner, jsap: dict[str, Any]) -> None:
     sepa.do("subscribe_at", name="hello", sparql=HELLO, config=jsap)
     sepa.event("hello", "subscribed")
     assert sepa.do("update_at", sparql="INSERT DATA { <js> <says> 'hello' }", config=jsap)["status"] == 200
@@ -216,16 +208,18 @@ def test_the_ready_made_client_is_told_where_to_go_call_by_call(
     sepa.event("hello", "unsubscribed")
 
 
-def test_a_query_to_nobody_is_rejected(sepa: Foreigner, nowhere: dict[str, Any]) -> None:
-    """Where no broker listens the promise is rejected; the client goes on."""
+def test_query_to_unreachable_broker_rejects_the_promise(
+    sepa: Foreigner, unreachable_jsap: dict[str, Any]
+) -> None:
     with pytest.raises(Raised, match="ECONNREFUSED"):
-        sepa.do("query_at", sparql=HELLO, config=nowhere)
+        sepa.do("query_at", sparql=HELLO, config=unreachable_jsap)
     assert sepa.do("query", sparql=HELLO)["head"]["vars"] == ["said"]
 
 
-def test_a_subscription_to_nobody_is_a_connection_error(sepa: Foreigner, nowhere: dict[str, Any]) -> None:
-    """The broker's absence is told as `connection-error` or by a reconnect that never succeeds, not as results."""
-    sepa.do("subscribe_at", name="lost", sparql=HELLO, config=nowhere)
+def test_subscription_to_unreachable_broker_gets_no_notification(
+    sepa: Foreigner, unreachable_jsap: dict[str, Any]
+) -> None:
+    sepa.do("subscribe_at", name="lost", sparql=HELLO, config=unreachable_jsap)
     assert sepa.do("query", sparql=HELLO)["head"]["vars"] == ["said"]
     assert sepa.seen("lost", "notification") == 0
 
@@ -241,42 +235,36 @@ def application(sepa: Foreigner, jsap: dict[str, Any]) -> Foreigner:
     return sepa
 
 
-def test_a_producer_writes(application: Foreigner) -> None:
-    """A producer without bindings is answered with 200, and its triple is there."""
+def test_producer_inserts_its_triple(application: Foreigner) -> None:
     assert application.do("produce", id="plain")["status"] == 200
     assert values(application.do("query", sparql="SELECT ?o { <js> <is> ?o }"), "o") == ["plain"]
 
 
-def test_a_producer_takes_its_defaults(application: Foreigner) -> None:
-    """Forced bindings that are not given have the values of the profile."""
+def test_producer_uses_default_bindings(application: Foreigner) -> None:
     assert application.do("produce", id="switch")["status"] == 200
     assert values(application.do("ask", id="state"), "state") == ["off"]
 
 
-def test_a_producer_s_bindings_override_its_defaults(application: Foreigner) -> None:
-    """A binding that is given replaces the profile's; a prefixed name stays one."""
+def test_producer_bindings_override_defaults(application: Foreigner) -> None:
     assert (
         application.do("produce", id="switch", bindings={"lamp": "exp:lamp2", "state": "on"})["status"] == 200
     )
     assert values(application.do("ask", id="state", bindings={"lamp": "exp:lamp2"}), "state") == ["on"]
 
 
-def test_a_relative_iri_as_a_binding_is_found_again(application: Foreigner) -> None:
-    """A uri binding that is no prefixed name is sent as a relative IRI, and means the same in both."""
+def test_relative_iri_binding_resolves_the_same_in_update_and_query(application: Foreigner) -> None:
     application.do("produce", id="switch", bindings={"lamp": "js", "state": "dim"})
     assert values(application.do("ask", id="state", bindings={"lamp": "js"}), "state") == ["dim"]
 
 
-def test_several_values_for_a_binding_become_values(application: Foreigner) -> None:
-    """An array is sent as VALUES, and the rows of each value come."""
+def test_array_binding_selects_rows_for_each_value(application: Foreigner) -> None:
     for lamp, state in (("exp:lamp1", "on"), ("exp:lamp2", "off"), ("exp:lamp3", "dim")):
         application.do("produce", id="switch", bindings={"lamp": lamp, "state": state})
-    answer = application.do("ask", id="state", bindings={"lamp": ["exp:lamp1", "exp:lamp2"]})
-    assert sorted(values(answer, "state")) == ["off", "on"]
+    results = application.do("ask", id="state", bindings={"lamp": ["exp:lamp1", "exp:lamp2"]})
+    assert sorted(values(results, "state")) == ["off", "on"]
 
 
-def test_a_consumer_begins_with_what_is_there(application: Foreigner) -> None:
-    """A consumer without bindings hears sequence 0."""
+def test_consumer_gets_initial_results(application: Foreigner) -> None:
     application.do("produce", id="plain")
     application.do("consume", name="all", id="everything", bindings={})
     first = application.event("all", "notification")
@@ -284,24 +272,21 @@ def test_a_consumer_begins_with_what_is_there(application: Foreigner) -> None:
     assert first["addedResults"]["head"]["vars"] == ["s", "p", "o"]
 
 
-def test_a_consumer_takes_its_defaults(application: Foreigner) -> None:
-    """A consumer's forced bindings have the values of the profile."""
+def test_consumer_uses_default_bindings(application: Foreigner) -> None:
     application.do("produce", id="switch")
     application.do("consume", name="lamp", id="state", bindings={})
     first = application.event("lamp", "notification")
     assert (first["sequence"], values(first["addedResults"], "state")) == (0, ["off"])
 
 
-def test_a_consumer_s_bindings_override_its_defaults(application: Foreigner) -> None:
-    """A binding that is given decides what the consumer hears."""
+def test_consumer_bindings_override_defaults(application: Foreigner) -> None:
     application.do("produce", id="switch")
     application.do("consume", name="lamp", id="state", bindings={"lamp": "exp:lamp2"})
     first = application.event("lamp", "notification")
     assert (first["sequence"], values(first["addedResults"], "state")) == (0, [])
 
 
-def test_a_producer_reaches_a_consumer(application: Foreigner) -> None:
-    """After everything is forgotten, what the producer writes is the consumer's second message."""
+def test_consumer_is_notified_of_producer_update(application: Foreigner) -> None:
     assert application.do("call", id="forget")["status"] == 200
     application.do("consume", name="lamp", id="state", bindings={})
     assert application.event("lamp", "notification")["sequence"] == 0
@@ -313,13 +298,12 @@ def test_a_producer_reaches_a_consumer(application: Foreigner) -> None:
 
 
 @pytest.mark.needs_data("jsap")
-def test_the_chat_of_sepa(sepa: Foreigner, jsap: dict[str, Any]) -> None:
-    """Its profile as it is: a user registers once, and is heard of, as with sepy and our own clients."""
+def test_sepa_chat_profile_registers_each_user_once(sepa: Foreigner, jsap: dict[str, Any]) -> None:
     chat = json.loads((JSAP_DATA / "chat.jsap").read_text(encoding="utf-8"))
     sepa.do("profile", jsap=chat | jsap)
     sepa.do("consume", name="users", id="USERS", bindings={})
     assert values(sepa.event("users", "notification")["addedResults"], "userName") == []
     for name in ("Ann", "Ann", "Bob"):
         sepa.do("produce", id="REGISTER_USER", bindings={"userName": name})
-    heard = [values(sepa.event("users", "notification")["addedResults"], "userName") for _ in range(2)]
-    assert heard == [["Ann"], ["Bob"]]
+    received = [values(sepa.event("users", "notification")["addedResults"], "userName") for _ in range(2)]
+    assert received == [["Ann"], ["Bob"]]

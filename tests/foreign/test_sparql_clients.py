@@ -1,4 +1,4 @@
-"""General SPARQL clients that know nothing of this broker: it must look like any SPARQL 1.1 endpoint to them."""
+"""General-purpose SPARQL clients work with the broker as with any SPARQL 1.1 endpoint."""
 
 from __future__ import annotations
 
@@ -42,29 +42,29 @@ if TYPE_CHECKING:
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
 EX = Namespace("http://example.org/")
-SOME = """PREFIX ex: <http://example.org/>
+INSERT_PERSONS = """PREFIX ex: <http://example.org/>
 INSERT DATA {
   ex:anna a ex:Person ; ex:name "Anna"@en ; ex:age 42 ; ex:knows ex:ben .
   ex:ben a ex:Person ; ex:name "Ben" ; ex:age 7 .
   GRAPH ex:other { ex:carla a ex:Person ; ex:name "Carla" }
 }"""
-NAMES = "PREFIX ex: <http://example.org/> SELECT ?who ?name WHERE { ?who ex:name ?name } ORDER BY ?name"
+NAMES_QUERY = "PREFIX ex: <http://example.org/> SELECT ?who ?name WHERE { ?who ex:name ?name } ORDER BY ?name"
 XSD_INTEGER = "http://www.w3.org/2001/XMLSchema#integer"
 
 
 @pytest.fixture(autouse=True)
 def dataset(broker: RunningBroker) -> None:
-    """Three persons, one of them in a named graph."""
-    for sparql in ("CLEAR ALL", SOME):
-        answer = httpx.post(
+    """Load three persons, one of them in a named graph."""
+    for sparql in ("CLEAR ALL", INSERT_PERSONS):
+        response = httpx.post(
             f"{broker.http}/update", content=sparql, headers={"Content-Type": "application/sparql-update"}
         )
-        assert answer.status_code == 200
+        assert response.status_code == 200
 
 
 @pytest.fixture(params=["/query", "/sparql"])
 def endpoint(request: pytest.FixtureRequest, broker: RunningBroker) -> str:
-    """Where queries are answered."""
+    """URL of each query endpoint."""
     return f"{broker.http}{request.param}"
 
 
@@ -74,35 +74,33 @@ def endpoint(request: pytest.FixtureRequest, broker: RunningBroker) -> str:
 def wrapper(
     url: str, sparql: str, *, update: bool = False, method: str = GET, how: str = URLENCODED
 ) -> SPARQLWrapper:
-    asking = SPARQLWrapper(url, updateEndpoint=url) if update else SPARQLWrapper(url)
-    asking.setQuery(sparql)
-    asking.setMethod(method)
-    asking.setRequestMethod(how)
-    asking.setReturnFormat(JSON)
-    return asking
+    client = SPARQLWrapper(url, updateEndpoint=url) if update else SPARQLWrapper(url)
+    client.setQuery(sparql)
+    client.setMethod(method)
+    client.setRequestMethod(how)
+    client.setReturnFormat(JSON)
+    return client
 
 
-WAYS = [
+REQUEST_METHODS = [
     pytest.param(GET, URLENCODED, id="get"),
     pytest.param(POST, URLENCODED, id="form"),
     pytest.param(POST, POSTDIRECTLY, id="direct"),
 ]
 
 
-@pytest.mark.parametrize(("method", "how"), WAYS)
-def test_sparqlwrapper_queries_in_each_way(endpoint: str, method: str, how: str) -> None:
-    """GET, a form, and the query as the body give the same rows."""
-    answer = wrapper(endpoint, NAMES, method=method, how=how).query().convert()
-    assert answer["head"]["vars"] == ["who", "name"]
-    assert [row["name"]["value"] for row in answer["results"]["bindings"]] == ["Anna", "Ben"]
-    assert answer["results"]["bindings"][0]["name"]["xml:lang"] == "en"
+@pytest.mark.parametrize(("method", "how"), REQUEST_METHODS)
+def test_sparqlwrapper_selects_with_each_request_method(endpoint: str, method: str, how: str) -> None:
+    response = wrapper(endpoint, NAMES_QUERY, method=method, how=how).query().convert()
+    assert response["head"]["vars"] == ["who", "name"]
+    assert [row["name"]["value"] for row in response["results"]["bindings"]] == ["Anna", "Ben"]
+    assert response["results"]["bindings"][0]["name"]["xml:lang"] == "en"
 
 
-@pytest.mark.parametrize(("method", "how"), WAYS)
-def test_sparqlwrapper_asks_in_each_way(endpoint: str, method: str, how: str) -> None:
-    """ASK is a boolean in JSON."""
-    asking = wrapper(endpoint, "ASK { ?s <http://example.org/age> 42 }", method=method, how=how)
-    assert asking.query().convert()["boolean"] is True
+@pytest.mark.parametrize(("method", "how"), REQUEST_METHODS)
+def test_sparqlwrapper_asks_with_each_request_method(endpoint: str, method: str, how: str) -> None:
+    client = wrapper(endpoint, "ASK { ?s <http://example.org/age> 42 }", method=method, how=how)
+    assert client.query().convert()["boolean"] is True
 
 
 @pytest.mark.parametrize("how", [URLENCODED, POSTDIRECTLY])
@@ -110,18 +108,18 @@ def test_sparqlwrapper_asks_in_each_way(endpoint: str, method: str, how: str) ->
 def test_sparqlwrapper_updates(broker: RunningBroker, path: str, how: str) -> None:
     """An update as a form and as the body is answered with 200, and done."""
     update = "INSERT DATA { <http://example.org/dora> <http://example.org/name> 'Dora' }"
-    done = wrapper(f"{broker.http}{path}", update, update=True, method=POST, how=how).query()
-    assert done.response.status == 200
-    done.response.close()
+    result = wrapper(f"{broker.http}{path}", update, update=True, method=POST, how=how).query()
+    assert result.response.status == 200
+    result.response.close()
     ask = wrapper(f"{broker.http}/query", "ASK { <http://example.org/dora> ?p 'Dora' }")
     assert ask.query().convert()["boolean"] is True
 
 
 def test_sparqlwrapper_reads_xml(endpoint: str) -> None:
     """XML results are a DOM with a result for each row."""
-    asking = wrapper(endpoint, NAMES)
-    asking.setReturnFormat(XML)
-    document = asking.query().convert()
+    client = wrapper(endpoint, NAMES_QUERY)
+    client.setReturnFormat(XML)
+    document = client.query().convert()
     assert [node.firstChild.data for node in document.getElementsByTagName("literal")] == ["Anna", "Ben"]
 
 
@@ -132,38 +130,34 @@ def test_sparqlwrapper_reads_xml(endpoint: str) -> None:
         (TSV, b'?who\t?name\n<http://example.org/anna>\t"Anna"@en\n<http://example.org/ben>\t"Ben"\n'),
     ],
 )
-def test_sparqlwrapper_reads_tables(endpoint: str, wanted: str, expected: bytes) -> None:
-    """CSV and TSV are W3C's, byte by byte."""
-    asking = wrapper(endpoint, NAMES)
-    asking.setReturnFormat(wanted)
-    assert asking.query().convert() == expected
+def test_sparqlwrapper_reads_csv_and_tsv(endpoint: str, wanted: str, expected: bytes) -> None:
+    client = wrapper(endpoint, NAMES_QUERY)
+    client.setReturnFormat(wanted)
+    assert client.query().convert() == expected
 
 
 @pytest.mark.filterwarnings("ignore:ConjunctiveGraph is deprecated:DeprecationWarning")
 @pytest.mark.parametrize("wanted", [RDFXML, XML, TURTLE, N3, JSONLD])
-def test_sparqlwrapper_reads_graphs(endpoint: str, wanted: str) -> None:
-    """A CONSTRUCT comes in the RDF syntax that is asked for, and says so."""
-    asking = wrapper(
+def test_sparqlwrapper_reads_construct_results_in_each_format(endpoint: str, wanted: str) -> None:
+    client = wrapper(
         endpoint, "CONSTRUCT { ?s a <http://example.org/Human> } WHERE { ?s a <http://example.org/Person> }"
     )
-    asking.setReturnFormat(wanted)
-    answer = asking.query()
-    media_type = answer.info()["content-type"].partition(";")[0]
-    converted = answer.convert()
+    client.setReturnFormat(wanted)
+    response = client.query()
+    media_type = response.info()["content-type"].partition(";")[0]
+    converted = response.convert()
     graph = converted if isinstance(converted, Graph) else Graph().parse(data=converted, format=media_type)
     assert set(graph) == {(EX.anna, RDF.type, EX.Human), (EX.ben, RDF.type, EX.Human)}
 
 
-def test_sparqlwrapper_names_graphs(endpoint: str) -> None:
-    """`addDefaultGraph` chooses the dataset."""
-    asking = wrapper(endpoint, NAMES)
-    asking.addDefaultGraph(str(EX.other))
-    assert [row["name"]["value"] for row in asking.query().convert()["results"]["bindings"]] == ["Carla"]
+def test_sparqlwrapper_sets_the_default_graph(endpoint: str) -> None:
+    client = wrapper(endpoint, NAMES_QUERY)
+    client.addDefaultGraph(str(EX.other))
+    assert [row["name"]["value"] for row in client.query().convert()["results"]["bindings"]] == ["Carla"]
 
 
-@pytest.mark.parametrize(("method", "how"), WAYS)
-def test_sparqlwrapper_is_told_of_bad_queries(endpoint: str, method: str, how: str) -> None:
-    """A malformed query is its QueryBadFormed, which only a 400 is."""
+@pytest.mark.parametrize(("method", "how"), REQUEST_METHODS)
+def test_sparqlwrapper_raises_query_bad_formed_on_syntax_error(endpoint: str, method: str, how: str) -> None:
     with pytest.raises(QueryBadFormed) as refused:
         wrapper(endpoint, "SELECT ?x WHERE { ?x }", method=method, how=how).query()
     refused.value.__context__.close()  # it leaves urllib's response open
@@ -186,8 +180,7 @@ def store(request: pytest.FixtureRequest, broker: RunningBroker) -> Iterator[SPA
     opened.close()
 
 
-def test_rdflib_reads_a_graph(store: SPARQLUpdateStore) -> None:
-    """Patterns, values and lengths are those of the named graph."""
+def test_rdflib_reads_a_named_graph(store: SPARQLUpdateStore) -> None:
     graph = Graph(store, identifier=EX.other)
     assert set(graph) == {(EX.carla, RDF.type, EX.Person), (EX.carla, EX.name, Literal("Carla"))}
     assert graph.value(EX.carla, EX.name) == Literal("Carla")
@@ -196,8 +189,7 @@ def test_rdflib_reads_a_graph(store: SPARQLUpdateStore) -> None:
     assert (EX.anna, RDF.type, EX.Person) not in graph
 
 
-def test_rdflib_writes_a_graph(store: SPARQLUpdateStore) -> None:
-    """What is added to a bound graph is in it, what is removed is not, and other graphs keep theirs."""
+def test_rdflib_adds_and_removes_triples_in_one_graph(store: SPARQLUpdateStore) -> None:
     graph = Graph(store, identifier=EX.mine)
     graph.add((EX.dora, EX.age, Literal(5)))
     graph.add((EX.dora, EX.name, Literal("Dora", lang="en")))
@@ -231,7 +223,6 @@ def test_rdflib_updates_a_graph(store: SPARQLUpdateStore) -> None:
 
 
 def test_rdflib_lists_adds_and_drops_graphs(store: SPARQLUpdateStore) -> None:
-    """CREATE GRAPH and DROP GRAPH, which rdflib's graph-aware store sends, are carried out."""
     dataset = Dataset(store)
     new = dataset.graph(EX.new)
     new.add((EX.a, EX.b, EX.c))
@@ -240,28 +231,27 @@ def test_rdflib_lists_adds_and_drops_graphs(store: SPARQLUpdateStore) -> None:
     assert EX.new not in {graph.identifier for graph in dataset.graphs()}
 
 
-def test_rdflib_s_transaction_is_one_update(broker: RunningBroker) -> None:
-    """Without autocommit nothing is sent before `commit`, and `rollback` forgets."""
+def test_rdflib_transaction_is_sent_only_on_commit(broker: RunningBroker) -> None:
     store = SPARQLUpdateStore(
         f"{broker.http}/query", f"{broker.http}/update", autocommit=False, dirty_reads=True
     )
     graph = Graph(store, identifier=EX.mine)
-    seen = Graph(SPARQLStore(f"{broker.http}/query", returnFormat="json"), identifier=EX.mine)
+    committed = Graph(SPARQLStore(f"{broker.http}/query", returnFormat="json"), identifier=EX.mine)
     graph.add((EX.a, EX.b, EX.c))
     graph.add((EX.a, EX.b, EX.d))
-    assert len(seen) == 0
+    assert len(committed) == 0
     store.commit()
-    assert len(seen) == 2
+    assert len(committed) == 2
     graph.remove((None, None, None))
     store.rollback()
-    assert len(seen) == 2
+    assert len(committed) == 2
 
 
 @pytest.mark.parametrize("wanted", ["xml", "json", "csv", "tsv"])
 def test_rdflib_reads_each_results_format(broker: RunningBroker, wanted: str) -> None:
     """rdflib reads our XML, JSON, CSV and TSV results with its own parsers."""
     store = SPARQLStore(f"{broker.http}/sparql", returnFormat=wanted)
-    rows = list(store.query(NAMES))
+    rows = list(store.query(NAMES_QUERY))
     assert [str(row[1]) for row in rows] == ["Anna", "Ben"]
     if wanted != "csv":  # CSV has no types
         assert rows[0][1] == Literal("Anna", lang="en")
@@ -279,25 +269,24 @@ def test_rdflib_constructs(broker: RunningBroker) -> None:
 
 
 def curl(*arguments: str) -> str:
-    done = subprocess.run(
+    result = subprocess.run(
         [program("curl"), "--silent", "--show-error", "--max-time", "30", *arguments],
         capture_output=True,
         text=True,
         check=True,
     )
-    return done.stdout
+    return result.stdout
 
 
-def test_curl_gets(endpoint: str) -> None:
-    """`curl -G --data-urlencode` is answered in JSON where nothing is said of a format."""
-    answer = json.loads(curl("-G", endpoint, "--data-urlencode", f"query={NAMES}"))
-    assert [row["name"]["value"] for row in answer["results"]["bindings"]] == ["Anna", "Ben"]
+def test_curl_get_returns_json_by_default(endpoint: str) -> None:
+    response = json.loads(curl("-G", endpoint, "--data-urlencode", f"query={NAMES_QUERY}"))
+    assert [row["name"]["value"] for row in response["results"]["bindings"]] == ["Anna", "Ben"]
 
 
 def test_curl_posts_a_form(endpoint: str) -> None:
     """`--data-urlencode` posts a form; Accept chooses CSV."""
     assert (
-        curl(endpoint, "-H", "Accept: text/csv", "--data-urlencode", f"query={NAMES}").splitlines()[0]
+        curl(endpoint, "-H", "Accept: text/csv", "--data-urlencode", f"query={NAMES_QUERY}").splitlines()[0]
         == "who,name"
     )
 
@@ -306,39 +295,38 @@ def test_curl_posts_a_body(broker: RunningBroker) -> None:
     """A body with a charset parameter is SPARQL: query and update."""
     update = "INSERT DATA { <http://example.org/x> <http://example.org/name> 'Xaver' }"
     kind = "Content-Type: application/sparql-update; charset=utf-8"
-    said = curl(f"{broker.http}/update", "-H", kind, "--data-binary", update, "-w", "\n%{http_code}")
-    assert said.splitlines()[-1] == "200"
-    json.loads(said.rpartition("\n")[0])
+    output = curl(f"{broker.http}/update", "-H", kind, "--data-binary", update, "-w", "\n%{http_code}")
+    assert output.splitlines()[-1] == "200"
+    json.loads(output.rpartition("\n")[0])
     kind = "Content-Type: application/sparql-query"
-    assert "Xaver" in curl(f"{broker.http}/query", "-H", kind, "--data-binary", NAMES)
+    assert "Xaver" in curl(f"{broker.http}/query", "-H", kind, "--data-binary", NAMES_QUERY)
 
 
-def test_curl_understands_compression(broker: RunningBroker) -> None:
-    """A large answer is compressed for those who ask for it, and is the same when it is unpacked."""
+def test_curl_gets_large_results_compressed(broker: RunningBroker) -> None:
     rows = " ".join(f"<http://example.org/many> <http://example.org/n> {n} ." for n in range(1000))
     curl(f"{broker.http}/update", "--data-urlencode", f"update=INSERT DATA {{ {rows} }}")
-    asked = [
+    arguments = [
         "-G",
         f"{broker.http}/query",
         "--data-urlencode",
         "query=SELECT ?n { ?s <http://example.org/n> ?n } ORDER BY ?n",
     ]
-    head = curl(*asked, "--compressed", "-D", "-", "-o", "/dev/null").lower()
+    head = curl(*arguments, "--compressed", "-D", "-", "-o", "/dev/null").lower()
     assert "content-encoding: gzip" in head
     assert "vary:" in head
     assert "accept-encoding" in head.partition("vary:")[2].partition("\r\n")[0]
-    plain, unpacked = curl(*asked), curl(*asked, "--compressed")
+    plain, unpacked = curl(*arguments), curl(*arguments, "--compressed")
     assert plain == unpacked
     sizes = [
-        int(curl(*asked, *more, "-o", "/dev/null", "-w", "%{size_download}"))
+        int(curl(*arguments, *more, "-o", "/dev/null", "-w", "%{size_download}"))
         for more in ([], ["--compressed"])
     ]
     assert len(json.loads(plain)["results"]["bindings"]) == 1000
     assert sizes[1] < sizes[0] / 4
 
 
-class Curled:
-    """`curl -N` at the event stream: the events as they come."""
+class CurlEventStream:
+    """`curl -N` process that reads server-sent events."""
 
     def __init__(self, url: str, sparql: str, *more: str) -> None:
         command = [
@@ -365,7 +353,7 @@ class Curled:
         self.process.stdout.close()
 
     def event(self) -> dict[str, str]:
-        """The fields of the next event; comments are no events."""
+        """Return the fields of the next event, skipping comments."""
         fields: dict[str, str] = {}
         assert self.process.stdout is not None
         for line in self.process.stdout:
@@ -383,24 +371,22 @@ def insert(broker: RunningBroker, triple: str) -> None:
 
 
 @pytest.mark.parametrize("more", [[], ["--compressed"]], ids=["plain", "compressed"])
-def test_curl_follows_a_subscription(broker: RunningBroker, more: list[str]) -> None:
-    """Each event is there when it happens, compressed or not: first results, then what an update adds."""
-    watched = "SELECT ?n WHERE { <http://example.org/curl> <http://example.org/n> ?n }"
-    with Curled(f"{broker.http}/subscribe", watched, *more) as stream:
+def test_curl_receives_notifications_without_delay(broker: RunningBroker, more: list[str]) -> None:
+    query = "SELECT ?n WHERE { <http://example.org/curl> <http://example.org/n> ?n }"
+    with CurlEventStream(f"{broker.http}/subscribe", query, *more) as stream:
         first = json.loads(stream.event()["data"])["notification"]
         assert (first["sequence"], first["addedResults"]["results"]["bindings"]) == (0, [])
         for n in (1, 2):
             insert(broker, f"<http://example.org/curl> <http://example.org/n> {n}")
-            heard = json.loads(stream.event()["data"])["notification"]
-            assert heard["sequence"] == n
-            assert heard["addedResults"]["results"]["bindings"] == [
+            notification = json.loads(stream.event()["data"])["notification"]
+            assert notification["sequence"] == n
+            assert notification["addedResults"]["results"]["bindings"] == [
                 {"n": {"type": "literal", "value": str(n), "datatype": XSD_INTEGER}}
             ]
 
 
-def test_curl_is_told_why_a_subscription_is_refused(broker: RunningBroker) -> None:
-    """A malformed query is a 400 with the error object, not a stream."""
-    said = curl(
+def test_curl_gets_400_for_a_malformed_subscription(broker: RunningBroker) -> None:
+    output = curl(
         "-G",
         f"{broker.http}/subscribe",
         "-H",
@@ -410,31 +396,38 @@ def test_curl_is_told_why_a_subscription_is_refused(broker: RunningBroker) -> No
         "-w",
         "\n%{http_code}",
     )
-    body, _, status = said.rpartition("\n")
+    body, _, status = output.rpartition("\n")
     assert status == "400"
     assert json.loads(body)["status_code"] == 400
 
 
-def test_sseclient_follows_a_subscription(broker: RunningBroker) -> None:
-    """sseclient-py reads the events of a subscription, which ends with its connection."""
-    watched = "SELECT ?n WHERE { <http://example.org/sse> <http://example.org/n> ?n }"
-    asked = {"query": watched}
+def test_sseclient_receives_notifications(broker: RunningBroker) -> None:
+    query = "SELECT ?n WHERE { <http://example.org/sse> <http://example.org/n> ?n }"
+    arguments = {"query": query}
     with httpx.stream(
-        "GET", f"{broker.http}/subscribe", params=asked, headers={"Accept": "text/event-stream"}, timeout=30
-    ) as answer:
-        assert answer.headers["content-type"].partition(";")[0] == "text/event-stream"
-        assert "no-cache" in answer.headers["cache-control"] or "no-store" in answer.headers["cache-control"]
-        events = SSEClient(answer.iter_bytes()).events()  # type: ignore[arg-type]  # any iterable of bytes will do
+        "GET",
+        f"{broker.http}/subscribe",
+        params=arguments,
+        headers={"Accept": "text/event-stream"},
+        timeout=30,
+    ) as response:
+        assert response.headers["content-type"].partition(";")[0] == "text/event-stream"
+        assert (
+            "no-cache" in response.headers["cache-control"] or "no-store" in response.headers["cache-control"]
+        )
+        events = SSEClient(response.iter_bytes()).events()  # type: ignore[arg-type]  # any iterable of bytes will do
         assert json.loads(next(events).data)["notification"]["sequence"] == 0
         for n in (1, 2, 3):
             adding = threading.Thread(
                 target=insert, args=(broker, f"<http://example.org/sse> <http://example.org/n> {n}")
             )
             adding.start()
-            heard = json.loads(next(events).data)["notification"]
+            notification = json.loads(next(events).data)["notification"]
             adding.join()
-            assert heard["sequence"] == n
-            assert [row["n"]["value"] for row in heard["addedResults"]["results"]["bindings"]] == [str(n)]
+            assert notification["sequence"] == n
+            assert [row["n"]["value"] for row in notification["addedResults"]["results"]["bindings"]] == [
+                str(n)
+            ]
 
 
 # JavaScript.
@@ -449,50 +442,48 @@ def modules() -> Path:
 @pytest.fixture(scope="module")
 def comunica(modules: Path) -> Iterator[Foreigner]:
     """A Comunica engine."""
-    yield from _javascript(modules, "comunica_driver.cjs")
+    yield from _run_js_driver(modules, "comunica_driver.cjs")
 
 
 @pytest.fixture(scope="module")
 def fetcher(modules: Path) -> Iterator[Foreigner]:
     """A fetcher of fetch-sparql-endpoint."""
-    yield from _javascript(modules, "fetcher_driver.cjs")
+    yield from _run_js_driver(modules, "fetcher_driver.cjs")
 
 
-def _javascript(modules: Path, driver: str) -> Iterator[Foreigner]:
+def _run_js_driver(modules: Path, driver: str) -> Iterator[Foreigner]:
     command = [program("node"), "--no-warnings", str(HERE / "js" / driver)]
     client = Foreigner(command, environment(NODE_PATH=str(modules)))
     yield client
     client.close()
 
 
-@pytest.fixture(params=["told", "found out"])
+@pytest.fixture(params=["explicit type", "discovered type"])
 def source(request: pytest.FixtureRequest, broker: RunningBroker) -> Any:
-    """The broker as a source, its type told or found out from the service description."""
+    """Comunica source for the broker, with its type given or discovered from the service description."""
     url = f"{broker.http}/sparql"
-    return {"type": "sparql", "value": url} if request.param == "told" else url
+    return {"type": "sparql", "value": url} if request.param == "explicit type" else url
 
 
-def named(terms: list[dict[str, Any]]) -> list[str]:
+def term_values(terms: list[dict[str, Any]]) -> list[str]:
     return [term["value"] for term in terms]
 
 
-def test_comunica_selects(comunica: Foreigner, source: Any) -> None:
-    """Rows come with their terms' kinds, datatypes and languages."""
-    rows = comunica.do("select", sparql=NAMES, sources=[source])
-    assert named([row["name"] for row in rows]) == ["Anna", "Ben"]
+def test_comunica_select_returns_typed_terms(comunica: Foreigner, source: Any) -> None:
+    rows = comunica.do("select", sparql=NAMES_QUERY, sources=[source])
+    assert term_values([row["name"] for row in rows]) == ["Anna", "Ben"]
     assert rows[0]["name"]["language"] == "en"
     assert rows[0]["who"] == {"termType": "NamedNode", "value": str(EX.anna)}
 
 
-def test_comunica_joins(comunica: Foreigner, source: Any) -> None:
-    """A join, an OPTIONAL and a FILTER over the endpoint find the one pair."""
+def test_comunica_evaluates_join_optional_and_filter(comunica: Foreigner, source: Any) -> None:
     sparql = """PREFIX ex: <http://example.org/>
         SELECT ?name ?friend ?age WHERE {
           ?who ex:knows ?other ; ex:name ?name . ?other ex:name ?friend ; ex:age ?age
           OPTIONAL { ?other ex:knows ?nobody } FILTER(?age < 10)
         }"""
     rows = comunica.do("select", sparql=sparql, sources=[source])
-    assert [named([row["name"], row["friend"], row["age"]]) for row in rows] == [["Anna", "Ben", "7"]]
+    assert [term_values([row["name"], row["friend"], row["age"]]) for row in rows] == [["Anna", "Ben", "7"]]
     assert rows[0]["age"]["datatype"] == XSD_INTEGER
 
 
@@ -501,31 +492,28 @@ def test_comunica_joins_two_endpoints(
 ) -> None:
     """A query over two brokers joins rows of the one with rows of the other."""
     insert(fresh_broker, "<http://example.org/ben> <http://example.org/city> 'Brno'")
-    sources = [{"type": "sparql", "value": f"{one.http}/sparql"} for one in (broker, fresh_broker)]
+    sources = [{"type": "sparql", "value": f"{server.http}/sparql"} for server in (broker, fresh_broker)]
     sparql = (
         "PREFIX ex: <http://example.org/> SELECT ?name ?city WHERE { ?who ex:name ?name ; ex:city ?city }"
     )
     rows = comunica.do("select", sparql=sparql, sources=sources)
-    assert [named([row["name"], row["city"]]) for row in rows] == [["Ben", "Brno"]]
+    assert [term_values([row["name"], row["city"]]) for row in rows] == [["Ben", "Brno"]]
 
 
-def test_comunica_asks(comunica: Foreigner, source: Any) -> None:
-    """ASK is true and false."""
+def test_comunica_ask_returns_a_boolean(comunica: Foreigner, source: Any) -> None:
     truths = [
         comunica.do("ask", sparql=f"ASK {{ ?s <{EX.age}> {age} }}", sources=[source]) for age in (42, 43)
     ]
     assert truths == [True, False]
 
 
-def test_comunica_constructs(comunica: Foreigner, source: Any) -> None:
-    """A CONSTRUCT gives its quads."""
+def test_comunica_construct_returns_quads(comunica: Foreigner, source: Any) -> None:
     sparql = "PREFIX ex: <http://example.org/> CONSTRUCT { ?b ex:knownBy ?a } WHERE { ?a ex:knows ?b }"
     quads = comunica.do("construct", sparql=sparql, sources=[source])
-    assert [named(quad) for quad in quads] == [[str(EX.ben), str(EX.knownBy), str(EX.anna)]]
+    assert [term_values(quad) for quad in quads] == [[str(EX.ben), str(EX.knownBy), str(EX.anna)]]
 
 
-def test_comunica_updates(comunica: Foreigner, broker: RunningBroker) -> None:
-    """With the endpoint as destination an update is carried out."""
+def test_comunica_update_is_applied(comunica: Foreigner, broker: RunningBroker) -> None:
     endpoint = {"type": "sparql", "value": f"{broker.http}/sparql"}
     comunica.do(
         "update",
@@ -536,9 +524,8 @@ def test_comunica_updates(comunica: Foreigner, broker: RunningBroker) -> None:
 
 
 @pytest.mark.parametrize("post", [False, True])
-def test_fetch_sparql_endpoint_selects(fetcher: Foreigner, endpoint: str, post: bool) -> None:
-    """Rows, by GET and by POST."""
-    rows = fetcher.do("select", sparql=NAMES, endpoint=endpoint, post=post)
+def test_fetch_sparql_endpoint_selects_by_get_and_post(fetcher: Foreigner, endpoint: str, post: bool) -> None:
+    rows = fetcher.do("select", sparql=NAMES_QUERY, endpoint=endpoint, post=post)
     assert rows == [{"who": str(EX.anna), "name": "Anna"}, {"who": str(EX.ben), "name": "Ben"}]
 
 
@@ -549,17 +536,16 @@ def test_fetch_sparql_endpoint_asks_and_constructs(fetcher: Foreigner, endpoint:
     assert triples == [[str(EX.anna), str(EX.knows), str(EX.ben)]]
 
 
-def test_fetch_sparql_endpoint_updates(fetcher: Foreigner, broker: RunningBroker) -> None:
-    """An update as the body of a POST is carried out."""
+def test_fetch_sparql_endpoint_update_is_applied(fetcher: Foreigner, broker: RunningBroker) -> None:
     fetcher.do("update", sparql="DELETE WHERE { ?s ?p 'Ben' }", endpoint=f"{broker.http}/update")
     assert fetcher.do("ask", sparql="ASK { ?s ?p 'Ben' }", endpoint=f"{broker.http}/query") is False
 
 
 def test_jena_fetches_and_replaces_the_whole_dataset(broker: RunningBroker) -> None:
-    """As at Fuseki: what was put, and what was added, comes back, blank nodes that are in two graphs, too."""
+    """The data has blank nodes that two graphs share."""
     (jena,) = from_maven("fuseki", FUSEKI)
     command = [program("java"), "-cp", str(jena), str(HERE / "java" / "Datasets.java"), f"{broker.http}/"]
-    done = subprocess.run(
+    result = subprocess.run(
         command, env=environment(), capture_output=True, text=True, timeout=120, check=False
     )
-    assert done.stdout.split("\n") == ["put true", "loaded true", ""], done.stderr
+    assert result.stdout.split("\n") == ["put true", "loaded true", ""], result.stderr

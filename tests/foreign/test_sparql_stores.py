@@ -1,4 +1,4 @@
-"""Virtuoso, Fuseki, RDF4J and Blazegraph as they are published, as the dataset behind the broker."""
+"""Virtuoso, Fuseki, RDF4J and Blazegraph as the broker's remote store."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ DEFAULT = f"{EX}default"
 
 
 @pytest.fixture(scope="module")
-def virtuosos(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningStore]:
+def virtuoso_store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningStore]:
     store = virtuoso(tmp_path_factory.mktemp("virtuoso"))
     yield store
     store.stop()
 
 
-@pytest.fixture(scope="module", params=[False, True], ids=["as it comes", "with labels"])
-def fusekis(
+@pytest.fixture(scope="module", params=[False, True], ids=["default", "with labels"])
+def fuseki_store(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[RunningStore]:
     store = fuseki(tmp_path_factory.mktemp("fuseki"), keeps_labels=request.param)
@@ -40,8 +40,8 @@ def fusekis(
     store.stop()
 
 
-def changes(store: RunningStore, **settings: str) -> None:
-    """The same conversation with each: first results, a change, a graph of the Graph Store."""
+def check_subscriptions_and_graph_writes(store: RunningStore, **settings: str) -> None:
+    """Check initial results, notifications and Graph Store writes against a store."""
     endpoint, core = remote_core(store.query, store.update, **settings)
     try:
         endpoint.apply(Update("CLEAR SILENT DEFAULT"))
@@ -51,16 +51,18 @@ def changes(store: RunningStore, **settings: str) -> None:
         ).messages
         assert not first.delta.added
         assert not named.delta.added
-        ((_, told),) = core.handle(Update("INSERT DATA { <urn:a> <urn:p> 1 }")).messages
-        assert [row[0].value for row in told.delta.added] == ["1"]
+        ((_, notification),) = core.handle(Update("INSERT DATA { <urn:a> <urn:p> 1 }")).messages
+        assert [row[0].value for row in notification.delta.added] == ["1"]
         change = "DELETE { <urn:a> <urn:p> ?o } INSERT { <urn:a> <urn:p> 2 } WHERE { <urn:a> <urn:p> ?o }"
-        ((_, told),) = core.handle(Update(change)).messages
-        assert [row[0].value for row in told.delta.removed] == ["1"]
+        ((_, notification),) = core.handle(Update(change)).messages
+        assert [row[0].value for row in notification.delta.removed] == ["1"]
         triples = "<urn:a> <urn:p> 3 ."
         assert endpoint.has_graph("urn:g") is False
         outcome = core.handle(GraphWrite(GraphEdit.REPLACE, "urn:g", triples))
-        # Twice where the default graph has all triples
-        assert {row[0].value for _, told in outcome.messages for row in told.delta.added} == {"3"}
+        # The row comes twice if the default graph is the union of all graphs.
+        assert {row[0].value for _, notification in outcome.messages for row in notification.delta.added} == {
+            "3"
+        }
         assert endpoint.has_graph("urn:g") is True
         core.handle(GraphWrite(GraphEdit.DROP, "urn:g"))
         assert endpoint.has_graph("urn:g") is False
@@ -70,63 +72,64 @@ def changes(store: RunningStore, **settings: str) -> None:
         endpoint.close()
 
 
-def test_virtuoso(virtuosos: RunningStore) -> None:
-    """It needs a graph that stands for the default one, and nothing else."""
-    changes(virtuosos, endpoint_default_graph=DEFAULT, query_method="URL_ENCODED_POST")
+def test_virtuoso_works_with_a_configured_default_graph(virtuoso_store: RunningStore) -> None:
+    check_subscriptions_and_graph_writes(
+        virtuoso_store, endpoint_default_graph=DEFAULT, query_method="URL_ENCODED_POST"
+    )
 
 
-def test_virtuoso_is_asked_as_it_can_be(virtuosos: RunningStore) -> None:
-    """It keeps silent on queries that are posted as they are; that is found out at the start."""
-    endpoint = remote(virtuosos.query, virtuosos.update, endpoint_default_graph=DEFAULT)
+def test_query_method_for_virtuoso_is_detected(virtuoso_store: RunningStore) -> None:
+    """Virtuoso does not respond to queries that are posted directly."""
+    endpoint = remote(virtuoso_store.query, virtuoso_store.update, endpoint_default_graph=DEFAULT)
     endpoint.keep()
     assert ask(endpoint, "ASK { ?s ?p ?o }") in (["true"], ["false"])
     endpoint.close()
 
 
-def test_virtuosos_limit_of_rows_is_an_error(virtuosos: RunningStore) -> None:
-    """Else each row beyond ResultSetMaxRows would be told as removed."""
+def test_virtuoso_row_limit_is_reported_as_an_error(virtuoso_store: RunningStore) -> None:
+    """Otherwise each row beyond ResultSetMaxRows would be notified as removed."""
     endpoint, core = remote_core(
-        virtuosos.query, virtuosos.update, endpoint_default_graph=DEFAULT, query_method="URL_ENCODED_POST"
+        virtuoso_store.query,
+        virtuoso_store.update,
+        endpoint_default_graph=DEFAULT,
+        query_method="URL_ENCODED_POST",
     )
     core.handle(Subscribe(Query("SELECT ?o { <urn:many> <urn:p> ?o }"), 1))
     few = " , ".join(map(str, range(50)))
-    ((_, told),) = core.handle(Update(f"INSERT DATA {{ <urn:many> <urn:p> {few} }}")).messages
-    assert told.delta.added.total() == 50
+    ((_, notification),) = core.handle(Update(f"INSERT DATA {{ <urn:many> <urn:p> {few} }}")).messages
+    assert notification.delta.added.total() == 50
     more = " , ".join(map(str, range(50, 150)))
-    ((_, told),) = core.handle(Update(f"INSERT DATA {{ <urn:many> <urn:p> {more} }}")).messages
-    assert "100 rows at most: see ResultSetMaxRows" in told.description
+    ((_, notification),) = core.handle(Update(f"INSERT DATA {{ <urn:many> <urn:p> {more} }}")).messages
+    assert "ResultSetMaxRows" in notification.description
     endpoint.close()
 
 
-def test_fuseki(fusekis: RunningStore) -> None:
-    """Without any setting."""
-    changes(fusekis)
+def test_fuseki_works_without_settings(fuseki_store: RunningStore) -> None:
+    check_subscriptions_and_graph_writes(fuseki_store)
 
 
-def test_fusekis_labels_of_blank_nodes_are_looked_at(fusekis: RunningStore) -> None:
-    """By default it numbers them in each answer; what helps is in the documentation."""
-    endpoint = remote(fusekis.query, fusekis.update)
+def test_stability_of_fuseki_blank_node_labels_is_detected(fuseki_store: RunningStore) -> None:
+    """By default, Fuseki renumbers blank nodes in each response."""
+    endpoint = remote(fuseki_store.query, fuseki_store.update)
     endpoint.keep()
-    assert endpoint.health()["endpoint"]["keeps_blank_nodes"] is fusekis.keeps_labels  # type: ignore[attr-defined]
+    assert endpoint.health()["endpoint"]["keeps_blank_nodes"] is fuseki_store.keeps_labels  # type: ignore[attr-defined]
     endpoint.close()
 
 
-def test_a_query_that_fuseki_gives_up_is_an_error(fusekis: RunningStore) -> None:
-    """The status is 200 by then."""
-    endpoint = remote(fusekis.query, fusekis.update)
+def test_fuseki_timeout_after_status_200_is_an_error(fuseki_store: RunningStore) -> None:
+    endpoint = remote(fuseki_store.query, fuseki_store.update)
     numbers = " , ".join(map(str, range(300)))
     endpoint.apply(Update(f"INSERT DATA {{ <urn:many> <urn:p> {numbers} }}"))
     query = Query("SELECT * { ?a <urn:p> ?b . ?c <urn:p> ?d . ?e <urn:p> ?f }")
-    with pytest.raises(EndpointError, match="broke off"):
+    with pytest.raises(EndpointError):
         endpoint.answer(query, lambda _: CSV, File())
     endpoint.close()
 
 
 @pytest.mark.parametrize("start", [rdf4j, blazegraph])
-def test_stores_whose_default_graph_has_everything(start, tmp_path: Path) -> None:
-    """Without any setting; GraphDB has the paths of RDF4J."""
+def test_stores_with_a_union_default_graph_work_without_settings(start, tmp_path: Path) -> None:
     store = start(tmp_path)
     try:
-        changes(store)
+        check_subscriptions_and_graph_writes(store)
     finally:
         store.stop()

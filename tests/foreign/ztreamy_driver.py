@@ -1,4 +1,4 @@
-"""Drives Ztreamy's published clients under Python 2.7: JSON lines in, JSON lines out (see foreigner.py)."""
+"""Driver for Ztreamy's clients under Python 2.7. driver_process.py describes the protocol."""
 
 import json
 import sys
@@ -17,19 +17,19 @@ from ztreamy.client import (
 from ztreamy.server import RelayStream, StreamServer
 
 OUTPUT = sys.stdout
-ONE_LINE = threading.Lock()
-sys.stdout = sys.stderr  # what Ztreamy prints is not ours
+OUTPUT_LOCK = threading.Lock()
+sys.stdout = sys.stderr  # keep Ztreamy's prints out of the protocol
 LOOP = tornado.ioloop.IOLoop.instance()
-LATER = object()
+DEFERRED = object()
 
 
-def say(**document):
-    with ONE_LINE:
+def emit(**document):
+    with OUTPUT_LOCK:
         OUTPUT.write(json.dumps(document) + "\n")
         OUTPUT.flush()
 
 
-def told(event):
+def describe_event(event):
     return {
         "id": event.event_id,
         "source": event.source_id,
@@ -41,7 +41,7 @@ def told(event):
     }
 
 
-def event_of(item):
+def build_event(item):
     extra = item.get("more", {})
     return Event(
         item["source"].encode("utf-8"),
@@ -54,77 +54,77 @@ def event_of(item):
 
 
 class Driver:
-    """What a verb returns is its answer; LATER: `answer` is called with it."""
+    """Commands of the driver. A method returns its result, or returns DEFERRED and calls `respond` later."""
 
     def __init__(self):
         self.running = {}
 
-    def follow(self, answer, name, url, kind, **settings):  # noqa: ARG002
+    def follow(self, respond, name, url, kind, **settings):  # noqa: ARG002
         make = {"async": AsyncStreamingClient, "client": Client}[kind]
-        settings["event_callback"] = lambda event: say(of=name, event="item", value=told(event))
-        settings["error_callback"] = lambda message, http_error=None: say(
+        settings["event_callback"] = lambda event: emit(of=name, event="item", value=describe_event(event))
+        settings["error_callback"] = lambda message, http_error=None: emit(
             of=name, event="error", value=[message, str(http_error)]
         )
-        client = make(str(url), **settings)  # a comma after it is not Python 2.7
+        client = make(str(url), **settings)  # Python 2.7 forbids a trailing comma here
         client.start(False)
         self.running[name] = client
 
-    def relay(self, answer, name, url, port):  # noqa: ARG002
+    def relay(self, respond, name, url, port):  # noqa: ARG002
         server = StreamServer(port)
         server.add_stream(RelayStream("/relay", [str(url)]))
         server.start(False)
         self.running[name] = server
 
-    def stop(self, answer, name):  # noqa: ARG002
+    def stop(self, respond, name):  # noqa: ARG002
         self.running.pop(name).stop()
 
-    def poll(self, answer, url, last_seen=None):
+    def poll(self, respond, url, last_seen=None):
         def ask():
             try:
                 client = SynchronousClient(str(url), parse_event_body=False, last_event_seen=last_seen)
-                answer(value=[told(event) for event in client.receive_events()])
-            except Exception as error:  # noqa: BLE001 - it is told what was raised
-                answer(raised=type(error).__name__, message=str(error))
+                respond(value=[describe_event(event) for event in client.receive_events()])
+            except Exception as error:  # noqa: BLE001 - reported to the test
+                respond(raised=type(error).__name__, message=str(error))
 
         threading.Thread(target=ask).start()
-        return LATER
+        return DEFERRED
 
-    def publish(self, answer, url, items):
-        events = [event_of(item) for item in items]
+    def publish(self, respond, url, items):
+        events = [build_event(item) for item in items]
         publisher = EventPublisher(str(url))
         self.running[url] = publisher
-        publisher.publish_events(events, lambda response: answer(value=response.code))
-        return LATER
+        publisher.publish_events(events, lambda response: respond(value=response.code))
+        return DEFERRED
 
-    def publish_now(self, answer, url, items):  # noqa: ARG002
-        return SynchronousEventPublisher(str(url)).publish_events([event_of(item) for item in items])
+    def publish_now(self, respond, url, items):  # noqa: ARG002
+        return SynchronousEventPublisher(str(url)).publish_events([build_event(item) for item in items])
 
-    def publish_on(self, answer, name, url, items):  # noqa: ARG002
+    def publish_on(self, respond, name, url, items):  # noqa: ARG002
         if name not in self.running:
             self.running[name] = ContinuousEventPublisher(str(url), buffering_time=0.1)
             self.running[name].start()
         for item in items:
-            self.running[name].publish(event_of(item))
+            self.running[name].publish(build_event(item))
 
 
 def main():
     driver = Driver()
 
-    def carry_out(order):
-        def answer(**reply):
-            say(n=order["n"], **reply)
+    def execute(command):
+        def respond(**reply):
+            emit(n=command["n"], **reply)
 
         try:
-            value = getattr(driver, order["do"])(answer, **order["with"])
-        except Exception as error:  # noqa: BLE001 - it is told what was raised
-            answer(raised=type(error).__name__, message=str(error))
+            value = getattr(driver, command["do"])(respond, **command["with"])
+        except Exception as error:  # noqa: BLE001 - reported to the test
+            respond(raised=type(error).__name__, message=str(error))
         else:
-            if value is not LATER:
-                answer(value=value)
+            if value is not DEFERRED:
+                respond(value=value)
 
     def read():
         for line in iter(sys.stdin.readline, ""):
-            LOOP.add_callback(carry_out, json.loads(line))
+            LOOP.add_callback(execute, json.loads(line))
         LOOP.add_callback(LOOP.stop)
 
     reader = threading.Thread(target=read)

@@ -1,7 +1,6 @@
-"""The checks of `support.fuzzing` with texts that atheris finds by what they reach: `coverage_guided.py CHECK [-max_total_time=600]`.
+"""Coverage-guided fuzzing of a check in `support.fuzzing`: `coverage_guided.py CHECK [-max_total_time=600]`.
 
-Not one of the tests: atheris has to be installed for it (`pip install atheris`).  It ends at the first text for which a
-check does not hold, and leaves it in a file.
+This is not part of the test suite, and needs `pip install atheris`. It stops at the first failing input and saves it.
 """
 
 from __future__ import annotations
@@ -19,18 +18,18 @@ SEPARATOR = " "
 
 
 def main() -> None:
-    """See the module."""
-    named = {check.__name__: check for check in (*fuzzing.TEXT_CHECKS, *fuzzing.MESSAGE_CHECKS)}
-    check = named[sys.argv.pop(1)]
+    """Fuzz the check that the command line names."""
+    checks_by_name = {check.__name__: check for check in (*fuzzing.TEXT_CHECKS, *fuzzing.MESSAGE_CHECKS)}
+    check = checks_by_name[sys.argv.pop(1)]
 
-    def one(data: bytes) -> None:
-        # A byte is a word half of the time, so that what is drawn comes near to SPARQL; else the text as it is.
+    def run_check(data: bytes) -> None:
+        # The first byte selects the mode: bytes index SPARQL keywords, or are the text itself.
         if data[:1] == b"\1":
             check(SEPARATOR.join(fuzzing.WORDS[byte % len(fuzzing.WORDS)] for byte in data[1:]))
         else:
             check(data[1:].decode("utf-8", "replace"))
 
-    atheris.Setup(sys.argv, one)
+    atheris.Setup(sys.argv, run_check)
     atheris.Fuzz()
 
 

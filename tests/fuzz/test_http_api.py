@@ -1,6 +1,6 @@
-"""The HTTP API as its OpenAPI description has it, and as it has not: schemathesis makes requests, right and wrong ones.
+"""Fuzzing of the HTTP API with valid and invalid requests that schemathesis derives from the OpenAPI description.
 
-TRIPLEWIRE_FUZZ_S is how long all operations of a broker are fuzzed; what each answers must be described, and no 500.
+TRIPLEWIRE_FUZZ_S sets the duration. Every response must match the description, and none may have status 500.
 """
 
 from __future__ import annotations
@@ -24,10 +24,15 @@ from support.running import RunningBroker
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-ENDLESS = {"/subscribe", "/journal"}  # fuzzed by what they refuse only
+STREAMING_PATHS = {"/subscribe", "/journal"}  # their successful responses never end
 CHECKS = [status_code_conformance, content_type_conformance, response_schema_conformance]
-TEXTS = ("application/sparql-query", "application/sparql-update", "text/turtle", "application/n-triples")
-TEXTS += ("application/rdf+xml", "text/n3", "application/trig", "application/n-quads")
+TEXT_MEDIA_TYPES = (
+    "application/sparql-query",
+    "application/sparql-update",
+    "text/turtle",
+    "application/n-triples",
+)
+TEXT_MEDIA_TYPES += ("application/rdf+xml", "text/n3", "application/trig", "application/n-quads")
 SECURE = ("security.enabled=true", "security.attempts=0", "security.secret_kib=64")
 PERMISSIONS = """
 [clients.fuzzer]
@@ -37,15 +42,15 @@ write = ["*"]
 """
 
 
-@schemathesis.serializer(*TEXTS)
+@schemathesis.serializer(*TEXT_MEDIA_TYPES)
 def as_text(_: Any, value: Any) -> bytes:
-    """Any value as the text that it is, or as Python would write it."""
+    """Serialize any generated value as bytes."""
     return value if isinstance(value, bytes) else str(value).encode("utf-8", "surrogatepass")
 
 
 @pytest.fixture(scope="module", params=["open", "secure", "administrator"])
 def access(request) -> str:
-    """Whether the broker is open, or secure and fuzzed without a token, or secure and fuzzed with all scopes."""
+    """Access mode: an open broker, a secure broker without a token, or a secure broker with all scopes."""
     return request.param
 
 
@@ -62,20 +67,20 @@ def client(access, tmp_path_factory) -> Iterator[httpx.Client]:
             f"security.permissions={directory}/permissions.toml",
         ]
     broker = RunningBroker.start(*(part for setting in settings for part in ("--set", setting)))
-    with httpx.Client(base_url=broker.http, trust_env=False, timeout=30) as found:
+    with httpx.Client(base_url=broker.http, trust_env=False, timeout=30) as http_client:
         if access == "administrator":
-            found.headers["Authorization"] = f"Bearer {token_of(found)}"
-        yield found
+            http_client.headers["Authorization"] = f"Bearer {fetch_token(http_client)}"
+        yield http_client
     assert broker.alive
     assert " ERROR " not in broker.log
     assert "Traceback" not in broker.log
     assert broker.stop() == 0
 
 
-def token_of(client: httpx.Client) -> str:
-    """Registers, and asks for a token."""
-    asked = {"register": {"client_identity": "fuzzer", "grant_types": ["client_credentials"]}}
-    credentials = client.post("/oauth/register", json=asked).json()["credentials"]
+def fetch_token(client: httpx.Client) -> str:
+    """Register a client and return its access token."""
+    registration = {"register": {"client_identity": "fuzzer", "grant_types": ["client_credentials"]}}
+    credentials = client.post("/oauth/register", json=registration).json()["credentials"]
     basic = (credentials["client_id"], credentials["client_secret"])
     return client.post("/oauth/token", data={"grant_type": "client_credentials"}, auth=basic).json()[
         "access_token"
@@ -88,21 +93,20 @@ def description(access, client) -> dict[str, Any]:
     headers = {}
     if access == "secure":
         assert client.get("/openapi.json").status_code == 401
-        headers["Authorization"] = f"Bearer {token_of(client)}"
+        headers["Authorization"] = f"Bearer {fetch_token(client)}"
     response = client.get("/openapi.json", headers=headers)
     assert response.status_code == 200, response.text
     return response.json()
 
 
-def test_every_operation_answers_as_it_says(access, client, description, fuzz_s):
-    """With a status and a media type that are described, whatever is asked; never with an error of the broker's own."""
+def test_every_operation_responds_as_described(access, client, description, fuzz_s):
     schema = schemathesis.openapi.from_dict(description)
     schema.config.update(base_url=str(client.base_url))
-    drawn = [
-        found.ok().as_strategy(generation_mode=mode)
-        for found in schema.get_all_operations()
+    strategies = [
+        operation.ok().as_strategy(generation_mode=mode)
+        for operation in schema.get_all_operations()
         for mode in GenerationMode
-        if found.ok().path not in ENDLESS
+        if operation.ok().path not in STREAMING_PATHS
     ]
     statuses: dict[tuple[str, int], int] = {}
     with requests.Session() as session:
@@ -111,14 +115,14 @@ def test_every_operation_answers_as_it_says(access, client, description, fuzz_s)
 
         def check(case: schemathesis.Case) -> None:
             response = case.call(session=session, timeout=30)
-            place = (f"{case.method} {case.operation.path}", response.status_code)
-            statuses[place] = statuses.get(place, 0) + 1
+            key = (f"{case.method} {case.operation.path}", response.status_code)
+            statuses[key] = statuses.get(key, 0) + 1
             assert response.status_code not in {500, 502}, (case.as_curl_command(), response.text)
             case.validate_response(response, checks=CHECKS)
 
-        assert fuzz(st.one_of(drawn), check, fuzz_s) > 0
-    for place, count in sorted(statuses.items()):
-        print(*place, count)
+        assert fuzz(st.one_of(strategies), check, fuzz_s) > 0
+    for key, count in sorted(statuses.items()):
+        print(*key, count)
     # An administrator who lost the token would have tested nothing but refusals.
     assert client.get("/openapi.json").status_code == (401 if access == "secure" else 200)
 
@@ -126,13 +130,14 @@ def test_every_operation_answers_as_it_says(access, client, description, fuzz_s)
 @pytest.mark.parametrize(
     "path", ["/query", "/update", "/sparql", "/rdf-graph-store?default", "/oauth/register"]
 )
-def test_any_headers_and_bytes_are_answered(client, path, fuzz_s):
-    """Content codings, charsets, Accept, Authorization: right ones and others."""
+def test_arbitrary_headers_and_bodies_cause_no_server_error(client, path, fuzz_s):
     token = st.text(st.characters(min_codepoint=32, max_codepoint=126), max_size=30).map(str.strip)
     headers = st.fixed_dictionaries(
         {},
         optional={
-            "Content-Type": st.one_of(st.sampled_from(["application/sparql-query", *TEXTS]), token),
+            "Content-Type": st.one_of(
+                st.sampled_from(["application/sparql-query", *TEXT_MEDIA_TYPES]), token
+            ),
             "Content-Encoding": st.one_of(st.sampled_from(["gzip", "deflate", "identity", "br"]), token),
             "Accept": st.one_of(st.sampled_from(["*/*;q=0", "text/csv", "text/turtle;q=x"]), token),
             "Accept-Encoding": st.one_of(st.sampled_from(["gzip;q=0.0", "*"]), token),

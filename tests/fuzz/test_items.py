@@ -1,6 +1,6 @@
-"""Any bytes: items, or an ItemError and nothing else, the same however they are cut, and what is read can be written and read.
+"""Fuzzing of the event parsers: any input gives events or an ItemError, however it is split into chunks.
 
-TRIPLEWIRE_FUZZ_S is how long each is fuzzed.
+TRIPLEWIRE_FUZZ_S sets the duration.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ from triplewire.broker.wire.item_reader import ItemReader
 from triplewire.broker.wire.items import KNOWN, ItemError, ItemLimits, encode_head, encode_item
 
 LIMITS = ItemLimits(header_bytes=300, headers=12, body_bytes=100)
-# What a reader may keep of what it was given, with room for a bytearray to grow.
-KEPT = 2 * (LIMITS.header_bytes + LIMITS.body_bytes) + 100
+# The most that a reader may buffer, including a bytearray's spare capacity.
+MAX_BUFFERED_BYTES = 2 * (LIMITS.header_bytes + LIMITS.body_bytes) + 100
 
 leaves = st.one_of(
     st.none(),
@@ -47,7 +47,7 @@ names = st.one_of(st.sampled_from([*KNOWN, "Body", "body", "X-Foo", "X: a\r\nY"]
 objects = st.one_of(
     st.fixed_dictionaries(
         {"Event-Id": leaves, "Source-Id": leaves, "Syntax": leaves, "Body": values}
-    ).flatmap(lambda said: st.dictionaries(names, values, max_size=3).map(lambda more: said | more)),
+    ).flatmap(lambda fields: st.dictionaries(names, values, max_size=3).map(lambda more: fields | more)),
     items().map(encode_object).map(json.loads),
     st.dictionaries(names, values, max_size=5),
     values,
@@ -57,80 +57,81 @@ documents = st.one_of(objects, st.lists(objects, max_size=3)).map(json.dumps).ma
 
 @st.composite
 def lines(draw) -> bytes:
-    """Objects a line each, with a byte or some taken out or put in."""
+    """Generate JSON lines with a few bytes removed or inserted."""
     data = b"".join(
-        json.dumps(said).encode() + draw(st.sampled_from([b"\r\n", b"\n", b"\r\n\r\n", b"", b"\r"]))
-        for said in draw(st.lists(objects, max_size=3))
+        json.dumps(fields).encode() + draw(st.sampled_from([b"\r\n", b"\n", b"\r\n\r\n", b"", b"\r"]))
+        for fields in draw(st.lists(objects, max_size=3))
     )
-    place = draw(st.integers(0, len(data)))
-    put = draw(st.sampled_from([b"", b"\0", b"\xff", b"{", b'"', b"\n", b" " * 500, b"[" * 300]))
-    return data[:place] + put + data[place + draw(st.integers(0, 3)) :]
+    offset = draw(st.integers(0, len(data)))
+    inserted = draw(st.sampled_from([b"", b"\0", b"\xff", b"{", b'"', b"\n", b" " * 500, b"[" * 300]))
+    return data[:offset] + inserted + data[offset + draw(st.integers(0, 3)) :]
 
 
-def outcome(reader, parts):
-    """The items of the pieces, and the error that there was at last; what is kept stays small."""
-    found = []
+def feed_chunks(reader, chunks):
+    """Feed chunks to a reader and return its events and error. Assert that its buffer stays small."""
+    events = []
     try:
-        for part in parts:
-            found += reader.feed(part)
-            assert sys.getsizeof(reader._rest) + sys.getsizeof(getattr(reader, "_body", b"")) <= KEPT
-        found += reader.finish()
+        for chunk in chunks:
+            events += reader.feed(chunk)
+            assert (
+                sys.getsizeof(reader._rest) + sys.getsizeof(getattr(reader, "_body", b""))
+                <= MAX_BUFFERED_BYTES
+            )
+        events += reader.finish()
     except ItemError as error:
         with pytest.raises(ItemError, match=f"^{error.where.split(',')[0]}"):
             reader.feed(b"")
-        str(error).encode()  # can be sent
-        return found, str(error)
-    return found, None
+        str(error).encode()  # the message must be encodable
+        return events, str(error)
+    return events, None
 
 
-def check_items(found):
-    """What was read can be passed on in each form."""
-    for item in found:
+def assert_round_trip(events):
+    """Assert that the events survive encoding and decoding in every format."""
+    for item in events:
         with suppress(ItemError):
             check_body(item)
-        assert len(encode_head(item)) <= LIMITS.header_bytes + 30  # the order, spaces and lengths of ours
+        assert len(encode_head(item)) <= LIMITS.header_bytes + 30  # our own header order, spaces and lengths
     reader = ItemReader(ItemLimits())
-    assert reader.feed(b"".join(map(encode_item, found))) == found
+    assert reader.feed(b"".join(map(encode_item, events))) == events
     assert reader.finish() == []
-    again = decode_json(encode_array(found))
-    assert [item.event_id for item in again] == [item.event_id for item in found]
-    assert LineReader().feed(encode_lines(found)) == again
+    decoded = decode_json(encode_array(events))
+    assert [item.event_id for item in decoded] == [item.event_id for item in events]
+    assert LineReader().feed(encode_lines(events)) == decoded
 
 
-def cut(strategy):
-    """Bytes, and the same in pieces."""
+def with_chunks(strategy):
+    """Pair each generated byte string with a random split into chunks."""
     return strategy.flatmap(lambda data: st.tuples(st.just(data), pieces(data)))
 
 
 def byte_by_byte(data):
-    """Each byte on its own."""
-    return [data[place : place + 1] for place in range(len(data))]
+    """Split bytes into chunks of one byte."""
+    return [data[offset : offset + 1] for offset in range(len(data))]
 
 
 @pytest.mark.parametrize(("reader", "strategy"), [(ItemReader, nearly_items), (LineReader, lines())])
-def test_any_bytes_are_items_or_an_error(reader, strategy, fuzz_s):
-    """Whole, in pieces and byte by byte: the same."""
+def test_parse_result_does_not_depend_on_chunking(reader, strategy, fuzz_s):
 
     def check(drawn) -> None:
-        data, parts = drawn
-        whole = outcome(reader(LIMITS), [data])
-        assert outcome(reader(LIMITS), parts) == whole
-        assert outcome(reader(LIMITS), byte_by_byte(data)) == whole
-        check_items(whole[0])
+        data, chunks = drawn
+        expected = feed_chunks(reader(LIMITS), [data])
+        assert feed_chunks(reader(LIMITS), chunks) == expected
+        assert feed_chunks(reader(LIMITS), byte_by_byte(data)) == expected
+        assert_round_trip(expected[0])
 
-    assert fuzz(cut(strategy), check, fuzz_s / 2) > 0
+    assert fuzz(with_chunks(strategy), check, fuzz_s / 2) > 0
 
 
 @pytest.mark.parametrize("strategy", [documents, nearly_items], ids=["json", "anything"])
-def test_any_document_is_items_or_an_error(strategy, fuzz_s):
-    """Of JSON, and of what is none."""
+def test_json_decoding_gives_events_or_item_error(strategy, fuzz_s):
 
     def check(data) -> None:
         try:
-            found = decode_json(data, LIMITS)
+            events = decode_json(data, LIMITS)
         except ItemError as error:
             str(error).encode()
             return
-        check_items(found)
+        assert_round_trip(events)
 
     assert fuzz(strategy, check, fuzz_s / 4) > 0

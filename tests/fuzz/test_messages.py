@@ -1,6 +1,6 @@
-"""Any message on a WebSocket: an answer to each, and the socket, its neighbour and the broker go on.
+"""Fuzzing of the WebSocket gate: every message gets a response, and other connections are unaffected.
 
-TRIPLEWIRE_FUZZ_S is how long each is fuzzed.
+TRIPLEWIRE_FUZZ_S sets the duration.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from support.raw import Raw
 from support.sparql import Sparql
 from support.subscriber import FENCE, Subscriber
 
-MEMBERS = [
+FIELD_NAMES = [
     "subscribe",
     "unsubscribe",
     "renew",
@@ -26,9 +26,16 @@ MEMBERS = [
     "authorization",
     "resume",
 ]
-MEMBERS += ["default-graph-uri", "named-graph-uri", "notification", "error", "status_code", "unsubscribed"]
-MEMBERS += ["addedResults", "removedResults", "head", "vars", "results", "bindings", "type", "value"]
-names = st.one_of(st.sampled_from(MEMBERS), st.text(max_size=3))
+FIELD_NAMES += [
+    "default-graph-uri",
+    "named-graph-uri",
+    "notification",
+    "error",
+    "status_code",
+    "unsubscribed",
+]
+FIELD_NAMES += ["addedResults", "removedResults", "head", "vars", "results", "bindings", "type", "value"]
+names = st.one_of(st.sampled_from(FIELD_NAMES), st.text(max_size=3))
 leaves = st.one_of(
     st.none(),
     st.booleans(),
@@ -58,8 +65,8 @@ messages = st.one_of(
 anything = st.one_of(messages, texts, messages.map(lambda text: text[: len(text) // 2]))
 
 
-def frame(first: int, masked: bool, length: int, payload: bytes) -> bytes:
-    """A frame whose head says what it likes: its kind, FIN, reserved bits, a length that need not be the payload's."""
+def build_frame(first: int, masked: bool, length: int, payload: bytes) -> bytes:
+    """Build a frame with an arbitrary first byte, and a declared length that may differ from the payload's."""
     mask = 0x80 if masked else 0
     if length < 126:
         head = bytes((first, mask | length))
@@ -73,13 +80,15 @@ def frame(first: int, masked: bool, length: int, payload: bytes) -> bytes:
 payloads = st.one_of(
     st.binary(max_size=200), messages.map(lambda text: text.encode("utf-8", "surrogatepass"))
 )
-firsts = st.one_of(
+first_bytes = st.one_of(
     st.sampled_from([0x81, 0x01, 0x80, 0x00, 0x82, 0x88, 0x89, 0x8A, 0xC1]), st.integers(0, 255)
 )
 frames = st.lists(
     st.one_of(
-        st.builds(lambda first, payload: frame(first, True, len(payload), payload), firsts, payloads),
-        st.builds(frame, firsts, st.booleans(), st.integers(0, 2**64 - 1), payloads),
+        st.builds(
+            lambda first, payload: build_frame(first, True, len(payload), payload), first_bytes, payloads
+        ),
+        st.builds(build_frame, first_bytes, st.booleans(), st.integers(0, 2**64 - 1), payloads),
     ),
     max_size=5,
 ).map(b"".join)
@@ -87,7 +96,7 @@ frames = st.lists(
 
 @pytest.fixture(scope="module")
 def listener(broker):
-    """The socket of all messages; at the end nothing in the log is an error of the broker's own."""
+    """Subscriber that sends all fuzzed messages. Afterwards, the broker's log must have no errors."""
     with Subscriber(broker.ws) as client:
         yield client
     assert broker.alive
@@ -96,29 +105,26 @@ def listener(broker):
 
 
 @pytest.mark.parametrize("check", MESSAGE_CHECKS, ids=lambda check: check.__name__)
-def test_any_message_is_read_or_refused(check, fuzz_s):
-    """No other error leaves, in either direction."""
+def test_message_decoding_raises_only_expected_errors(check, fuzz_s):
     assert fuzz(anything, check, fuzz_s / 5) > 0
 
 
-def test_any_message_is_answered(listener, fuzz_s):
-    """By a notification, an end or an error, and each once; what was subscribed to is left again."""
+def test_every_message_gets_a_response(listener, fuzz_s):
 
     def check(text: str) -> None:
-        heard = listener.exchange(text)
-        assert set(heard) & {"notification", "unsubscribed", "renewed", "error"}
-        if "notification" in heard:
-            listener.exchange({"unsubscribe": {"spuid": heard["notification"]["spuid"]}})
-        if "error" in heard:
-            assert 400 <= heard["status_code"] <= 500
-            assert "internal error" not in heard["error_description"], text
+        response = listener.exchange(text)
+        assert set(response) & {"notification", "unsubscribed", "renewed", "error"}
+        if "notification" in response:
+            listener.exchange({"unsubscribe": {"spuid": response["notification"]["spuid"]}})
+        if "error" in response:
+            assert 400 <= response["status_code"] <= 500
+            assert "internal error" not in response["error_description"], text
 
     assert fuzz(anything, check, fuzz_s) > 0
 
 
 @pytest.mark.filterwarnings("ignore:Generating overly large repr")
-def test_any_frames_harm_nobody(broker, listener, fuzz_s):
-    """Whatever is wrong with them, the others' sockets go on."""
+def test_malformed_frames_do_not_affect_other_connections(broker, listener, fuzz_s):
     opening = (
         "GET /subscribe HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
         "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Version: 13\r\n\r\n"

@@ -1,6 +1,6 @@
-"""Any text in the tokenizer, the guard, the analysis of queries and the reader of updates: an answer or a request error.
+"""Fuzzing of the tokenizer, the guard, query analysis and update parsing: any text gives a result or a request error.
 
-TRIPLEWIRE_FUZZ_S is how long each is fuzzed.
+TRIPLEWIRE_FUZZ_S sets the duration.
 """
 
 from __future__ import annotations
@@ -10,6 +10,5 @@ from support.fuzzing import TEXT_CHECKS, fuzz, texts
 
 
 @pytest.mark.parametrize("check", TEXT_CHECKS, ids=lambda check: check.__name__)
-def test_any_text_is_read_or_refused(check, fuzz_s):
-    """No other error leaves."""
+def test_sparql_parsing_raises_only_request_errors(check, fuzz_s):
     assert fuzz(texts, check, fuzz_s / len(TEXT_CHECKS)) > 0

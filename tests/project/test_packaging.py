@@ -1,4 +1,4 @@
-"""What pip users get."""
+"""Package list, lock file and version of the distribution."""
 
 from __future__ import annotations
 
@@ -15,24 +15,23 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 
 def test_every_folder_is_in_the_wheel():
     """A folder missing from the list works from a checkout and is absent for pip users."""
-    there = {
+    packages = {
         "triplewire." + ".".join(path.parent.relative_to(ROOT).parts)
         for folder in FOLDERS
         for path in (ROOT / folder).rglob("__init__.py")
     }
-    assert set(PROJECT["tool"]["setuptools"]["packages"]) == there
+    assert set(PROJECT["tool"]["setuptools"]["packages"]) == packages
 
 
-def test_the_lock_satisfies_every_dependency():
-    """CI installs from the lock: each direct dependency stands in it."""
+def test_lock_file_has_every_direct_dependency():
+    """CI installs from the lock file."""
     locked = {
         line.partition("==")[0].lower() for line in (ROOT / "requirements.lock").read_text().splitlines()
     }
-    wanted = [*PROJECT["project"]["dependencies"], *PROJECT["project"]["optional-dependencies"]["dev"]]
-    names = {w.split("[")[0].split(">")[0].split(";")[0].strip().lower() for w in wanted}
+    requirements = [*PROJECT["project"]["dependencies"], *PROJECT["project"]["optional-dependencies"]["dev"]]
+    names = {w.split("[")[0].split(">")[0].split(";")[0].strip().lower() for w in requirements}
     assert not {name.replace("_", "-") for name in names} - {name.replace("_", "-") for name in locked}
 
 
-def test_the_command_line_knows_its_version():
-    """That of the installed package, as importlib.metadata has it."""
+def test_command_line_reports_the_installed_version():
     assert installed_version() == version("triplewire")

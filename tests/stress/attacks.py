@@ -1,4 +1,4 @@
-"""Runs attackers.py against the broker of a test."""
+"""Helper that runs attackers.py against the broker of a test."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Brokers for the tests under load: started with the settings that a test needs, ended without a trace of trouble."""
+"""Broker fixture for load tests."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def start() -> Iterator[Callable[..., RunningBroker]]:
-    """Starts a broker with `section.key=value` settings; it must end well, without a traceback in its log."""
+    """Function that starts a broker with `section.key=value` settings. The broker must stop cleanly and log no errors."""
     brokers: list[RunningBroker] = []
 
     def starter(*settings: str) -> RunningBroker:

@@ -1,4 +1,4 @@
-"""Clients for tests under load: many in one process, and some that misbehave on purpose."""
+"""Clients for load tests: many in one process, and raw sockets that misbehave on purpose."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from support.running import RunningBroker
 
 UPDATE = {"Content-Type": "application/sparql-update"}
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
 class PingCountingConnection(ClientConnection):
@@ -39,7 +39,7 @@ class PingCountingConnection(ClientConnection):
 
 
 class Listener:
-    """One socket and its subscriptions: everything that it hears, in order."""
+    """WebSocket subscriber that records every message in order."""
 
     def __init__(self, connection: PingCountingConnection) -> None:
         self.connection = connection
@@ -52,7 +52,7 @@ class Listener:
 
     @classmethod
     async def open(cls, url: str) -> Self:
-        """Connect; the broker's pings are answered by the library."""
+        """Connect to the broker. The library responds to pings."""
         return cls(
             await connect(
                 url,
@@ -72,35 +72,44 @@ class Listener:
         await self.close()
 
     async def send(self, sparql: str, alias: str | None = None) -> None:
-        """Ask for a subscription, and do not wait."""
+        """Send a subscribe request without waiting for the response."""
         await self.connection.send(json.dumps({"subscribe": {"sparql": sparql, "alias": alias}}))
 
     async def subscribe(self, sparql: str, alias: str = "only") -> dict[str, Any]:
-        """Ask for a subscription; its first notification."""
-        known = len(self.heard)
+        """Subscribe and return the initial results."""
+        start_index = len(self.heard)
         await self.send(sparql, alias)
-        await until(lambda: any(self._is_first(heard, alias) for heard in self.heard[known:]) or self.errors)
+        await until(
+            lambda: (
+                any(self._is_first(notification, alias) for notification in self.heard[start_index:])
+                or self.errors
+            )
+        )
         assert not self.errors, self.errors
-        return next(heard for heard in self.heard[known:] if self._is_first(heard, alias))
+        return next(
+            notification for notification in self.heard[start_index:] if self._is_first(notification, alias)
+        )
 
     @staticmethod
-    def _is_first(heard: dict[str, Any], alias: str) -> bool:
-        return heard["sequence"] == 0 and heard.get("alias") == alias
+    def _is_first(notification: dict[str, Any], alias: str) -> bool:
+        return notification["sequence"] == 0 and notification.get("alias") == alias
 
     async def unsubscribe(self, spuid: str) -> None:
-        """End a subscription; returns when the broker has said so."""
+        """Unsubscribe and wait for the confirmation."""
         await self.connection.send(json.dumps({"unsubscribe": {"spuid": spuid}}))
         await until(lambda: spuid in self.unsubscribed or self.errors)
         assert not self.errors, self.errors
 
     async def hears(self, count: int) -> None:
-        """Wait until `count` notifications have come in all, and find that there are not more."""
-        known = len(self.errors)
-        await until(lambda: len(self.heard) >= count or len(self.errors) > known or self._reading.done())
+        """Wait for `count` notifications in total, and assert that there are no more."""
+        start_index = len(self.errors)
+        await until(
+            lambda: len(self.heard) >= count or len(self.errors) > start_index or self._reading.done()
+        )
         assert len(self.heard) == count, (self.errors, self.closed_with)
 
     async def close(self) -> None:
-        """Close the connection as the protocol wants it."""
+        """Close the connection with a close handshake."""
         await self.connection.close()
         await self._reading
 
@@ -122,27 +131,27 @@ class Listener:
 
 async def open_listeners(url: str, count: int) -> list[Listener]:
     """Connect `count` times, at most fifty at once."""
-    gate = asyncio.Semaphore(50)
+    semaphore = asyncio.Semaphore(50)
 
-    async def one() -> Listener:
-        async with gate:
+    async def open_listener() -> Listener:
+        async with semaphore:
             return await Listener.open(url)
 
-    return list(await asyncio.gather(*(one() for _ in range(count))))
+    return list(await asyncio.gather(*(open_listener() for _ in range(count))))
 
 
 async def close_all(listeners: Iterable[Listener]) -> None:
-    """Close them all at once."""
+    """Close the listeners concurrently."""
     await asyncio.gather(*(listener.close() for listener in listeners))
 
 
 class Publisher:
-    """Sends updates over kept connections."""
+    """HTTP client that sends updates and queries over keep-alive connections."""
 
     def __init__(self, broker: RunningBroker) -> None:
         limits = httpx.Limits(max_connections=50)
         self._client = httpx.AsyncClient(
-            base_url=broker.http, limits=limits, timeout=PATIENCE_S, trust_env=False
+            base_url=broker.http, limits=limits, timeout=TIMEOUT_S, trust_env=False
         )
 
     async def __aenter__(self) -> Self:
@@ -152,29 +161,29 @@ class Publisher:
         await self._client.aclose()
 
     async def post(self, sparql: str) -> int:
-        """The status that an update is answered with."""
+        """Send an update and return the status code."""
         return (await self._client.post("/update", content=sparql, headers=UPDATE)).status_code
 
     async def update(self, sparql: str) -> None:
-        """An update that must succeed."""
-        answer = await self._client.post("/update", content=sparql, headers=UPDATE)
-        assert answer.status_code == 200, answer.text
+        """Send an update and assert that it succeeds."""
+        response = await self._client.post("/update", content=sparql, headers=UPDATE)
+        assert response.status_code == 200, response.text
 
     async def rows(self, sparql: str) -> Counter[str]:
-        """The answer to a query as a bag of rows."""
-        answer = await self._client.get("/query", params={"query": sparql})
-        assert answer.status_code == 200, answer.text
-        return Counter(map(row_text, answer.json()["results"]["bindings"]))
+        """Run a query and return the results as a bag of rows."""
+        response = await self._client.get("/query", params={"query": sparql})
+        assert response.status_code == 200, response.text
+        return Counter(map(row_text, response.json()["results"]["bindings"]))
 
     async def health(self) -> dict[str, Any]:
-        """The broker's own counters."""
-        answer = await self._client.get("/health")
-        assert answer.status_code == 200
-        counters: dict[str, Any] = answer.json()
+        """Return the body of `/health`."""
+        response = await self._client.get("/health")
+        assert response.status_code == 200
+        counters: dict[str, Any] = response.json()
         return counters
 
-    async def holds(self, timeout_s: float = PATIENCE_S, **expected: int) -> None:
-        """Wait until the broker's counters are as expected."""
+    async def holds(self, timeout_s: float = TIMEOUT_S, **expected: int) -> None:
+        """Wait until the fields of `/health` have the expected values."""
         deadline = time.monotonic() + timeout_s
         while True:
             health = await self.health()
@@ -185,38 +194,38 @@ class Publisher:
 
 
 def row_text(row: dict[str, Any]) -> str:
-    """A row as a text that can be counted."""
+    """Serialize a row so that it can be counted."""
     return json.dumps(row, sort_keys=True)
 
 
 def fold(notifications: Iterable[dict[str, Any]]) -> dict[str, Counter[str]]:
-    """The answer that each subscription has come to; every sequence must have no gap, and nothing unknown goes."""
-    answers: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    """Apply notifications and return the results by spuid. Assert that no sequence has a gap and no absent row is removed."""
+    results_by_spuid: defaultdict[str, Counter[str]] = defaultdict(Counter)
     sequences: dict[str, int] = {}
-    for heard in notifications:
-        answer = answers[heard["spuid"]]
-        assert heard["sequence"] == sequences.get(heard["spuid"], -1) + 1
-        sequences[heard["spuid"]] = heard["sequence"]
-        for row in map(row_text, heard["removedResults"]["results"]["bindings"]):
-            assert answer[row] > 0, f"{row} is removed and was not there"
-            answer[row] -= 1
-        answer.update(map(row_text, heard["addedResults"]["results"]["bindings"]))
-    return {spuid: +answer for spuid, answer in answers.items()}
+    for notification in notifications:
+        rows = results_by_spuid[notification["spuid"]]
+        assert notification["sequence"] == sequences.get(notification["spuid"], -1) + 1
+        sequences[notification["spuid"]] = notification["sequence"]
+        for row in map(row_text, notification["removedResults"]["results"]["bindings"]):
+            assert rows[row] > 0, f"{row} is removed and was not there"
+            rows[row] -= 1
+        rows.update(map(row_text, notification["addedResults"]["results"]["bindings"]))
+    return {spuid: +rows for spuid, rows in results_by_spuid.items()}
 
 
-async def until(condition: Callable[[], object], timeout_s: float = PATIENCE_S) -> None:
-    """Wait for something that other tasks bring about."""
+async def until(condition: Callable[[], object], timeout_s: float = TIMEOUT_S) -> None:
+    """Wait until `condition()` is true."""
     deadline = time.monotonic() + timeout_s
     while not condition():
-        assert time.monotonic() < deadline, "it did not come about in time"
+        assert time.monotonic() < deadline, "timed out"
         await asyncio.sleep(0.005)
 
 
-# Below the libraries: bytes on a TCP connection, and an end of it that no library makes.
+# Raw TCP, for behavior that client libraries do not allow.
 
 
 def room_for(descriptors: int) -> None:
-    """Raise this process's limit of open files where it is lower; skips the test where the system forbids it."""
+    """Raise the limit of open files to `descriptors`, or skip the test if the system forbids that."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft != resource.RLIM_INFINITY and soft < descriptors:
         if hard != resource.RLIM_INFINITY and hard < descriptors:
@@ -225,7 +234,7 @@ def room_for(descriptors: int) -> None:
 
 
 def address(url: str) -> tuple[str, int]:
-    """The host and port of a URL."""
+    """Return the host and port of a URL."""
     parts = urlsplit(url)
     assert parts.hostname is not None
     assert parts.port is not None
@@ -233,7 +242,7 @@ def address(url: str) -> tuple[str, int]:
 
 
 def handshake(url: str) -> bytes:
-    """A WebSocket's opening request, without extensions."""
+    """Build a WebSocket opening request without extensions."""
     parts = urlsplit(url)
     return (
         f"GET {parts.path} HTTP/1.1\r\nHost: {parts.netloc}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
@@ -242,7 +251,7 @@ def handshake(url: str) -> bytes:
 
 
 def text_frame(text: str) -> bytes:
-    """A masked text frame; its mask is zero, which is as good as any here."""
+    """Build a text frame with a mask of zero."""
     payload = text.encode()
     if len(payload) < 126:
         head = struct.pack("!BB", 0x81, 0x80 | len(payload))
@@ -254,46 +263,46 @@ def text_frame(text: str) -> bytes:
 
 
 def subscribe_frame(sparql: str) -> bytes:
-    """A subscribe message as a frame."""
+    """Build the frame of a subscribe request."""
     return text_frame(json.dumps({"subscribe": {"sparql": sparql}}))
 
 
 def event_request(http: str, sparql: str) -> bytes:
-    """A request for a subscription as server-sent events."""
+    """Build the request for a subscription over server-sent events."""
     netloc = urlsplit(http).netloc
     path = f"/subscribe?query={quote(sparql)}"
     return f"GET {path} HTTP/1.1\r\nHost: {netloc}\r\nAccept: text/event-stream\r\n\r\n".encode()
 
 
 def plug(url: str, *, receive_buffer: int | None = None) -> socket.socket:
-    """A connected socket; with a small receive buffer it is soon full."""
-    plugged = socket.socket()
-    plugged.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    """Connect a TCP socket. A small receive buffer makes it fill up quickly."""
+    sock = socket.socket()
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     if receive_buffer is not None:
-        plugged.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer)
-    plugged.settimeout(PATIENCE_S)
-    plugged.connect(address(url))
-    return plugged
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, receive_buffer)
+    sock.settimeout(TIMEOUT_S)
+    sock.connect(address(url))
+    return sock
 
 
-def reset(plugged: socket.socket) -> None:
-    """End a connection with RST: what a crash, or a gateway's time-out, looks like."""
-    plugged.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-    plugged.close()
+def reset(sock: socket.socket) -> None:
+    """Close a connection with RST, as after a crash or a gateway timeout."""
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    sock.close()
 
 
-def read_until(plugged: socket.socket, mark: bytes) -> bytes:
-    """Read up to `mark` and whatever came with it."""
+def read_until(sock: socket.socket, mark: bytes) -> bytes:
+    """Read until `mark` has arrived, and return all bytes that were read."""
     data = b""
     while mark not in data:
-        more = plugged.recv(65536)
-        assert more, data
-        data += more
+        chunk = sock.recv(65536)
+        assert chunk, data
+        data += chunk
     return data
 
 
 class Watched:
-    """A broker's process as the system sees it."""
+    """Memory and file descriptor usage of a broker process."""
 
     def __init__(self, broker: RunningBroker) -> None:
         self._process = psutil.Process(broker.process.pid)
@@ -304,17 +313,17 @@ class Watched:
 
     @property
     def descriptors(self) -> int:
-        """Those that it has open, but for the one that leads to each reader process."""
+        """Number of open file descriptors, excluding the pipe to each reader process."""
         return int(self._process.num_fds()) - len(self._process.children())
 
     @property
     def waiting_to_close(self) -> int:
-        """Connections whose other end has gone and that the broker still holds."""
+        """Number of connections in CLOSE_WAIT."""
         connections = self._process.net_connections(kind="tcp")
         return sum(connection.status == psutil.CONN_CLOSE_WAIT for connection in connections)
 
-    async def comes_back_to(self, descriptors: int, timeout_s: float = PATIENCE_S) -> None:
-        """Wait until no more descriptors are open than there were; a few are the publisher's own."""
+    async def comes_back_to(self, descriptors: int, timeout_s: float = TIMEOUT_S) -> None:
+        """Wait until at most `descriptors` file descriptors are open."""
         deadline = time.monotonic() + timeout_s
         while self.descriptors > descriptors:
             assert time.monotonic() < deadline, f"{self.descriptors} descriptors; there were {descriptors}"

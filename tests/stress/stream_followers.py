@@ -1,8 +1,7 @@
-"""Well-behaved consumers of one stream, in a process of their own: our clients, which come back with what they saw last.
+"""Well-behaved stream consumers in a separate process: `stream_followers.py URL COUNT LAST_SEEN`.
 
-``python stream_followers.py URL COUNT LAST_SEEN``.  Every third reads plain, compressed, without a window.
-A line on standard input is the id of the last item that there will be:
-once all have it, or a minute later, it is told in one line of JSON what they heard.
+The consumers use the plain, compressed and priority paths in turn, and resume after a lost connection. Standard input
+gives the ID of the last event. Once all consumers have that event, or after a minute, a summary is printed as JSON.
 """
 
 from __future__ import annotations
@@ -18,11 +17,11 @@ from triplewire.clients.streams.settings import StreamSettings
 
 PATHS = ["stream", "compressed", "priority"]
 SETTINGS = StreamSettings(backoff_longest_s=2.0)
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
-class Follower:
-    """One of them."""
+class RecordingConsumer:
+    """Consumer that records event IDs, gaps and reconnections."""
 
     def __init__(self, url: str, number: int, last_seen: str) -> None:
         path = PATHS[number % len(PATHS)]
@@ -34,23 +33,23 @@ class Follower:
             settings=SETTINGS,
             last_seen=last_seen,
             compressed=path == "compressed",
-            on_gap=self._gap,
-            on_reconnect=self._reconnect,
+            on_gap=self._on_gap,
+            on_reconnect=self._on_reconnect,
         )
-        self._task = asyncio.create_task(self._follow())
+        self._task = asyncio.create_task(self._consume())
 
-    def _gap(self, _: object) -> None:
+    def _on_gap(self, _: object) -> None:
         self.gaps += 1
 
-    def _reconnect(self) -> None:
+    def _on_reconnect(self) -> None:
         self.reconnects += 1
 
-    async def _follow(self) -> None:
+    async def _consume(self) -> None:
         async for item in self._consumer:
             self.ids.append(item.event_id)
 
-    async def end(self) -> None:
-        """Hang up; raises what ended it before."""
+    async def close(self) -> None:
+        """Close the consumer, and raise its error if it failed earlier."""
         if self._task.done():
             self._task.result()
         self._task.cancel()
@@ -59,8 +58,8 @@ class Follower:
         await self._consumer.close()
 
 
-def told(followers: list[Follower]) -> dict[str, object]:
-    """What they heard; the ids once, where all heard the same."""
+def summarize(followers: list[RecordingConsumer]) -> dict[str, object]:
+    """Return the first consumer's event IDs, the consumers that differ from it, and the totals."""
     first = followers[0].ids
     return {
         "ids": first,
@@ -72,16 +71,16 @@ def told(followers: list[Follower]) -> dict[str, object]:
 
 
 async def main(url: str, count: int, last_seen: str) -> None:
-    """Follow until all have the last item."""
-    followers = [Follower(url, number, last_seen) for number in range(count)]
+    """Consume until every consumer has the last event."""
+    followers = [RecordingConsumer(url, number, last_seen) for number in range(count)]
     last = (await asyncio.to_thread(sys.stdin.readline)).strip()
     with suppress(TimeoutError):
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while not all(follower.ids and follower.ids[-1] == last for follower in followers):  # noqa: ASYNC110
                 await asyncio.sleep(0.05)
-    print(json.dumps(told(followers)), flush=True)
+    print(json.dumps(summarize(followers)), flush=True)
     for follower in followers:
-        await follower.end()
+        await follower.close()
 
 
 if __name__ == "__main__":

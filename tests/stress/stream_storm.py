@@ -1,12 +1,11 @@
-"""Those who make trouble on a stream port, in a process of their own, below all libraries.
+"""Misbehaving raw clients of the stream `events`, in a separate process: `stream_storm.py HOST PORT SEED`.
 
-``python stream_storm.py HOST PORT SEED``, for the stream `events`.  It begins with a line on standard input, goes on until
-that ends, and then tells in one line of JSON what it did.
+The clients start after a line on standard input. When standard input ends, their counts are printed as JSON.
 
-- CHURNERS connect, ask for one of the ways to follow, stay for a while that is random, and leave: with a goodbye,
-  with a reset, or before there is an answer.
-- STUCK never read; each is replaced now and then, as its connection goes with the worker that had it.
-- A publisher is cut in the middle of an item: one POST, one endless POST after a whole item, one of two items.
+- CHURNERS consumers connect, stay for a random time, and leave by close or reset, some before the response.
+- STUCK consumers never read. They reconnect now and then, because a connection dies with its worker.
+- A publisher disconnects in the middle of an event: the only event of a POST, the second event of a POST, or the
+  second event of a continuous POST.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ import uvloop
 CHURNERS, STAY_S = 1000, 4.0
 STUCK, STUCK_S = 100, 20.0
 CUT_EVERY_S = 0.25
-WAYS = [
+ACCESS_PATHS = [
     "stream",
     "compressed",
     "priority",
@@ -35,8 +34,8 @@ WAYS = [
 ]
 
 
-class Deaf(asyncio.Protocol):
-    """Reads, as the system must not be what holds things up, and forgets."""
+class DiscardingProtocol(asyncio.Protocol):
+    """Protocol that discards all data, so that the kernel's buffers never fill."""
 
     def __init__(self) -> None:
         self.ended = asyncio.get_running_loop().create_future()
@@ -47,20 +46,20 @@ class Deaf(asyncio.Protocol):
 
 
 class Storm:
-    """All of them."""
+    """All misbehaving clients, and the counts of their actions."""
 
     def __init__(self, host: str, port: int, seed: int) -> None:
         self.done: Counter[str] = Counter()
-        self._place = host, port
+        self._address = host, port
         self._rng = random.Random(seed)
         self._cuts = 0
 
-    async def blow(self, until: asyncio.Event) -> None:
-        """Go on until then."""
+    async def run(self, stop: asyncio.Event) -> None:
+        """Run the clients until `stop` is set."""
         tasks = [asyncio.create_task(self._churn()) for _ in range(CHURNERS)]
-        tasks += [asyncio.create_task(self._stick()) for _ in range(STUCK)]
-        tasks.append(asyncio.create_task(self._cut()))
-        await until.wait()
+        tasks += [asyncio.create_task(self._stall()) for _ in range(STUCK)]
+        tasks.append(asyncio.create_task(self._abort_publishes()))
+        await stop.wait()
         for task in tasks:
             task.cancel()
         for result in await asyncio.gather(*tasks, return_exceptions=True):
@@ -72,8 +71,10 @@ class Storm:
         while True:
             transport: asyncio.Transport | None = None
             try:
-                transport, deaf = await asyncio.get_running_loop().create_connection(Deaf, *self._place)
-                await self._stay(transport, deaf)
+                transport, protocol = await asyncio.get_running_loop().create_connection(
+                    DiscardingProtocol, *self._address
+                )
+                await self._stay(transport, protocol)
             except OSError:
                 self.done["refused"] += 1
                 await asyncio.sleep(self._rng.uniform(0, 1))
@@ -81,25 +82,25 @@ class Storm:
                 if transport is not None:
                     transport.abort()
 
-    async def _stay(self, transport: asyncio.Transport, deaf: Deaf) -> None:
-        way = self._rng.choice(WAYS)
-        transport.write(f"GET /events/{way} HTTP/1.1\r\nHost: here\r\n\r\n".encode())
+    async def _stay(self, transport: asyncio.Transport, protocol: DiscardingProtocol) -> None:
+        path = self._rng.choice(ACCESS_PATHS)
+        transport.write(f"GET /events/{path} HTTP/1.1\r\nHost: here\r\n\r\n".encode())
         stay_s = 0.0 if self._rng.random() < 0.1 else self._rng.expovariate(1 / STAY_S)
-        done, _ = await asyncio.wait([deaf.ended], timeout=stay_s)
+        done, _ = await asyncio.wait([protocol.ended], timeout=stay_s)
         self.done["thrown out" if done else "left"] += 1
         if self._rng.random() < 0.5:
             reset(transport)
 
-    async def _stick(self) -> None:
+    async def _stall(self) -> None:
         while True:
             stuck = socket.socket()
             stuck.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
             stuck.setblocking(False)
             try:
                 loop = asyncio.get_running_loop()
-                await loop.sock_connect(stuck, self._place)
-                way = self._rng.choice(WAYS[:3])
-                await loop.sock_sendall(stuck, f"GET /events/{way} HTTP/1.1\r\nHost: here\r\n\r\n".encode())
+                await loop.sock_connect(stuck, self._address)
+                path = self._rng.choice(ACCESS_PATHS[:3])
+                await loop.sock_sendall(stuck, f"GET /events/{path} HTTP/1.1\r\nHost: here\r\n\r\n".encode())
                 self.done["stuck"] += 1
                 await asyncio.sleep(self._rng.uniform(0.5, 1.5) * STUCK_S)
             except OSError:
@@ -107,7 +108,7 @@ class Storm:
             finally:
                 stuck.close()
 
-    async def _cut(self) -> None:
+    async def _abort_publishes(self) -> None:
         while True:
             await asyncio.sleep(CUT_EVERY_S)
             self._cuts += 1
@@ -122,7 +123,9 @@ class Storm:
             head = f"POST /events/{path.strip()} HTTP/1.1\r\nHost: here\r\nContent-Type: application/ztreamy-"
             head += "stream\r\n" if "cont" in path else "event\r\n"
             try:
-                transport, _ = await asyncio.get_running_loop().create_connection(Deaf, *self._place)
+                transport, _ = await asyncio.get_running_loop().create_connection(
+                    DiscardingProtocol, *self._address
+                )
             except OSError:
                 continue
             transport.write(head.encode() + post)
@@ -134,32 +137,32 @@ class Storm:
 
 
 def item(event_id: str) -> bytes:
-    """As on the wire."""
+    """Encode an event in Ztreamy's wire format."""
     head = f"Event-Id: {event_id}\r\nSource-Id: storm\r\nSyntax: text/plain\r\nBody-Length: 200\r\n\r\n"
     return head.encode() + b"x" * 200
 
 
 def chunk(data: bytes) -> bytes:
-    """In HTTP's chunked coding."""
+    """Encode data as an HTTP chunk."""
     return b"%x\r\n%b\r\n" % (len(data), data)
 
 
 def reset(transport: asyncio.Transport) -> None:
-    """Let its end be a reset: what a crash looks like."""
-    plugged = cast("socket.socket", transport.get_extra_info("socket"))
-    if plugged is not None and not transport.is_closing():
-        plugged.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    """Make the connection close with RST, as after a crash."""
+    sock = cast("socket.socket", transport.get_extra_info("socket"))
+    if sock is not None and not transport.is_closing():
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
 async def main(host: str, port: int, seed: int) -> None:
-    """Until standard input ends."""
+    """Run the clients until standard input ends."""
     await asyncio.to_thread(sys.stdin.readline)
-    until = asyncio.Event()
+    stop = asyncio.Event()
     storm = Storm(host, port, seed)
-    blowing = asyncio.create_task(storm.blow(until))
+    running = asyncio.create_task(storm.run(stop))
     await asyncio.to_thread(sys.stdin.read)
-    until.set()
-    await blowing
+    stop.set()
+    await running
     print(json.dumps(storm.done), flush=True)
 
 

@@ -1,4 +1,4 @@
-"""An archive whose writer is killed (TRIPLEWIRE_KILLS times) is the journal all the same."""
+"""The archive equals the journal after its writer is killed. `TRIPLEWIRE_KILLS` sets the number of kills."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from support.spark import shared_session, write_worker_launcher
 
 pytestmark = pytest.mark.slow
 
-# Each kill is a start of Spark.
+# Each kill costs one Spark start.
 KILLS = int(os.environ.get("TRIPLEWIRE_KILLS", "1"))
 
 
 @pytest.fixture
-def running():
-    """Processes, whose groups are ended in the end."""
+def archivers():
+    """List of processes whose process groups are killed after the test."""
     processes = []
     yield processes
     for process in processes:
@@ -34,8 +34,8 @@ def running():
             process.communicate()
 
 
-def archiving(data, out, *arguments):
-    """`triplewire history archive` in a group of its own, with the Java that it starts."""
+def start_archiver(data, out, *arguments):
+    """Start `triplewire history archive` in a new process group, which also contains its JVM."""
     command = [sys.executable, "-P", "-m", "triplewire.clients", "history", "archive"]
     command += ["--data", str(data), "--out", str(out), "--master", "local[2]", *QUICK]
     command += arguments
@@ -44,13 +44,13 @@ def archiving(data, out, *arguments):
     )
 
 
-def written(out):
-    """How many files the sink has begun."""
+def count_parquet_files(out):
+    """Count the Parquet files that the archiver has created."""
     return sum(1 for _ in out.glob("live/*/changes/day=*/*.parquet"))
 
 
-def caught_up(data, out):
-    """Whether the stream's last batch that is done reaches to the journal's end."""
+def has_caught_up(data, out):
+    """Check whether the last committed batch reaches the end of the journal."""
     checkpoint = out / "live/00000001/checkpoint"
     batches = sorted(int(path.name) for path in (checkpoint / "commits").iterdir() if path.name.isdigit())
     offset = json.loads((checkpoint / "offsets" / str(batches[-1])).read_text().splitlines()[-1])
@@ -58,45 +58,46 @@ def caught_up(data, out):
 
 
 @pytest.mark.timeout(900)
-def test_killed_in_the_middle(tmp_path, tmp_path_factory, running, monkeypatch):
-    """At any moment of its writing, while the broker goes on; then it catches up, and ends when asked."""
+def test_archive_equals_journal_after_archiver_is_killed_and_restarted(
+    tmp_path, tmp_path_factory, archivers, monkeypatch
+):
     from triplewire.clients.historic.archive.archive import Archive
 
     monkeypatch.setenv("PYSPARK_PYTHON", write_worker_launcher(tmp_path))
     data, out = tmp_path / "data", tmp_path / "out"
-    chance = random.Random(7)
+    rng = random.Random(7)
     with broker_at(data) as broker:
         done = threading.Event()
 
-        def work():
+        def write_updates():
             number = 0
             while not done.is_set():
                 fill(broker, 5, first=number)
                 number += 5
                 done.wait(1)
 
-        worker = threading.Thread(target=work)
+        worker = threading.Thread(target=write_updates)
         worker.start()
         try:
             for _ in range(KILLS):
-                before = written(out)
-                process = archiving(data, out, "--every", "100ms", "--batch-bytes", "3000")
-                running.append(process)
+                before = count_parquet_files(out)
+                process = start_archiver(data, out, "--every", "100ms", "--batch-bytes", "3000")
+                archivers.append(process)
                 deadline = time.monotonic() + 240
-                while written(out) < before + 3:
+                while count_parquet_files(out) < before + 3:
                     assert process.poll() is None, process.stderr.read()
                     assert time.monotonic() < deadline
                     time.sleep(0.02)
-                time.sleep(chance.random())
+                time.sleep(rng.random())
                 os.killpg(process.pid, signal.SIGKILL)
                 process.communicate()
         finally:
             done.set()
             worker.join()
-    process = archiving(data, out, "--every", "1s", "--compact")
-    running.append(process)
+    process = start_archiver(data, out, "--every", "1s", "--compact")
+    archivers.append(process)
     deadline = time.monotonic() + 300
-    while not caught_up(data, out):
+    while not has_caught_up(data, out):
         assert process.poll() is None, process.stderr.read()
         assert time.monotonic() < deadline
         time.sleep(0.5)

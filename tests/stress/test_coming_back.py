@@ -1,4 +1,4 @@
-"""A thousand clients whose connections are cut at once: in time each is told what it missed, later the answer anew."""
+"""Hundreds of clients lose their connections at the same time, and resume or subscribe again."""
 
 from __future__ import annotations
 
@@ -28,69 +28,68 @@ SETTINGS = ClientSettings(backoff_first_s=0.1, backoff_factor=20, backoff_longes
 VALUES = "SELECT ?s ?v { ?s <urn:v> ?v }"
 
 
-class Follower:
-    """One of our own clients, and what its user was told."""
+class RecordingClient:
+    """Python subscriber that records its callbacks."""
 
     def __init__(self, url: str, may_reconnect: asyncio.Event) -> None:
         # The subscriber awaits `on_disconnect` before it connects again.
         self.subscriber = AsyncSubscriber(
             url, settings=SETTINGS, on_disconnect=lambda _: may_reconnect.wait()
         )
-        self.first = 0
-        self.told: list[Notification] = []
+        self.initial_results_count = 0
+        self.notifications: list[Notification] = []
         self.live: LiveQuery
 
-    async def follow(self) -> None:
-        """Subscribe."""
+    async def subscribe_to_values(self) -> None:
         self.live = await self.subscriber.subscribe(
-            VALUES, on_first_results=self._first, on_notification=self.told.append
+            VALUES, on_first_results=self._on_initial_results, on_notification=self.notifications.append
         )
 
-    def _first(self, _: object) -> None:
-        self.first += 1
+    def _on_initial_results(self, _: object) -> None:
+        self.initial_results_count += 1
 
-    def cut(self) -> None:
-        """Cut the connection below the library: no goodbye."""
+    def abort_connection(self) -> None:
+        """Abort the connection without a close frame."""
         socket = self.subscriber._runner.socket
         assert socket is not None
         socket._connection.transport.abort()
 
     @property
     def answer(self) -> Counter[tuple[str, str]]:
-        """What it knows now."""
+        """Current results, as a bag of subjects and values."""
         return Counter((row["s"].value, row["v"].value) for row in self.live.answer)
 
     @property
     def connected(self) -> bool:
-        """Whether its session has a connection whose subscribe was answered."""
+        """Whether the subscription is live."""
         return self.live.state.name == "LIVE"
 
 
-async def followers(url: str, may_reconnect: asyncio.Event) -> list[Follower]:
-    """All of them, connected at most fifty at once."""
-    made = [Follower(url, may_reconnect) for _ in range(CLIENTS)]
-    gate = asyncio.Semaphore(50)
+async def connect_clients(url: str, may_reconnect: asyncio.Event) -> list[RecordingClient]:
+    """Create and subscribe CLIENTS clients, at most fifty at a time."""
+    clients = [RecordingClient(url, may_reconnect) for _ in range(CLIENTS)]
+    semaphore = asyncio.Semaphore(50)
 
-    async def one(follower: Follower) -> None:
-        async with gate:
-            await follower.follow()
+    async def subscribe(client: RecordingClient) -> None:
+        async with semaphore:
+            await client.subscribe_to_values()
 
-    await asyncio.gather(*(one(follower) for follower in made))
-    return made
+    await asyncio.gather(*(subscribe(client) for client in clients))
+    return clients
 
 
-async def cut_and_wait(broker: RunningBroker, *, resumed: bool) -> list[Follower]:
-    """Cut all, let the answer change, wait until all are back; checks what each was told."""
+async def disconnect_and_reconnect_all(broker: RunningBroker, *, resumed: bool) -> list[RecordingClient]:
+    """Disconnect all clients, change the results, and check each client's notifications after it reconnects."""
     async with Publisher(broker) as publisher:
         await publisher.update("INSERT DATA { <urn:kept> <urn:v> 0 . <urn:gone> <urn:v> 1 }")
         may_reconnect = asyncio.Event()
-        made = await followers(broker.ws, may_reconnect)
+        clients = await connect_clients(broker.ws, may_reconnect)
         await publisher.update("INSERT DATA { <urn:more> <urn:v> 2 }")
-        await until(lambda: all(len(follower.told) == 1 for follower in made))
-        spuids = [follower.live.spuid for follower in made]
+        await until(lambda: all(len(client.notifications) == 1 for client in clients))
+        spuids = [client.live.spuid for client in clients]
 
-        for follower in made:
-            follower.cut()
+        for client in clients:
+            client.abort_connection()
         await publisher.holds(subscriptions=0, sockets=0, away=CLIENTS if resumed else 0)
         for number in range(20):
             await publisher.update(
@@ -99,43 +98,45 @@ async def cut_and_wait(broker: RunningBroker, *, resumed: bool) -> list[Follower
             )
         await publisher.update("DELETE DATA { <urn:gone> <urn:v> 1 }")
         may_reconnect.set()
-        await until(lambda: all(len(f.told) == 2 and f.connected for f in made), 90)
+        await until(lambda: all(len(f.notifications) == 2 and f.connected for f in clients), 90)
 
-        assert [follower.live.spuid == spuid for follower, spuid in zip(made, spuids, strict=True)] == [
+        assert [client.live.spuid == spuid for client, spuid in zip(clients, spuids, strict=True)] == [
             resumed
         ] * CLIENTS
-        assert {follower.live.sequence for follower in made} == {2 if resumed else 0}
-        for follower in made:
-            delta = follower.told[1].delta
-            told = [
+        assert {client.live.sequence for client in clients} == {2 if resumed else 0}
+        for client in clients:
+            delta = client.notifications[1].delta
+            changes = [
                 Counter({row[0].value: times for row, times in side.items()})
                 for side in (delta.added, delta.removed)
             ]
-            assert told == [Counter(["urn:new"]), Counter(["urn:gone"])]
+            assert changes == [Counter(["urn:new"]), Counter(["urn:gone"])]
         await publisher.holds(subscriptions=CLIENTS, away=0, sockets=CLIENTS)
 
         await publisher.update("INSERT DATA { <urn:last> <urn:v> 3 }")
-        await until(lambda: all(len(follower.told) == 3 for follower in made))
-        now = {("urn:kept", "0"), ("urn:more", "2"), ("urn:new", "19"), ("urn:last", "3")}
-        assert all(follower.answer == Counter(now) for follower in made)
-        assert {follower.live.sequence for follower in made} == {3 if resumed else 1}
-        assert {follower.first for follower in made} == {1}
-        await asyncio.gather(*(follower.subscriber.close() for follower in made))
+        await until(lambda: all(len(client.notifications) == 3 for client in clients))
+        expected = {("urn:kept", "0"), ("urn:more", "2"), ("urn:new", "19"), ("urn:last", "3")}
+        assert all(client.answer == Counter(expected) for client in clients)
+        assert {client.live.sequence for client in clients} == {3 if resumed else 1}
+        assert {client.initial_results_count for client in clients} == {1}
+        await asyncio.gather(*(client.subscriber.close() for client in clients))
         await publisher.holds(subscriptions=0, away=0, sockets=0)
-    return made
+    return clients
 
 
-async def test_a_thousand_cut_clients_are_told_what_they_missed(start: Callable[..., RunningBroker]) -> None:
-    """In time: the same spuid, the next number, one change that is the true difference."""
+async def test_clients_that_resume_in_time_get_one_notification_with_the_missed_changes(
+    start: Callable[..., RunningBroker],
+) -> None:
     room_for(3000)
     broker = start("limits.resume_s=600", "websocket.open_timeout_s=90")
-    made = await cut_and_wait(broker, resumed=True)
-    assert {follower.told[1].sequence for follower in made} == {2}
+    clients = await disconnect_and_reconnect_all(broker, resumed=True)
+    assert {client.notifications[1].sequence for client in clients} == {2}
 
 
-async def test_a_thousand_clients_that_come_too_late_begin_anew(start: Callable[..., RunningBroker]) -> None:
-    """Sequence 0 under another spuid; their users are told the true difference all the same."""
+async def test_clients_that_resume_too_late_resubscribe_and_report_the_missed_changes(
+    start: Callable[..., RunningBroker],
+) -> None:
     room_for(3000)
     broker = start("limits.resume_s=0.2", "websocket.open_timeout_s=90")
-    made = await cut_and_wait(broker, resumed=False)
-    assert {follower.told[1].sequence for follower in made} == {0}
+    clients = await disconnect_and_reconnect_all(broker, resumed=False)
+    assert {client.notifications[1].sequence for client in clients} == {0}

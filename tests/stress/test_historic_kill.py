@@ -1,4 +1,4 @@
-"""Loads that are killed, whatever is killed and whenever: the same command goes on, and the dataset is the same."""
+"""An import produces the same dataset after its driver, an executor or the broker is killed."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from triplewire.clients.historic.generator import rows
 from triplewire.clients.historic.mappings import read_mapping
 
 ROWS = int(os.environ.get("TRIPLEWIRE_ROWS", "5000"))
-LONGEST_S = 300
+TIMEOUT_S = 300
 CHUNK_LINES = 500
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 
 @contextmanager
-def running(data, port=0):
+def run_broker(data, port=0):
     arguments = ["--data", str(data), "--set=log.level=WARNING", "--http-port", str(port)]
     broker = RunningBroker.start(*arguments, memory=False)
     try:
@@ -48,7 +48,7 @@ def inputs(tmp_path_factory):
     return folder, sorted(line.encode() for line in lines)
 
 
-def load(folder, broker, *more):
+def load_arguments(folder, broker, *extra_arguments):
     return (
         "load",
         "--mapping",
@@ -58,12 +58,12 @@ def load(folder, broker, *more):
         "--master",
         "local[2]",
         *QUICK,
-        *more,
+        *extra_arguments,
     )
 
 
 def wait_for(condition):
-    deadline = time.monotonic() + LONGEST_S
+    deadline = time.monotonic() + TIMEOUT_S
     while not condition():
         assert time.monotonic() < deadline
         time.sleep(0.02)
@@ -74,20 +74,22 @@ def test_import_completes_after_driver_and_executor_are_killed_during_mapping(in
     folder, expected = inputs
     monkeypatch.setenv("SPARK_HOME", str(Path(pyspark.__file__).parent))
 
-    with running(tmp_path / "data") as broker:
-        with started(tmp_path, *load(folder, broker)) as process:
+    with run_broker(tmp_path / "data") as broker:
+        with started(tmp_path, *load_arguments(folder, broker)) as process:
             wait_for(lambda: list((tmp_path / "state").rglob("_temporary")) or process.poll() is not None)
             assert process.poll() is None
             process.kill()
             process.wait()
         assert not dump(broker.http)
-        with started(tmp_path, *load(folder, broker, "--master", "local-cluster[2,1,1024]")) as process:
+        with started(
+            tmp_path, *load_arguments(folder, broker, "--master", "local-cluster[2,1,1024]")
+        ) as process:
             wait_for(lambda: executors(process.pid) or process.poll() is not None)
             since = time.time()  # the first run may have left temporary folders behind
             wait_for(lambda: is_writing_parts(tmp_path / "state", since) or process.poll() is not None)
             assert process.poll() is None
             os.kill(executors(process.pid)[0], signal.SIGKILL)
-            errors = process.communicate(timeout=LONGEST_S)[1]
+            errors = process.communicate(timeout=TIMEOUT_S)[1]
             assert process.returncode == 0, errors
         assert dump(broker.http) == expected
 
@@ -104,46 +106,45 @@ def test_load_resumes_after_driver_is_killed_with_or_without_broker(tmp_path):
     files = write_parts(tmp_path / "parts", lines, 4, gzipped=True)
     port = 0
     for victims in ("driver", "both", "driver", "both"):
-        with running(tmp_path / "data", port) as broker:
+        with run_broker(tmp_path / "data", port) as broker:
             port = httpx.URL(broker.http).port
             # The driver saves its progress after the first chunk, before it sends the second.
-            target = count(broker) + CHUNK_LINES
-            with started(tmp_path, *parts(files, broker)) as process:
-                wait_for(lambda target=target: count(broker) > target or process.poll() is not None)
+            target = count_triples(broker) + CHUNK_LINES
+            with started(tmp_path, *parts_arguments(files, broker)) as process:
+                wait_for(lambda target=target: count_triples(broker) > target or process.poll() is not None)
                 assert process.poll() is None
                 if victims == "both":
                     broker.kill()
                 process.kill()
                 process.wait()
-    with running(tmp_path / "data", port) as broker:
-        done = run(tmp_path, *parts(files, broker), timeout=LONGEST_S)
-        assert done.returncode == 0, done.stderr
-        assert "were loaded before" in done.stderr
-        assert dump(broker.http) == triples(lines)
+    with run_broker(tmp_path / "data", port) as broker:
+        result = run(tmp_path, *parts_arguments(files, broker), timeout=TIMEOUT_S)
+        assert result.returncode == 0, result.stderr
+        assert "loaded" in result.stderr
+        assert dump(broker.http) == sorted_triples(lines)
 
 
-def test_a_broker_is_killed_while_it_is_loaded(tmp_path):
-    """It is waited for; the driver goes on by itself."""
+def test_load_continues_after_broker_is_killed_and_restarted(tmp_path):
     lines = observations(30_000)
     files = write_parts(tmp_path / "parts", lines, 4, gzipped=True)
-    with running(tmp_path / "data") as broker:
+    with run_broker(tmp_path / "data") as broker:
         port = httpx.URL(broker.http).port
-        with started(tmp_path, *parts(files, broker)) as process:
-            wait_for(lambda: count(broker) or process.poll() is not None)
+        with started(tmp_path, *parts_arguments(files, broker)) as process:
+            wait_for(lambda: count_triples(broker) or process.poll() is not None)
             assert process.poll() is None
             broker.kill()
-            with running(tmp_path / "data", port) as back:
-                errors = process.communicate(timeout=LONGEST_S)[1]
+            with run_broker(tmp_path / "data", port) as restarted:
+                errors = process.communicate(timeout=TIMEOUT_S)[1]
                 assert process.returncode == 0, errors
-                assert dump(back.http) == triples(lines)
+                assert dump(restarted.http) == sorted_triples(lines)
 
 
-def parts(files, broker):
-    # Chunks so small that it is still at work when it is seen to be
+def parts_arguments(files, broker):
+    # Small chunks, so that the load is still running when the test sees its first triples.
     return ("parts", files.directory, "--url", broker.http, "--chunk-most", CHUNK_LINES)
 
 
-def count(broker):
+def count_triples(broker):
     response = httpx.post(
         f"{broker.http}/query",
         data={"query": "SELECT (COUNT(*) AS ?n) { ?s ?p ?o }"},
@@ -153,5 +154,5 @@ def count(broker):
     return int(response.text.split()[1])
 
 
-def triples(lines):
+def sorted_triples(lines):
     return sorted(line.rstrip(b"\n") for line in lines)

@@ -40,39 +40,38 @@ async def test_other_clients_are_served_during_an_attack(
     start: Callable[..., RunningBroker], kind: str
 ) -> None:
     broker = start(*SETTINGS)
-    watched = Watched(broker)
+    broker_process = Watched(broker)
     async with Publisher(broker) as publisher:
         await update_and_query(publisher)
-        rss, descriptors = watched.rss, watched.descriptors
+        rss, descriptors = broker_process.rss, broker_process.descriptors
         with attacking(broker, kind, ATTACKS[kind]) as responses:
             await update_and_query(publisher)
-            assert watched.rss - rss < 400_000_000
+            assert broker_process.rss - rss < 400_000_000
         assert not responses.keys() & {"200", "201", "204", "500"}
         await publisher.holds(status="ok", sockets=0)
-        await watched.comes_back_to(descriptors + 5)
+        await broker_process.comes_back_to(descriptors + 5)
 
 
-def peak_of(broker: RunningBroker) -> int:
-    """The most memory that its process ever had, in bytes."""
+def read_peak_memory(broker: RunningBroker) -> int:
+    """Return the peak resident memory of the broker process, in bytes."""
     status = Path(f"/proc/{broker.process.pid}/status").read_text()
     return int(next(line.split()[1] for line in status.splitlines() if line.startswith("VmHWM"))) * 1024
 
 
-@pytest.mark.skipif(not Path("/proc/self/status").exists(), reason="the system tells no peak of memory")
+@pytest.mark.skipif(not Path("/proc/self/status").exists(), reason="/proc is needed to read the peak memory")
 @pytest.mark.parametrize("path", ["/update", "/query", "/rdf-graph-store?default"])
-def test_a_bomb_of_a_gigabyte_costs_little(start: Callable[..., RunningBroker], path: str) -> None:
-    """413 after limits.body_bytes of it: less than 100 MB."""
+def test_gzip_bomb_is_refused_in_bounded_memory(start: Callable[..., RunningBroker], path: str) -> None:
     broker = start()
     media = {"/update": "application/sparql-update", "/query": "application/sparql-query"}.get(
         path, "text/turtle"
     )
     sent = bomb()
-    before = peak_of(broker)
+    before = read_peak_memory(broker)
     with Raw(broker.http) as raw:
         raw.send(f"POST {path} HTTP/1.1\r\nHost: x\r\nContent-Encoding: gzip\r\nContent-Type: {media}\r\n")
         raw.send(f"Content-Length: {len(sent)}\r\n\r\n", sent)
         status, _, body = raw.response("POST")
-    grown = peak_of(broker) - before
+    grown = read_peak_memory(broker) - before
 
     assert (status, json.loads(body)["error"]) == (413, "too_large")
     assert grown < 100_000_000

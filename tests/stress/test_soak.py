@@ -1,6 +1,6 @@
-"""A leader and its follower under one fault after the other, at random, while they are written to and listened to.
+"""A leader and its follower go through random faults while clients write and subscribe.
 
-TRIPLEWIRE_SOAK_S says for how long, for each engine; a few seconds where it is not set.
+TRIPLEWIRE_SOAK_S sets the duration for each store engine.
 """
 
 from __future__ import annotations
@@ -24,30 +24,30 @@ pytestmark = pytest.mark.soak
 
 SECONDS = float(os.environ.get("TRIPLEWIRE_SOAK_S", "3"))
 SEED = int(os.environ.get("TRIPLEWIRE_SOAK_SEED", "0")) or random.randrange(1, 1 << 30)
-WRITERS, KEPT = 2, 300
-PATIENCE_S = 60  # the machine itself may rest for a while
+WRITERS, SUBJECTS_PER_WRITER = 2, 300
+TIMEOUT_S = 60  # the machine itself may pause
 PAGE_BYTES = resource.getpagesize()
-BUSY = ["segment_bytes=300000", "snapshot_bytes=1000000", "keep_bytes=500000", "fsync_s=0.5"]
+JOURNAL_SETTINGS = ["segment_bytes=300000", "snapshot_bytes=1000000", "keep_bytes=500000", "fsync_s=0.5"]
 QUERY = "SELECT ?s ?o { ?s <urn:is> ?o }"
 UPDATE = """DELETE {{ ?s <urn:is> ?old }} INSERT {{ ?s <urn:is> {number} }}
 WHERE {{ VALUES ?s {{ <urn:last{writer}> <urn:w{writer}n{place}> }} OPTIONAL {{ ?s <urn:is> ?old }} }}"""
 
 
 class Writer(threading.Thread):
-    """Replaces values until it is told to end; `acknowledged` is the last number that was answered."""
+    """Thread that replaces values until it is stopped. `acknowledged` is the last number that the broker accepted."""
 
     def __init__(self, broker, writer):
         super().__init__()
-        self.acknowledged, self.refused, self.ends = 0, 0, False
-        self._asking, self._writer = Asking(broker, PATIENCE_S), writer
+        self.acknowledged, self.refused, self.should_stop = 0, 0, False
+        self._client, self._writer = Asking(broker, TIMEOUT_S), writer
 
     def run(self):
         number = 0
-        with self._asking as asking:
-            while not self.ends:
+        with self._client as client:
+            while not self.should_stop:
                 number += 1
-                text = UPDATE.format(writer=self._writer, number=number, place=number % KEPT)
-                if asking.update(text).is_success:
+                text = UPDATE.format(writer=self._writer, number=number, place=number % SUBJECTS_PER_WRITER)
+                if client.update(text).is_success:
                     self.acknowledged = number
                 else:
                     self.refused += 1
@@ -55,7 +55,7 @@ class Writer(threading.Thread):
 
 
 @contextmanager
-def stopped(pid):
+def paused(pid):
     os.kill(pid, signal.SIGSTOP)
     try:
         yield
@@ -64,7 +64,7 @@ def stopped(pid):
 
 
 @contextmanager
-def full(disk):
+def filled_disk(disk):
     filler = fill(disk)
     try:
         yield
@@ -72,8 +72,8 @@ def full(disk):
         filler.unlink()
 
 
-class Pair:
-    """A leader and its follower, who are asked and listened to."""
+class LeaderAndFollower:
+    """Leader and follower, each with an HTTP client and a subscriber."""
 
     def __init__(self, disk, settings):
         self._stack = ExitStack()
@@ -81,52 +81,52 @@ class Pair:
         self.leader = RunningBroker.start("--data", str(disk / "data"), *settings, memory=False)
         self.follower = RunningBroker.start("--follow", self.leader.http, memory=False)
         self.brokers = (self.leader, self.follower)
-        self.asking = [self._stack.enter_context(Asking(broker, PATIENCE_S)) for broker in self.brokers]
+        self.clients = [self._stack.enter_context(Asking(broker, TIMEOUT_S)) for broker in self.brokers]
         self.subscribers = [
             self._stack.enter_context(Subscriber(broker.ws, ping_interval=None)) for broker in self.brokers
         ]
-        self.heard = [Folded() for _ in self.subscribers]
-        for subscriber, heard in zip(self.subscribers, self.heard, strict=True):
-            heard.hear(subscriber.subscribe(QUERY))
+        self.tracked_results = [Folded() for _ in self.subscribers]
+        for subscriber, tracked in zip(self.subscribers, self.tracked_results, strict=True):
+            tracked.hear(subscriber.subscribe(QUERY))
 
     def faults(self):
-        """Each of them, not yet begun."""
+        """Return a context manager for each possible fault."""
         pids = [broker.process.pid for broker in self.brokers]
-        return [full(self.disk), *map(no_descriptors, pids), *map(stopped, pids)]
+        return [filled_disk(self.disk), *map(no_descriptors, pids), *map(paused, pids)]
 
-    def is_well(self):
-        """Both say so, do what they are asked, and take newcomers."""
-        if any(asking.health()["status"] != "ok" for asking in self.asking):
+    def is_healthy(self):
+        """Check that both brokers report status `ok`, serve requests and accept new connections."""
+        if any(client.health()["status"] != "ok" for client in self.clients):
             return False
-        assert self.asking[0].update("INSERT DATA { <urn:a> <urn:b> 1 }").is_success
+        assert self.clients[0].update("INSERT DATA { <urn:a> <urn:b> 1 }").is_success
         return all(
-            httpx.get(f"{each.http}/query", params={"query": "ASK {}"}).is_success for each in self.brokers
+            httpx.get(f"{entry.http}/query", params={"query": "ASK {}"}).is_success for entry in self.brokers
         )
 
     def problems(self):
-        return [asking.health()["problems"] for asking in self.asking]
+        return [client.health()["problems"] for client in self.clients]
 
-    def are_at_one(self):
-        """Whether the follower has what the leader has."""
-        leader, follower = (asking.health() for asking in self.asking)
+    def is_in_sync(self):
+        """Check whether the follower has reached the leader's last sequence number."""
+        leader, follower = (client.health() for client in self.clients)
         return follower["following"]["sequence"] == leader["journal"]["last_sequence"]
 
-    def listen(self):
-        """Hear what has come up to now."""
-        for subscriber, heard in zip(self.subscribers, self.heard, strict=True):
+    def apply_notifications(self):
+        """Apply the notifications that have arrived so far."""
+        for subscriber, tracked in zip(self.subscribers, self.tracked_results, strict=True):
             for message in subscriber.all_so_far():
-                heard.hear(message["notification"])
+                tracked.hear(message["notification"])
 
-    def answers(self):
-        """The fresh ones, each held against what its subscriber was told."""
-        self.listen()
-        for broker, heard in zip(self.brokers, self.heard, strict=True):
-            answer = httpx.get(f"{broker.http}/query", params={"query": QUERY}).json()
-            assert heard.rows == bag(answer), f"seed {SEED}"
-            yield {row["s"]["value"]: int(row["o"]["value"]) for row in answer["results"]["bindings"]}
+    def checked_results(self):
+        """Yield each broker's query results, after asserting that its subscriber has the same rows."""
+        self.apply_notifications()
+        for broker, tracked in zip(self.brokers, self.tracked_results, strict=True):
+            results = httpx.get(f"{broker.http}/query", params={"query": QUERY}).json()
+            assert tracked.rows == bag(results), f"seed {SEED}"
+            yield {row["s"]["value"]: int(row["o"]["value"]) for row in results["results"]["bindings"]}
 
-    def resident(self):
-        """The memory of both in MB."""
+    def resident_mb(self):
+        """Return the resident memory of both brokers in MB."""
         files = [Path(f"/proc/{broker.process.pid}/statm") for broker in self.brokers]
         return [int(file.read_text().split()[1]) * PAGE_BYTES / 1e6 for file in files]
 
@@ -139,35 +139,34 @@ class Pair:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ["memory", "disk"])
-def test_one_fault_after_the_other(tmp_path, engine):
-    """After each of them all is well, both are at one, subscribers know what is so, and nothing is lost or left over."""
-    dice = random.Random(SEED)
-    settings = [f"--set=journal.{each}" for each in BUSY] + [f"--set=store.engine={engine}"]
-    with small_disk(tmp_path / "disk", 128) as disk, closing(Pair(disk, settings)) as pair:
+def test_leader_and_follower_recover_from_random_faults_without_loss(tmp_path, engine):
+    rng = random.Random(SEED)
+    settings = [f"--set=journal.{entry}" for entry in JOURNAL_SETTINGS] + [f"--set=store.engine={engine}"]
+    with small_disk(tmp_path / "disk", 128) as disk, closing(LeaderAndFollower(disk, settings)) as pair:
         writers = [Writer(pair.leader, number) for number in range(WRITERS)]
         for writer in writers:
             writer.start()
         try:
-            ends, sizes = time.monotonic() + SECONDS, []
-            while time.monotonic() < ends:
-                fault = dice.choice(pair.faults())
+            deadline, sizes = time.monotonic() + SECONDS, []
+            while time.monotonic() < deadline:
+                fault = rng.choice(pair.faults())
                 with fault:
-                    time.sleep(dice.uniform(0.2, 1.5))
-                took_s = until(pair.is_well, what=lambda: f"seed {SEED}: {pair.problems()}")
-                print(f"well {took_s:.1f} s after {fault.gen.__name__}")
-                pair.listen()
-                sizes.append(pair.resident())
-                if len(sizes) % 100 == 0:  # not only when the hour is over
+                    time.sleep(rng.uniform(0.2, 1.5))
+                took_s = until(pair.is_healthy, what=lambda: f"seed {SEED}: {pair.problems()}")
+                print(f"healthy {took_s:.1f} s after {fault.gen.__name__}")
+                pair.apply_notifications()
+                sizes.append(pair.resident_mb())
+                if len(sizes) % 100 == 0:  # fail early in a long run
                     assert not any(map(tracebacks, pair.brokers)), list(map(tracebacks, pair.brokers))
         finally:
             for writer in writers:
-                writer.ends = True
+                writer.should_stop = True
                 writer.join()
-        until(pair.are_at_one)
-        for rows in pair.answers():
+        until(pair.is_in_sync)
+        for rows in pair.checked_results():
             for number, writer in enumerate(writers):
                 assert rows[f"urn:last{number}"] >= writer.acknowledged > 0
-        early = [max(some) for some in zip(*sizes[: len(sizes) // 3 + 1], strict=True)]
+        early = [max(samples) for samples in zip(*sizes[: len(sizes) // 3 + 1], strict=True)]
         updates = sum(writer.acknowledged for writer in writers)
         print(f"\n{engine}: {len(sizes)} faults, {updates} updates, MB {early} and in the end {sizes[-1]}")
         assert all(now < before + 50 for now, before in zip(sizes[-1], early, strict=True))

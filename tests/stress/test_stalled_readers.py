@@ -1,4 +1,4 @@
-"""Readers that stall and wake again: what they missed is put together, nobody waits for them, and nothing is lost."""
+"""Subscribers that stop reading block no other client, and get coalesced notifications when they continue."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.slow
 
 READERS, SENSORS = 15, 20
-# 10 MB for each reader: more than the kernel and the outbox take.
+# 10 MB per reader: more than the kernel buffers and the send queue hold.
 UPDATES = 1200
 VALUES = "SELECT ?s ?v { ?s <urn:v> ?v }"
 TEXT = "x" * 4000
 
 
-class Sleeper:
-    """A WebSocket that subscribes and reads nothing until it is woken."""
+class StalledSubscriber:
+    """WebSocket subscriber that reads nothing until `wake` is called."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
@@ -44,23 +44,22 @@ class Sleeper:
 
     @classmethod
     async def open(cls, url: str) -> Self:
-        """Subscribe, and fall asleep at the first results."""
-        plugged = plug(url, receive_buffer=16384)
-        plugged.setblocking(False)
-        reader, writer = await asyncio.open_connection(sock=plugged, limit=16384)
+        """Subscribe, read the initial results, and stop reading."""
+        sock = plug(url, receive_buffer=16384)
+        sock.setblocking(False)
+        reader, writer = await asyncio.open_connection(sock=sock, limit=16384)
         writer.write(handshake(url))
         await reader.readuntil(b"\r\n\r\n")
         writer.write(subscribe_frame(VALUES))
         self = cls(reader, writer)
-        self.heard.append(await self._frame())
+        self.heard.append(await self._read_notification())
         return self
 
     def wake(self) -> None:
-        """Read on."""
+        """Resume reading."""
         self._reading = asyncio.create_task(self._read())
 
     async def close(self) -> None:
-        """Hang up."""
         if self._reading is not None:
             self._reading.cancel()
         self._writer.close()
@@ -68,11 +67,11 @@ class Sleeper:
 
     async def _read(self) -> None:
         while True:
-            self.heard.append(await self._frame())
+            self.heard.append(await self._read_notification())
 
-    async def _frame(self) -> dict[str, Any]:
+    async def _read_notification(self) -> dict[str, Any]:
         first, length = await self._reader.readexactly(2)
-        assert first == 0x81  # nothing but texts: this broker sends no pings
+        assert first == 0x81  # only text frames: pings are disabled
         if length > 125:
             length = int.from_bytes(await self._reader.readexactly(2 if length == 126 else 8))
         notification: dict[str, Any] = json.loads(await self._reader.readexactly(length))["notification"]
@@ -94,34 +93,37 @@ def has_value(notification: dict[str, Any], number: int) -> bool:
     return any(row["v"]["value"].startswith(f"{number} ") for row in rows)
 
 
-async def test_stalled_readers_block_nobody_and_catch_up(start: Callable[..., RunningBroker]) -> None:
-    """Others get each change meanwhile, memory is bounded, and a reader that resumes gets fewer, merged messages."""
+async def test_stalled_readers_block_no_other_client_and_catch_up(
+    start: Callable[..., RunningBroker],
+) -> None:
     broker = start("limits.outbox_messages=100", "websocket.ping_interval_s=0", "limits.send_s=600")
-    watched = Watched(broker)
+    broker_process = Watched(broker)
     async with Publisher(broker) as publisher:
         others = await open_listeners(broker.ws, 3)
         for other in others:
             await other.subscribe(VALUES)
-        sleepers = [await Sleeper.open(broker.ws) for _ in range(READERS)]
-        before = watched.rss
+        stalled_clients = [await StalledSubscriber.open(broker.ws) for _ in range(READERS)]
+        before = broker_process.rss
         for number in range(UPDATES):
             await publisher.update(replace(number))
             if (number + 1) % SENSORS == 0:
                 await asyncio.gather(*(other.hears(number + 2) for other in others))
-                assert watched.rss - before < 100_000_000
+                assert broker_process.rss - before < 100_000_000
 
         rows = await publisher.rows(VALUES)
-        for sleeper in sleepers:
-            sleeper.wake()
-        await until(lambda: all(has_value(sleeper.heard[-1], UPDATES - 1) for sleeper in sleepers), 180)
-        for client in (*sleepers, *others):
+        for stalled in stalled_clients:
+            stalled.wake()
+        await until(
+            lambda: all(has_value(stalled.heard[-1], UPDATES - 1) for stalled in stalled_clients), 180
+        )
+        for client in (*stalled_clients, *others):
             assert list(fold(client.heard).values()) == [rows]
-        counts = [len(sleeper.heard) for sleeper in sleepers]
+        counts = [len(stalled.heard) for stalled in stalled_clients]
         assert max(counts) < UPDATES
         await publisher.holds(subscriptions=READERS + 3, sockets=READERS + 3)
 
         await publisher.update(replace(0))  # now each change is a message again
-        await until(lambda: [len(sleeper.heard) - 1 for sleeper in sleepers] == counts)
-        await asyncio.gather(*(sleeper.close() for sleeper in sleepers))
+        await until(lambda: [len(stalled.heard) - 1 for stalled in stalled_clients] == counts)
+        await asyncio.gather(*(stalled.close() for stalled in stalled_clients))
         await close_all(others)
         await publisher.holds(subscriptions=0, sockets=0)

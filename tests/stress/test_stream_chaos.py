@@ -1,7 +1,7 @@
-"""A stream under a storm: a thousand come and go, a hundred never read, workers are killed, publishers cut in mid-item.
+"""Well-behaved consumers get every event once and in order while other clients misbehave and workers are killed.
 
-Well-behaved consumers get every item once and in order. Afterwards, memory and open files are back to what they were.
-TRIPLEWIRE_CHAOS_KILLS is the number of workers that `make soak` kills.
+Afterwards, memory and open files return to their earlier levels. TRIPLEWIRE_CHAOS_KILLS is the number of workers that
+`make soak` kills.
 """
 
 from __future__ import annotations
@@ -41,21 +41,21 @@ RATE = 20
 HISTORY = 2048
 SETTINGS = (
     "stream.workers=2",
-    "stream.unread_bytes=65536",  # little, so that those who never read come to it
+    "stream.unread_bytes=65536",  # small, so that consumers that never read reach it
     "streams.events.window_s=0.1",
     f"streams.events.history_items={HISTORY}",
     "log.level=WARNING",
 )
-# What a process may have more than before: allocators keep what was needed at once, as the whole history packed for each
-# worker that begins anew, and what a thousand connections have fragmented.
-ROOM_MB = 16
+# Allowed growth per process. Allocators retain their peak, such as the history that is encoded for a new worker,
+# and a thousand connections fragment the heap.
+MEMORY_SLACK_MB = 16
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(SOAK_KILLS * 30 + 200)]
 
 
 @contextmanager
-def program(name: str, *arguments: object) -> Iterator[subprocess.Popen[str]]:
-    """One of the programs beside this test."""
+def run_program(name: str, *arguments: object) -> Iterator[subprocess.Popen[str]]:
+    """Run a helper program from this folder."""
     here = Path(__file__)
     command = [sys.executable, "-P", str(here.with_name(name)), *map(str, arguments)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
@@ -65,62 +65,62 @@ def program(name: str, *arguments: object) -> Iterator[subprocess.Popen[str]]:
             process.kill()
 
 
-def begin(process: subprocess.Popen[str]) -> None:
-    """Have it do what it is for."""
+def send_start_signal(process: subprocess.Popen[str]) -> None:
+    """Tell a helper program to start."""
     assert process.stdin is not None
     process.stdin.write("begin\n")
     process.stdin.flush()
 
 
-def said(process: subprocess.Popen[str], line: str = "") -> dict[str, Any]:
-    """Its last word, after its standard input has ended with `line`."""
+def read_summary(process: subprocess.Popen[str], line: str = "") -> dict[str, Any]:
+    """Send `line`, close the program's standard input, and return the JSON summary that it prints."""
     output, _ = process.communicate(line, timeout=120)
     last: dict[str, Any] = json.loads(output.splitlines()[-1])
     return last
 
 
-class Processes:
-    """The broker's processes that have to do with streams."""
+class StreamProcesses:
+    """Main process and stream workers of a broker."""
 
     def __init__(self, broker: RunningBroker) -> None:
         self._broker = psutil.Process(broker.process.pid)
 
     @property
     def workers(self) -> list[psutil.Process]:
-        """Those that serve consumers."""
-        found = []
+        """Worker processes that serve consumers."""
+        result = []
         for child in self._broker.children():
             try:
                 if "triplewire.gates.stream.workers.worker" in child.cmdline():
-                    found.append(child)
+                    result.append(child)
             except psutil.Error:  # it has just been killed
                 continue
-        return found
+        return result
 
-    def taken(self) -> tuple[list[float], int]:
-        """Megabytes of memory that are each one's alone, the main process first; and open files, in all."""
-        every = [self._broker, *self.workers]
-        memory = [round(each.memory_full_info().uss / 2**20, 1) for each in every]
-        return memory, sum(each.num_fds() for each in every)
+    def measure_usage(self) -> tuple[list[float], int]:
+        """Return the private memory of each process in MB, main process first, and the total number of open files."""
+        processes = [self._broker, *self.workers]
+        memory = [round(each.memory_full_info().uss / 2**20, 1) for each in processes]
+        return memory, sum(each.num_fds() for each in processes)
 
 
 class Publisher:
-    """Publishes numbered items, one at a time, and each until it is taken: some are large."""
+    """Publisher of numbered events, some of them large."""
 
     def __init__(self, url: str) -> None:
         self.ids: list[str] = []
         self._client = AsyncStreamPublisher(url)
         self._rng = random.Random(6)
 
-    def item(self) -> Item:
-        """The next one."""
+    def next_event(self) -> Item:
+        """Build the next event and record its ID."""
         self.ids.append(str(len(self.ids)))
         size = 20_000 if self._rng.random() < 0.1 else 500
         return Item(self.ids[-1], "steady", "text/plain", b"x" * size)
 
-    async def one(self) -> None:
-        """Publish one."""
-        item = self.item()
+    async def publish_one(self) -> None:
+        """Publish one event, and retry until the broker accepts it."""
+        item = self.next_event()
         while True:
             try:
                 await self._client.publish(item)
@@ -129,89 +129,92 @@ class Publisher:
             else:
                 return
 
-    async def batch(self, count: int) -> None:
+    async def publish_batch(self, count: int) -> None:
         """Publish `count` items in one request."""
-        await self._client.publish(*(self.item() for _ in range(count)))
+        await self._client.publish(*(self.next_event() for _ in range(count)))
 
-    async def steadily(self, count: int) -> None:
+    async def publish_steadily(self, count: int) -> None:
         """Publish `count` items, at most RATE a second."""
         for _ in range(count):
-            await self.one()
+            await self.publish_one()
             await asyncio.sleep(1 / RATE)
 
     async def close(self) -> None:
-        """Hang up."""
         await self._client.close()
 
 
-def kept(url: str) -> list[str]:
-    """The ids that the stream keeps."""
-    asked = {"past-events-limit": HISTORY, "non-blocking": 1}
-    answer = httpx.get(f"{url}/long-polling", params=asked, timeout=30, trust_env=False)
-    return [item.event_id for item in ItemReader().feed(answer.content)]
+def read_history_ids(url: str) -> list[str]:
+    """Return the event IDs in the stream's history."""
+    params = {"past-events-limit": HISTORY, "non-blocking": 1}
+    response = httpx.get(f"{url}/long-polling", params=params, timeout=30, trust_env=False)
+    return [item.event_id for item in ItemReader().feed(response.content)]
 
 
-async def health(broker: RunningBroker, timeout_s: float = 60.0, **expected: int) -> dict[str, Any]:
-    """What the broker says of its streams, once that is so."""
+async def wait_for_stream_health(
+    broker: RunningBroker, timeout_s: float = 60.0, **expected: int
+) -> dict[str, Any]:
+    """Wait until the stream section of `/health` has the expected values, and return it."""
     deadline = time.monotonic() + timeout_s
     while True:
         async with httpx.AsyncClient(trust_env=False) as client:
-            found: dict[str, Any] = (await client.get(f"{broker.http}/health")).json()["streams"]
-        if all(found[name] == value for name, value in expected.items()):
-            return found
-        assert time.monotonic() < deadline, f"expected {expected}: {found}"
+            result: dict[str, Any] = (await client.get(f"{broker.http}/health")).json()["streams"]
+        if all(result[name] == value for name, value in expected.items()):
+            return result
+        assert time.monotonic() < deadline, f"expected {expected}: {result}"
         await asyncio.sleep(0.2)
 
 
 @pytest.mark.parametrize("kills", [2, pytest.param(SOAK_KILLS, marks=pytest.mark.soak, id="soak")])
-async def test_who_behaves_gets_every_item_once_in_order(
+async def test_well_behaved_consumers_get_every_event_once_in_order(
     start: Callable[..., RunningBroker], kills: int
 ) -> None:
-    """Whatever others do; and memory and open files return to what they were."""
     room_for(4000)
     broker = start(*SETTINGS)
-    processes = Processes(broker)
+    processes = StreamProcesses(broker)
     url = f"{broker.streams}/events"
     publisher = Publisher(url)
-    while len(publisher.ids) < HISTORY + 10:  # what is kept is as much before and after
-        await publisher.batch(50)
-    await health(broker, workers=2)
-    memory, files = processes.taken()
+    while (
+        len(publisher.ids) < HISTORY + 10
+    ):  # fill the history, so that its size is the same before and after
+        await publisher.publish_batch(50)
+    await wait_for_stream_health(broker, workers=2)
+    memory, files = processes.measure_usage()
     first = len(publisher.ids)
-    place = urlsplit(broker.streams)
+    address = urlsplit(broker.streams)
     with (
-        program("stream_followers.py", url, FOLLOWERS, publisher.ids[-1]) as following,
-        program("stream_storm.py", place.hostname, place.port, 8) as storm,
+        run_program("stream_followers.py", url, FOLLOWERS, publisher.ids[-1]) as following,
+        run_program("stream_storm.py", address.hostname, address.port, 8) as storm,
     ):
-        await health(
-            broker, consumers=FOLLOWERS
-        )  # who can't connect at first is told so, and does not try again
-        begin(storm)
-        rng, during = random.Random(7), []
-        await publisher.steadily(ITEMS_PER_KILL)
+        # A consumer does not retry its first connection, so all connect before the storm.
+        await wait_for_stream_health(broker, consumers=FOLLOWERS)
+        send_start_signal(storm)
+        rng, memory_samples = random.Random(7), []
+        await publisher.publish_steadily(ITEMS_PER_KILL)
         for number in range(kills):
-            during.append(processes.taken()[0][0])
+            memory_samples.append(processes.measure_usage()[0][0])
             rng.choice(processes.workers).send_signal(signal.SIGKILL)
-            await publisher.steadily(ITEMS_PER_KILL)
-            await health(broker, replaced=number + 1, workers=2)
-        did = await asyncio.to_thread(said, storm)
-        await health(
+            await publisher.publish_steadily(ITEMS_PER_KILL)
+            await wait_for_stream_health(broker, replaced=number + 1, workers=2)
+        storm_counts = await asyncio.to_thread(read_summary, storm)
+        await wait_for_stream_health(
             broker, consumers=FOLLOWERS, workers=2
-        )  # what the storm published has been taken by then
-        await publisher.one()
-        heard = await asyncio.to_thread(said, following, f"{publisher.ids[-1]}\n")
+        )  # the storm's events have been accepted by now
+        await publisher.publish_one()
+        summary = await asyncio.to_thread(read_summary, following, f"{publisher.ids[-1]}\n")
     await publisher.close()
-    counts = await health(broker, consumers=0, workers=2)
-    ids = heard["ids"]
-    assert heard["others"] == []
-    assert (heard["twice"], heard["gaps"]) == (0, 0)
+    counts = await wait_for_stream_health(broker, consumers=0, workers=2)
+    ids = summary["ids"]
+    assert summary["others"] == []
+    assert (summary["twice"], summary["gaps"]) == (0, 0)
     assert [each for each in ids if each.isdigit()] == publisher.ids[first:]
-    assert kept(url)[-len(ids) :] == ids[-HISTORY:]
+    assert read_history_ids(url)[-len(ids) :] == ids[-HISTORY:]
     assert not [each for each in ids if each.startswith("half")]
     assert counts["replaced"] == kills
-    assert heard["reconnects"] > 0
-    assert min(did["left"], did["stuck"], did["cut"]) > 0
-    await until(lambda: processes.taken()[1] <= files)
-    await until(lambda: sum(processes.taken()[0]) < sum(memory) + len(memory) * ROOM_MB)
-    half = len(during) // 2
-    assert max(during[half:]) < max(during[:half]) + len(memory) * ROOM_MB  # and it does not go on growing
+    assert summary["reconnects"] > 0
+    assert min(storm_counts["left"], storm_counts["stuck"], storm_counts["cut"]) > 0
+    await until(lambda: processes.measure_usage()[1] <= files)
+    await until(lambda: sum(processes.measure_usage()[0]) < sum(memory) + len(memory) * MEMORY_SLACK_MB)
+    half = len(memory_samples) // 2
+    assert (
+        max(memory_samples[half:]) < max(memory_samples[:half]) + len(memory) * MEMORY_SLACK_MB
+    )  # memory does not keep growing

@@ -1,7 +1,7 @@
-"""What others' users have reported of their streaming servers, against this stream port: each must not happen here.
+"""Regression tests for failures that users have reported of other streaming servers. Docstrings cite the reports.
 
-Each test is named by the symptom; the report is in its docstring.  They are shortened to seconds: TRIPLEWIRE_REPORTS
-multiplies their lengths and counts where more of it could show more (15 makes minutes of them, as in the reports).
+The tests are shortened to seconds. TRIPLEWIRE_REPORTS multiplies durations and counts; 15 is about the
+reported scale.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 
-LONGER = float(os.environ.get("TRIPLEWIRE_REPORTS", "1"))
+SCALE = float(os.environ.get("TRIPLEWIRE_REPORTS", "1"))
 MIB = 1 << 20
-ITEMS = {"Content-Type": "application/ztreamy-event"}
+EVENT_HEADERS = {"Content-Type": "application/ztreamy-event"}
 
 
-def item(name: object, size: int = 0) -> Item:
+def make_event(name: object, size: int = 0) -> Item:
     """Build an item whose body has `size` bytes of padding."""
     return Item(str(name), "here", "text/plain", b"body " + b"x" * size)
 
 
 class Publisher:
-    """Posts items, and reads the broker's own figures."""
+    """HTTP client that publishes events and reads `/health`."""
 
     def __init__(self, broker: RunningBroker) -> None:
         self.url = f"{broker.streams}/events"
@@ -57,35 +57,37 @@ class Publisher:
         await self._client.aclose()
 
     async def post(self, *items: Item) -> int:
-        """The status."""
+        """Publish events and return the status code."""
         body = b"".join(map(encode_item, items))
-        return (await self._client.post(f"{self.url}/publish", content=body, headers=ITEMS)).status_code
+        return (
+            await self._client.post(f"{self.url}/publish", content=body, headers=EVENT_HEADERS)
+        ).status_code
 
     async def publish(self, *items: Item) -> None:
-        """Items that must be taken."""
+        """Publish events and assert that the broker accepts them."""
         assert await self.post(*items) == 200
 
-    async def warm(self) -> None:
-        """Have all the connections that this object needs."""
-        await self.publish(item("warm"))
+    async def open_connections(self) -> None:
+        """Open the keep-alive connections, so that later descriptor counts include them."""
+        await self.publish(make_event("warm"))
         await self.health()
 
     async def health(self) -> dict[str, Any]:
-        """All of it."""
-        answer = await self._client.get(self._health)
-        assert answer.status_code == 200
-        found: dict[str, Any] = answer.json()
-        return found
+        """Return the body of `/health`."""
+        response = await self._client.get(self._health)
+        assert response.status_code == 200
+        body: dict[str, Any] = response.json()
+        return body
 
-    async def consumers(self, count: int, timeout_s: float = 60.0) -> None:
-        """Wait until so many follow."""
+    async def wait_for_consumers(self, count: int, timeout_s: float = 60.0) -> None:
+        """Wait until the stream has exactly `count` consumers."""
         deadline = time.monotonic() + timeout_s
-        while (there := (await self.health())["streams"]["consumers"]) != count:
-            assert time.monotonic() < deadline, f"{there} follow, and not {count}"
+        while (connected := (await self.health())["streams"]["consumers"]) != count:
+            assert time.monotonic() < deadline, f"{connected} consumers instead of {count}"
             await asyncio.sleep(0.05)
 
 
-class Reader:
+class RecordingConsumer:
     """A consumer that reads all the time, and records the ids of the items."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, deflate: bool) -> None:
@@ -98,7 +100,7 @@ class Reader:
 
     @classmethod
     async def follow(cls, url: str, query: str = "") -> Self:
-        """Connect; a URL that ends with /compressed is inflated piece by piece."""
+        """Connect to a stream. A URL that ends with /compressed is inflated chunk by chunk."""
         reader, writer = await asyncio.open_connection(*address(url))
         path = url.partition("//")[2].partition("/")[2]
         writer.write(f"GET /{path}{query} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
@@ -106,7 +108,6 @@ class Reader:
         return cls(reader, writer, deflate=path.endswith("compressed"))
 
     async def close(self) -> None:
-        """Hang up."""
         self._task.cancel()
         self._writer.close()
         await asyncio.gather(self._task, self._writer.wait_closed(), return_exceptions=True)
@@ -124,155 +125,155 @@ class Reader:
 
 
 @asynccontextmanager
-async def readers(url: str, *paths: str) -> AsyncIterator[list[Reader]]:
-    """Of these paths, until the block ends."""
-    there = [await Reader.follow(f"{url}/{path}") for path in paths]
+async def open_consumers(url: str, *paths: str) -> AsyncIterator[list[RecordingConsumer]]:
+    """Keep a consumer connected to each path during the block."""
+    connected = [await RecordingConsumer.follow(f"{url}/{path}") for path in paths]
     try:
-        yield there
+        yield connected
     finally:
-        await asyncio.gather(*(each.close() for each in there))
+        await asyncio.gather(*(each.close() for each in connected))
 
 
-async def test_memory_grows_by_readers_that_stall(start: Callable[..., RunningBroker]) -> None:
-    """opencode#31923, starlette#1012, centrifuge#255, ws#1620: their buffers grew to gigabytes, and all others waited.
+async def test_stalled_consumers_use_bounded_memory(start: Callable[..., RunningBroker]) -> None:
+    """opencode#31923, starlette#1012, centrifuge#255, ws#1620: buffers grew to gigabytes and blocked other clients.
 
-    60 s in full.  Each gets more than the kernel holds for it; they are bounded by stream.unread_bytes.
+    Each consumer is sent more than the kernel buffers, so only `stream.unread_bytes` bounds the memory.
     """
     broker = start("stream.unread_bytes=65536", "streams.events.history_bytes=4194304")
     count = 40
     room_for(1000)
-    async with Publisher(broker) as publisher, readers(publisher.url, *["stream", "compressed"] * 10) as good:
+    async with (
+        Publisher(broker) as publisher,
+        open_consumers(publisher.url, *["stream", "compressed"] * 10) as good,
+    ):
         stalled = [plug(broker.streams, receive_buffer=16384) for _ in range(count)]
-        for plugged in stalled:
-            plugged.sendall(b"GET /events/stream HTTP/1.1\r\nHost: x\r\n\r\n")
-        await publisher.consumers(count + len(good))
-        await publisher.publish(item("first", 32 * 1024))
+        for sock in stalled:
+            sock.sendall(b"GET /events/stream HTTP/1.1\r\nHost: x\r\n\r\n")
+        await publisher.wait_for_consumers(count + len(good))
+        await publisher.publish(make_event("first", 32 * 1024))
         before, sent = Watched(broker).rss, 1
-        while sent * 32 * 1024 <= 12 * MIB * LONGER:
-            await publisher.publish(*(item(sent + place, 32 * 1024) for place in range(5)))
+        while sent * 32 * 1024 <= 12 * MIB * SCALE:
+            await publisher.publish(*(make_event(sent + offset, 32 * 1024) for offset in range(5)))
             sent += 5
             await until(lambda sent=sent: all(len(each.ids) == sent for each in good))
-        # The history, 64 KiB of each that stalls, and what allocators make of that; unbounded it is 300 MiB and more
+        # The history, 64 KiB per stalled consumer, and allocator overhead. Without a bound it is over 300 MiB.
         grown = Watched(broker).rss - before
-        for plugged in stalled:
-            plugged.close()
+        for sock in stalled:
+            sock.close()
         assert grown < 4 * MIB + count * 2 * 65536 + 40 * MIB
-        await publisher.consumers(len(good))
+        await publisher.wait_for_consumers(len(good))
 
 
-async def test_slots_leak_when_clients_leave_before_the_response(start: Callable[..., RunningBroker]) -> None:
-    """fastapi#1342, starlette#1775, OSMO PR#1317, stemdeck#513: who resets the connection early was kept for ever.
-
-    10,000 in full.  Also as WebSockets, and half of a request whose client is never heard of again.
-    """
+async def test_clients_that_leave_before_the_response_leak_no_slots(
+    start: Callable[..., RunningBroker],
+) -> None:
+    """fastapi#1342, starlette#1775, OSMO PR#1317, stemdeck#513: connections that were reset early were never freed."""
     broker = start("stream.header_timeout_s=1")
     url = f"{broker.streams}/events/stream"
-    watched = Watched(broker)
+    broker_process = Watched(broker)
     async with Publisher(broker) as publisher:
-        await publisher.warm()
-        before = watched.descriptors
+        await publisher.open_connections()
+        before = broker_process.descriptors
         plain = b"GET /events/compressed?last-seen=x HTTP/1.1\r\nHost: x\r\n\r\n"
-        for number in range(int(1500 * LONGER)):
-            plugged = plug(url)
-            plugged.sendall((plain, handshake(url), plain[:20])[number % 3])
-            reset(plugged)
+        for number in range(int(1500 * SCALE)):
+            sock = plug(url)
+            sock.sendall((plain, handshake(url), plain[:20])[number % 3])
+            reset(sock)
             if number % 200 == 0:
-                await publisher.publish(item(number))
+                await publisher.publish(make_event(number))
         half = [plug(url) for _ in range(50)]
-        for plugged in half:
-            plugged.sendall(plain[:20])
-        await publisher.consumers(0)
-        await watched.comes_back_to(before)
-        for plugged in half:
-            plugged.close()
-        async with readers(publisher.url, "stream") as (one,):
-            await publisher.publish(item("after"))
-            await until(lambda: one.ids == ["after"])
+        for sock in half:
+            sock.sendall(plain[:20])
+        await publisher.wait_for_consumers(0)
+        await broker_process.comes_back_to(before)
+        for sock in half:
+            sock.close()
+        async with open_consumers(publisher.url, "stream") as (consumer,):
+            await publisher.publish(make_event("after"))
+            await until(lambda: consumer.ids == ["after"])
 
 
-async def test_memory_grows_with_pings(start: Callable[..., RunningBroker]) -> None:
-    """nchan#181, #675: each ping to each subscriber left something behind.
-
-    5,000 subscribers for ten minutes in full.
-    """
+async def test_pings_leak_no_memory(start: Callable[..., RunningBroker]) -> None:
+    """nchan#181, #675: each ping to each subscriber leaked memory."""
     broker = start("stream.silence_s=0.05")
     count = 300
     room_for(2 * count + 200)
-    watched = Watched(broker)
+    broker_process = Watched(broker)
     async with Publisher(broker) as publisher, AsyncExitStack() as stack:
         url = publisher.url.replace("http", "ws")
         paths = ["stream", "compressed", "priority"]
         first, *_ = await stack.enter_async_context(
-            readers(publisher.url, *(paths[number % 3] for number in range(count - 50)))
+            open_consumers(publisher.url, *(paths[number % 3] for number in range(count - 50)))
         )
         for _ in range(50):
             await stack.enter_async_context(connect(f"{url}/stream", compression=None, proxy=None))
-        await publisher.consumers(count)
-        warm = first.pings + 40  # what is kept of each consumer is there by then
+        await publisher.wait_for_consumers(count)
+        warm = first.pings + 40  # the state of each consumer is allocated by then
         await until(lambda: first.pings >= warm)
-        before = watched.rss
-        await until(lambda: first.pings >= warm + 80 * LONGER, 60 * LONGER)
-        assert watched.rss - before < 2 * MIB  # 80 pings to each of 300: 88 bytes lost by each would show
-        await publisher.consumers(count)
+        before = broker_process.rss
+        await until(lambda: first.pings >= warm + 80 * SCALE, 60 * SCALE)
+        assert broker_process.rss - before < 2 * MIB  # 80 pings to 300 consumers: detects 88 bytes per ping
+        await publisher.wait_for_consumers(count)
 
 
-async def test_memory_grows_by_publishing_to_nobody(start: Callable[..., RunningBroker]) -> None:
-    """nchan#623, #529: messages without subscribers piled up.
-
-    1,000,000 in full; what is kept is bounded by the history.
-    """
+async def test_publishing_without_consumers_uses_bounded_memory(start: Callable[..., RunningBroker]) -> None:
+    """nchan#623, #529: messages without subscribers piled up."""
     broker = start("streams.events.history_items=1000")
-    watched = Watched(broker)
+    broker_process = Watched(broker)
     async with Publisher(broker) as publisher:
         levels = []
-        for round_ in range(int(100 * LONGER)):
-            await publisher.publish(*(item(f"{round_}-{number}", 200) for number in range(1000)))
-            levels.append(watched.rss)
+        for round_ in range(int(100 * SCALE)):
+            await publisher.publish(*(make_event(f"{round_}-{number}", 200) for number in range(1000)))
+            levels.append(broker_process.rss)
         assert (await publisher.health())["streams"]["kept"] == 1000
         assert (await publisher.health())["streams"]["taken"] == len(levels) * 1000
         # 80,000 items of 300 bytes would be 24 MB
         assert levels[-1] - levels[len(levels) // 5] < 8 * MIB
 
 
-async def test_delivery_is_erratic_after_a_limit_was_hit(start: Callable[..., RunningBroker]) -> None:
-    """nchan#364: for minutes after the memory limit, some messages came and some did not.  Here: clean 503 and 413."""
+async def test_delivery_stays_reliable_after_limits_are_hit(start: Callable[..., RunningBroker]) -> None:
+    """nchan#364: messages were lost for minutes after the memory limit was reached."""
     broker = start("stream.consumers=30", "stream.body_bytes=100000", "streams.events.history_bytes=1000000")
     async with Publisher(broker) as publisher:
-        async with readers(publisher.url, *["stream"] * 30) as there:
+        async with open_consumers(publisher.url, *["stream"] * 30) as connected:
             refused = []
             for _ in range(20):
-                plugged = plug(broker.streams)
-                plugged.sendall(b"GET /events/stream HTTP/1.1\r\nHost: x\r\n\r\n")
-                refused.append(read_until(plugged, b"\r\n\r\n"))
-                plugged.close()
-                assert await publisher.post(item("large", 200_000)) == 413
+                sock = plug(broker.streams)
+                sock.sendall(b"GET /events/stream HTTP/1.1\r\nHost: x\r\n\r\n")
+                refused.append(read_until(sock, b"\r\n\r\n"))
+                sock.close()
+                assert await publisher.post(make_event("large", 200_000)) == 413
             assert all(head.startswith(b"HTTP/1.1 503 ") and b"\r\nRetry-After: " in head for head in refused)
-            await publisher.publish(item("through"))
-            await until(lambda: all(each.ids == ["through"] for each in there))
-        await publisher.consumers(0)
-        async with readers(publisher.url, *["stream", "compressed"] * 15) as again:
+            await publisher.publish(make_event("through"))
+            await until(lambda: all(each.ids == ["through"] for each in connected))
+        await publisher.wait_for_consumers(0)
+        async with open_consumers(publisher.url, *["stream", "compressed"] * 15) as reconnected:
             for number in range(50):
-                await publisher.publish(item(number, 50_000))
+                await publisher.publish(make_event(number, 50_000))
             expected = [str(number) for number in range(50)]
-            await until(lambda: all(each.ids == expected for each in again))
+            await until(lambda: all(each.ids == expected for each in reconnected))
 
 
-async def test_health_is_well_while_nothing_is_delivered(start: Callable[..., RunningBroker]) -> None:
-    """mercure#758: /health said 200 while publishing hung.  An item that is published beside it, under load, arrives."""
+async def test_events_are_delivered_under_load_while_health_is_ok(
+    start: Callable[..., RunningBroker],
+) -> None:
+    """mercure#758: /health returned 200 while publishing hung."""
     broker = start()
     async with Publisher(broker) as publisher, Publisher(broker) as other, AsyncExitStack() as stack:
-        await stack.enter_async_context(readers(publisher.url, *["stream", "compressed", "priority"] * 20))
-        (probe,) = await stack.enter_async_context(readers(publisher.url, "stream?source=probe"))
+        await stack.enter_async_context(
+            open_consumers(publisher.url, *["stream", "compressed", "priority"] * 20)
+        )
+        (probe,) = await stack.enter_async_context(open_consumers(publisher.url, "stream?source=probe"))
         loading = True
 
         async def load() -> None:
             number = 0
             while loading:
-                await other.publish(*(item(f"load-{number + place}", 500) for place in range(10)))
+                await other.publish(*(make_event(f"load-{number + offset}", 500) for offset in range(10)))
                 number += 10
 
         task = asyncio.create_task(load())
-        probes = int(20 * LONGER)
+        probes = int(20 * SCALE)
         for number in range(probes):
             await publisher.publish(Item(f"probe-{number}", "probe", "text/plain", b"body"))
             await until(lambda number=number: len(probe.ids) == number + 1)
@@ -283,32 +284,29 @@ async def test_health_is_well_while_nothing_is_delivered(start: Callable[..., Ru
         assert probe.ids == [f"probe-{number}" for number in range(probes)]
 
 
-async def test_idle_connections_are_closed(start: Callable[..., RunningBroker]) -> None:
-    """mercure#464, #526, uvicorn#1609, websockets#823: a stream on which nothing happens ended after 40 s or 10 min.
-
-    15 minutes in full.  All the port's patience with those who say nothing runs out here.
-    """
+async def test_idle_consumers_outlast_all_timeouts(start: Callable[..., RunningBroker]) -> None:
+    """mercure#464, #526, uvicorn#1609, websockets#823: idle streams were closed after 40 s or 10 min."""
     broker = start(
         "stream.keep_alive_s=3", "stream.header_timeout_s=3", "stream.body_timeout_s=3", "stream.silence_s=3.5",
         "limits.send_s=3",
     )  # fmt: skip
     async with (
         Publisher(broker) as publisher,
-        readers(publisher.url, "stream", "compressed", "priority") as there,
+        open_consumers(publisher.url, "stream", "compressed", "priority") as connected,
         connect(f"{publisher.url.replace('http', 'ws')}/stream", proxy=None) as socket,
         httpx.AsyncClient(timeout=None, trust_env=False) as client,
     ):
         poll = asyncio.create_task(client.get(f"{publisher.url}/long-polling"))
-        await publisher.consumers(4)
-        await asyncio.sleep(4.5 * LONGER)
-        assert not any(each.ended for each in there)
-        await publisher.publish(item("next"))
-        await until(lambda: all(each.ids == ["next"] for each in there))
+        await publisher.wait_for_consumers(4)
+        await asyncio.sleep(4.5 * SCALE)
+        assert not any(each.ended for each in connected)
+        await publisher.publish(make_event("next"))
+        await until(lambda: all(each.ids == ["next"] for each in connected))
         assert json.loads(await asyncio.wait_for(socket.recv(), 30))["Event-Id"] == "next"
         assert b"Event-Id: next" in (await asyncio.wait_for(poll, 30)).content
 
 
-STOPPED = """
+CONSUMER_PROGRAM = """
 import contextlib, socket, sys
 plugged = socket.create_connection((sys.argv[1], int(sys.argv[2])))
 plugged.sendall(b"GET /events/stream HTTP/1.1\\r\\nHost: x\\r\\n\\r\\n")
@@ -319,96 +317,92 @@ with contextlib.suppress(OSError):
 """
 
 
-async def test_a_client_that_is_stopped_stays_for_ever(start: Callable[..., RunningBroker]) -> None:
-    """pipecat#5789: the peer's process was stopped, and nobody was told.  It is gone after limits.send_s.
+async def test_stopped_consumer_is_disconnected_after_the_send_timeout(
+    start: Callable[..., RunningBroker],
+) -> None:
+    """pipecat#5789: a stopped peer process went unnoticed.
 
-    Its own system still acknowledges, so the connection is well; it takes nothing, so it is not.
+    The peer's kernel still acknowledges packets, so only `limits.send_s` detects that it reads nothing.
     """
     broker = start("limits.send_s=2", "stream.unread_bytes=65536")
-    watched = Watched(broker)
+    broker_process = Watched(broker)
     async with Publisher(broker) as publisher:
-        await publisher.warm()
-        before = watched.descriptors
-        client = subprocess.Popen(  # noqa: ASYNC220 - our own program, at once there
-            [sys.executable, "-c", STOPPED, *map(str, address(broker.streams))], stdout=subprocess.PIPE
+        await publisher.open_connections()
+        before = broker_process.descriptors
+        client = subprocess.Popen(  # noqa: ASYNC220 - the program starts immediately
+            [sys.executable, "-c", CONSUMER_PROGRAM, *map(str, address(broker.streams))],
+            stdout=subprocess.PIPE,
         )
         try:
             assert client.stdout is not None
             assert client.stdout.readline()
-            await publisher.consumers(1)
+            await publisher.wait_for_consumers(1)
             client.send_signal(signal.SIGSTOP)
             for number in range(40):
-                await publisher.publish(item(number, 500_000))
-            await publisher.consumers(0)
-            await watched.comes_back_to(before)
+                await publisher.publish(make_event(number, 500_000))
+            await publisher.wait_for_consumers(0)
+            await broker_process.comes_back_to(before)
         finally:
             client.send_signal(signal.SIGCONT)
             client.wait(30)
             client.stdout.close()
 
 
-async def test_connections_that_say_nothing_use_up_the_descriptors(
+async def test_silent_and_half_closed_connections_leak_no_descriptors(
     start: Callable[..., RunningBroker],
 ) -> None:
-    """uvicorn#1192, socketio#83, faye-websocket-node#19: silent and half-closed ones stayed until EMFILE.
-
-    5,000 in full, and more at a time.
-    """
+    """uvicorn#1192, socketio#83, faye-websocket-node#19: such connections stayed open until EMFILE."""
     broker = start("stream.header_timeout_s=2")
     count = 3000
     room_for(count + 500)
-    watched = Watched(broker)
+    broker_process = Watched(broker)
     async with Publisher(broker) as publisher:
-        await publisher.warm()
-        before = watched.descriptors
-        with ExitStack() as plugs:
+        await publisher.open_connections()
+        before = broker_process.descriptors
+        with ExitStack() as sockets:
             silent = []
             for number in range(count):
-                plugged = plugs.enter_context(plug(broker.streams))
+                sock = sockets.enter_context(plug(broker.streams))
                 if number % 3 == 0:
-                    plugged.close()  # those are CLOSE_WAIT where nobody looks
+                    sock.close()  # stays in CLOSE_WAIT unless the broker reads
                 else:
-                    silent.append(plugged)
-            await publisher.publish(item("meanwhile"))
-            for plugged in silent:
-                while plugged.recv(4096):  # until the broker closes the connection
+                    silent.append(sock)
+            await publisher.publish(make_event("meanwhile"))
+            for sock in silent:
+                while sock.recv(4096):  # until the broker closes the connection
                     pass
-            await watched.comes_back_to(before)
-            assert watched.waiting_to_close == 0
+            await broker_process.comes_back_to(before)
+            assert broker_process.waiting_to_close == 0
 
 
-async def test_events_are_late_when_compressed(start: Callable[..., RunningBroker]) -> None:
-    """jersey#3309, jetty#4317, starlette PR#2753, actix#3032: the compressor kept them until its buffer was full."""
+async def test_compression_does_not_delay_events(start: Callable[..., RunningBroker]) -> None:
+    """jersey#3309, jetty#4317, starlette PR#2753, actix#3032: the compressor held events until its buffer was full."""
     window = ("streams.events.window_s=0.2", "streams.events.window_most_s=0.2")
     for settings, count in (((), 30), (window, 5)):
         broker = start("stream.silence_s=600", *settings)  # no ping pushes an item out of the compressor
-        async with Publisher(broker) as publisher, readers(publisher.url, "compressed") as (reader,):
+        async with Publisher(broker) as publisher, open_consumers(publisher.url, "compressed") as (reader,):
             for number in range(count):
-                await publisher.publish(item(number))
+                await publisher.publish(make_event(number))
                 await until(lambda: len(reader.ids) == number + 1)  # noqa: B023 - waited for here
 
 
-async def test_who_comes_back_too_late_misses_some_or_has_all_again(
+async def test_resume_continues_after_a_known_id_or_replays_the_history(
     start: Callable[..., RunningBroker],
 ) -> None:
-    """mercure#354, #586, centrifugo#165, #798: an id that is not kept any more began at the wrong place.
-
-    What is known is gone on from exactly once; what is not gives all that is kept, which our client tells
-    from a loss by the id that it does not see again.
-    """
+    """mercure#354, #586, centrifugo#165, #798: resuming from an expired ID started at the wrong event."""
     broker = start("streams.events.history_items=10")
     async with Publisher(broker) as publisher:
-        await publisher.publish(*(item(number) for number in range(30)))
-        for seen, first in (("25", 26), ("19", 20), ("5", 20), ("29", 30), ("never", 20)):
-            reader = await Reader.follow(f"{publisher.url}/stream", f"?last-seen={seen}")
+        await publisher.publish(*(make_event(number) for number in range(30)))
+        for last_seen, first in (("25", 26), ("19", 20), ("5", 20), ("29", 30), ("never", 20)):
+            reader = await RecordingConsumer.follow(f"{publisher.url}/stream", f"?last-seen={last_seen}")
             expected = [str(number) for number in range(first, 30)]
             await until(lambda: len(reader.ids) >= len(expected))  # noqa: B023
-            marker = f"behind {seen}"
-            await publisher.publish(item(marker))
+            marker = f"behind {last_seen}"
+            await publisher.publish(make_event(marker))
             await until(lambda: reader.ids[-1:] == [marker])  # noqa: B023
-            kept = [name for name in reader.ids if not name.startswith("behind")]
+            replayed = [name for name in reader.ids if not name.startswith("behind")]
             # each marker has pushed the oldest out of the history
-            assert kept == [name for name in expected if name in kept]
-            assert kept[-1:] == expected[-1:]
+            assert replayed == [name for name in expected if name in replayed]
+            assert replayed[-1:] == expected[-1:]
             assert len(reader.ids) == len(set(reader.ids))
             await reader.close()

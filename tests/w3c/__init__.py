@@ -1,1 +1,1 @@
-"""The W3C's SPARQL 1.0 and 1.1 tests, put to a running broker over HTTP."""
+"""The W3C's SPARQL 1.0 and 1.1 test suites, run against a broker over HTTP."""

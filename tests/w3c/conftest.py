@@ -1,4 +1,4 @@
-"""The broker's gate, once for each module of W3C tests."""
+"""Endpoint fixtures for the W3C tests."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture(scope="module")
 def gate(broker) -> Iterator[Gate]:
-    """A kept connection to the SPARQL gate."""
+    """Keep-alive connection to the broker's SPARQL endpoint."""
     gate = Gate(broker.http)
     yield gate
     gate.close()
@@ -22,5 +22,5 @@ def gate(broker) -> Iterator[Gate]:
 
 @pytest.fixture(scope="session")
 def engine() -> Engine:
-    """Oxigraph without a broker before it."""
+    """Oxigraph as a library, without the broker."""
     return Engine()

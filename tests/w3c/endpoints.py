@@ -1,4 +1,4 @@
-"""Two things that hold a dataset and answer SPARQL: the broker behind its HTTP gate, and the bare engine."""
+"""Two SPARQL endpoints with one interface: the broker over HTTP, and bare Oxigraph."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
 QUERY, UPDATE = "application/sparql-query", "application/sparql-update"
-EVERYTHING = """SELECT ?subject ?predicate ?object ?graph WHERE {
+ALL_QUADS_QUERY = """SELECT ?subject ?predicate ?object ?graph WHERE {
   { ?subject ?predicate ?object } UNION { GRAPH ?graph { ?subject ?predicate ?object } }
 }"""
 JSON = MEDIA_TYPES[".srj"]
 
 
 class Verdict(Enum):
-    """Whether a text is SPARQL; where it asks for what a setting forbids, that may be said before it is known."""
+    """Outcome of a syntax check. The broker may refuse a disabled feature before it parses the text."""
 
     SPARQL = "SPARQL"
     NOT_SPARQL = "not SPARQL"
@@ -34,7 +34,7 @@ class Verdict(Enum):
 
 @dataclass(frozen=True)
 class Reply:
-    """An HTTP answer; the names of the headers in lower case."""
+    """HTTP response, with header names in lower case."""
 
     status: int
     headers: Mapping[str, str]
@@ -54,7 +54,7 @@ class Reply:
 
     @property
     def error(self) -> str | None:
-        """The code in the broker's error object."""
+        """Error code in the response body, if any."""
         try:
             return json.loads(self.body)["error"]
         except (ValueError, KeyError, TypeError):
@@ -66,7 +66,7 @@ class Reply:
 
 
 class Refused(Exception):
-    """The gate did not answer with success."""
+    """Error for an unsuccessful HTTP response."""
 
     def __init__(self, reply: Reply) -> None:
         super().__init__(f"{reply.status} {reply.body[:500]!r}")
@@ -74,14 +74,14 @@ class Refused(Exception):
 
 
 class Gate:
-    """The SPARQL gate of a broker, on one connection that is kept."""
+    """Client of a broker's SPARQL endpoint, on one keep-alive connection."""
 
     query_path, update_path, both_path, store_path = "/query", "/update", "/sparql", "/rdf-graph-store"
 
     def __init__(self, url: str) -> None:
         self.url = url
         self._connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=30)
-        self._held: Data | None = None
+        self._loaded_data: Data | None = None
 
     def close(self) -> None:
         self._connection.close()
@@ -89,8 +89,8 @@ class Gate:
     def send(
         self, method: str, target: str, body: bytes | None = None, headers: Iterable[tuple[str, str]] = ()
     ) -> Reply:
-        """One request with these headers, and Content-Length where there is a body; nothing is added to help."""
-        self._held = None
+        """Send a request with exactly the given headers, plus Content-Length if there is a body."""
+        self._loaded_data = None
         connection = self._connection
         connection.putrequest(method, target, skip_accept_encoding=True)
         for name, value in headers:
@@ -99,26 +99,26 @@ class Gate:
             connection.putheader("Content-Length", str(len(body)))
         connection.endheaders(body)
         response = connection.getresponse()
-        found = {name.lower(): value for name, value in response.getheaders()}
-        return Reply(response.status, found, response.read())
+        response_headers = {name.lower(): value for name, value in response.getheaders()}
+        return Reply(response.status, response_headers, response.read())
 
     def post(self, path: str, text: str, content_type: str, accept: str = JSON) -> Reply:
-        """A query or update by POST directly (SPARQL Protocol, 2.1.3 and 2.2.2)."""
+        """POST a query or update directly (SPARQL Protocol, 2.1.3 and 2.2.2)."""
         return self.send("POST", path, text.encode(), [("Content-Type", content_type), ("Accept", accept)])
 
     def hold(self, data: Data) -> None:
-        """Empty the store and put these graphs there; nothing is sent if it holds just that."""
-        if data == self._held:
+        """Replace the dataset with `data`, unless `data` is loaded already."""
+        if data == self._loaded_data:
             return
         self.update("DROP ALL")
         for file in data.default:
-            self._put("POST", f"{self.store_path}?default", file)
+            self._upload("POST", f"{self.store_path}?default", file)
         for name, file in data.named:
-            self._put("PUT", f"{self.store_path}?graph={quote(name, safe='')}", file)
-        self._held = data
+            self._upload("PUT", f"{self.store_path}?graph={quote(name, safe='')}", file)
+        self._loaded_data = data
 
-    def _put(self, method: str, target: str, file: str) -> None:
-        """The file as it is, but for a first line that tells where it is from: the gate cannot know."""
+    def _upload(self, method: str, target: str, file: str) -> None:
+        """Upload a file, adding the base IRI that the broker cannot know."""
         path = path_of(file)
         body, media_type = path.read_text(encoding="utf-8"), MEDIA_TYPES.get(path.suffix, "text/turtle")
         if media_type == "text/turtle":
@@ -128,9 +128,9 @@ class Gate:
         expect(self.send(method, target, body.encode(), [("Content-Type", media_type)]))
 
     def query(self, text: str, accept: str) -> Answer:
-        held = self._held
+        loaded_data = self._loaded_data
         reply = self.post(self.query_path, text, QUERY, accept)
-        self._held = held
+        self._loaded_data = loaded_data
         if reply.is_syntax_error:
             return NOT_SPARQL
         expect(reply)
@@ -140,7 +140,7 @@ class Gate:
         expect(self.post(self.update_path, text, UPDATE))
 
     def verdict(self, text: str, *, update: bool) -> Verdict:
-        """What the gate says of a text; 400 for another reason than these is raised."""
+        """Send a text and classify the response. Raise Refused for a 400 with an unexpected code."""
         reply = self.post(*(self.update_path, text, UPDATE) if update else (self.query_path, text, QUERY))
         if reply.is_syntax_error:
             return Verdict.NOT_SPARQL
@@ -151,19 +151,19 @@ class Gate:
         return Verdict.SPARQL
 
     def everything(self) -> Answer:
-        """All quads of the store."""
-        return self.query(EVERYTHING, JSON)
+        """Return all quads of the dataset."""
+        return self.query(ALL_QUADS_QUERY, JSON)
 
 
 def expect(reply: Reply) -> Reply:
-    """The reply; raises Refused for anything other than success."""
+    """Return the reply if it is successful, and raise Refused otherwise."""
     if not reply.succeeded:
         raise Refused(reply)
     return reply
 
 
 class Engine:
-    """Oxigraph as a library: what the broker's answers are made of."""
+    """Oxigraph as a library, to show whether a failure comes from the engine or from the broker."""
 
     def __init__(self) -> None:
         self._store = Store()
@@ -185,7 +185,7 @@ class Engine:
         self._store.update(text)
 
     def verdict(self, text: str, *, update: bool) -> Verdict:
-        """What the engine says of a text; whether it can be evaluated is another matter."""
+        """Return whether the engine parses the text. Evaluation errors are ignored."""
         try:
             (self._store.update if update else self._store.query)(text, base_iri="http://localhost/")
         except SyntaxError:
@@ -195,5 +195,5 @@ class Engine:
         return Verdict.SPARQL
 
     def everything(self) -> Answer:
-        """All quads of the store."""
-        return self.query(EVERYTHING, JSON)
+        """Return all quads of the dataset."""
+        return self.query(ALL_QUADS_QUERY, JSON)

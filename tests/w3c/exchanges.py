@@ -1,4 +1,4 @@
-"""The W3C's protocol tests: requests in the HTTP vocabulary, sent in order, and what the answers must be."""
+"""The W3C's protocol tests: sequences of HTTP requests with their expected responses."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ FORMATS = {
 
 @dataclass(frozen=True)
 class Exchange:
-    """A request, and what is asked of its answer; `$NAME$` in target, body and graph stands for a variable."""
+    """Request and its expected response. `$NAME$` in the target, body and graph is a variable."""
 
     method: str
     target: str
@@ -48,52 +48,54 @@ class Exchange:
     boolean: bool | None = None
     media_type: str | None = None
     graph: str | None = None
-    location: str | None = None  # the variable that the Location header becomes
+    location: str | None = None  # the variable that receives the Location header
 
-    def judge(self, reply: Reply, variables: dict[str, str], base: str) -> None:
-        """Raise AssertionError where the answer is not as it must be."""
-        said = f"{self.method} {self.target}: {reply.status} {reply.content_type} {reply.body[:300]!r}"
-        assert any(_is(reply.status, status) for status in self.statuses), f"{said}, not {self.statuses}"
+    def assert_response(self, reply: Reply, variables: dict[str, str], base: str) -> None:
+        """Assert that the reply has the expected status, format and content."""
+        summary = f"{self.method} {self.target}: {reply.status} {reply.content_type} {reply.body[:300]!r}"
+        assert any(_status_matches(reply.status, status) for status in self.statuses), (
+            f"{summary}, not {self.statuses}"
+        )
         if self.format is not None:
-            assert reply.media_type in FORMATS[self.format], said
+            assert reply.media_type in FORMATS[self.format], summary
         if self.boolean is not None:
             check(decode(reply.body, reply.content_type), Answer(BOOLEAN, ((Literal(self.boolean),),)))
         if self.media_type is not None:
-            assert reply.media_type == self.media_type, said
+            assert reply.media_type == self.media_type, summary
         if self.graph is not None:
-            expected = filled(self.graph, variables).encode()
+            expected = substitute(self.graph, variables).encode()
             check(decode(reply.body, reply.content_type, base), decode(expected, TURTLE, base))
         if self.location is not None:
-            assert "location" in reply.headers, said
+            assert "location" in reply.headers, summary
 
 
-def _is(status: int, expected: int | str) -> bool:
+def _status_matches(status: int, expected: int | str) -> bool:
     return status == expected or (isinstance(expected, str) and expected == f"{status // 100}xx")
 
 
 @dataclass(frozen=True)
 class Dialogue:
-    """A test: the dataset it starts from, and its exchanges."""
+    """Protocol test: an initial dataset and a sequence of exchanges."""
 
     name: str
     data: Data
     exchanges: tuple[Exchange, ...]
 
     def play(self, gate: Gate, target: Callable[[Exchange], str], variables: dict[str, str]) -> None:
-        """Raise AssertionError where the gate does not do its part; `target` tells where an exchange goes."""
+        """Send the requests and check the responses. `target` returns the path of an exchange."""
         gate.hold(self.data)
         for exchange in self.exchanges:
-            place = filled(target(exchange), variables)
-            body = exchange.body and filled(exchange.body, variables).encode(exchange.encoding)
-            reply = gate.send(exchange.method, place, body, exchange.headers)
-            url = urljoin(gate.url, place)
-            exchange.judge(reply, variables, url)
+            path = substitute(target(exchange), variables)
+            body = exchange.body and substitute(exchange.body, variables).encode(exchange.encoding)
+            reply = gate.send(exchange.method, path, body, exchange.headers)
+            url = urljoin(gate.url, path)
+            exchange.assert_response(reply, variables, url)
             if exchange.location is not None:
                 variables[exchange.location] = urljoin(url, reply.headers["location"])
 
 
-def filled(text: str, variables: dict[str, str]) -> str:
-    """The text with the values of the variables."""
+def substitute(text: str, variables: dict[str, str]) -> str:
+    """Replace the variables in a text with their values."""
     for name, value in variables.items():
         text = text.replace(name, value)
     return text
@@ -101,7 +103,7 @@ def filled(text: str, variables: dict[str, str]) -> str:
 
 @cache
 def dialogues(pattern: str) -> list[Dialogue]:
-    """All tests of the manifests whose paths match."""
+    """Return all tests of the manifests whose paths match the pattern."""
     return [
         Dialogue(manifest.name(test), manifest.data(test, UT), tuple(_exchanges(manifest, test)))
         for manifest in manifests(pattern)
@@ -142,5 +144,5 @@ def _headers(manifest: Manifest, message: Term) -> tuple[tuple[str, str], ...]:
 
 
 def _media_type(headers: tuple[tuple[str, str], ...]) -> str | None:
-    found = (value for name, value in headers if name.lower() == "content-type")
-    return next((value.partition(";")[0].strip() for value in found), None)
+    content_types = (value for name, value in headers if name.lower() == "content-type")
+    return next((value.partition(";")[0].strip() for value in content_types), None)

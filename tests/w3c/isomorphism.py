@@ -1,8 +1,10 @@
-"""Whether two bags of rows are the same up to the names of blank nodes.
+"""Comparison of two bags of rows up to the names of blank nodes.
 
-Each blank node gets a colour by what stands beside it in its rows, again and again until no class of equally coloured
-nodes splits any more.  Where nodes are still alike, one of them is paired with each of its possible partners in turn.
-A pairing counts only if the renamed bag is the other bag, so a clash of colours costs time and never an answer.
+Each blank node is colored by its neighbors in its rows, repeatedly, until no color class splits. If several
+nodes still
+share a color, one of them is paired with each possible partner in turn. A pairing counts only if the renamed
+bag equals
+the other bag, so a hash collision costs time but never changes the result.
 """
 
 from __future__ import annotations
@@ -17,55 +19,55 @@ if TYPE_CHECKING:
 
 Row: TypeAlias = tuple[object, ...]
 Bag: TypeAlias = Counter[Row]
-Colours: TypeAlias = dict[BlankNode, int]
+Colors: TypeAlias = dict[BlankNode, int]
 
 
 def isomorphic(left: Iterable[Row], right: Iterable[Row]) -> bool:
-    """Whether some renaming of blank nodes makes one bag the other; duplicates count."""
+    """Return whether a renaming of blank nodes makes the bags equal. Duplicates count."""
     left, right = Counter(left), Counter(right)
-    return _match(left, right, _uncoloured(left), _uncoloured(right))
+    return _match(left, right, _initial_colors(left), _initial_colors(right))
 
 
-def _uncoloured(bag: Bag) -> Colours:
+def _initial_colors(bag: Bag) -> Colors:
     return {term: 0 for row in bag for term in row if isinstance(term, BlankNode)}
 
 
-def _match(left: Bag, right: Bag, left_colours: Colours, right_colours: Colours) -> bool:
-    left_colours, right_colours = _refined(left, left_colours), _refined(right, right_colours)
-    sizes = Counter(left_colours.values())
-    if sizes != Counter(right_colours.values()):
+def _match(left: Bag, right: Bag, left_colors: Colors, right_colors: Colors) -> bool:
+    left_colors, right_colors = _refine_colors(left, left_colors), _refine_colors(right, right_colors)
+    sizes = Counter(left_colors.values())
+    if sizes != Counter(right_colors.values()):
         return False
-    alike = next((colour for colour, size in sizes.items() if size > 1), None)
-    if alike is None:
-        names = {colour: node for node, colour in right_colours.items()}
-        renaming = {node: names[colour] for node, colour in left_colours.items()}
-        return _renamed(left, renaming) == right
-    chosen = next(node for node, colour in left_colours.items() if colour == alike)
-    mark = hash((alike, "chosen"))
+    ambiguous = next((color for color, size in sizes.items() if size > 1), None)
+    if ambiguous is None:
+        names = {color: node for node, color in right_colors.items()}
+        renaming = {node: names[color] for node, color in left_colors.items()}
+        return _rename_nodes(left, renaming) == right
+    chosen = next(node for node, color in left_colors.items() if color == ambiguous)
+    new_color = hash((ambiguous, "chosen"))
     return any(
-        _match(left, right, left_colours | {chosen: mark}, right_colours | {partner: mark})
-        for partner, colour in right_colours.items()
-        if colour == alike
+        _match(left, right, left_colors | {chosen: new_color}, right_colors | {partner: new_color})
+        for partner, color in right_colors.items()
+        if color == ambiguous
     )
 
 
-def _refined(bag: Bag, colours: Colours) -> Colours:
-    classes = len(set(colours.values()))
+def _refine_colors(bag: Bag, colors: Colors) -> Colors:
+    classes = len(set(colors.values()))
     while True:
-        seen: defaultdict[BlankNode, list[int]] = defaultdict(list)
+        signatures: defaultdict[BlankNode, list[int]] = defaultdict(list)
         for row, count in bag.items():
-            painted = tuple(colours[term] if isinstance(term, BlankNode) else term for term in row)
-            for place, term in enumerate(row):
+            colored_row = tuple(colors[term] if isinstance(term, BlankNode) else term for term in row)
+            for position, term in enumerate(row):
                 if isinstance(term, BlankNode):
-                    seen[term].append(hash((place, count, painted)))
-        colours = {node: hash((colours[node], *sorted(rows))) for node, rows in seen.items()}
-        split = len(set(colours.values()))
-        if split == classes:
-            return colours
-        classes = split
+                    signatures[term].append(hash((position, count, colored_row)))
+        colors = {node: hash((colors[node], *sorted(rows))) for node, rows in signatures.items()}
+        new_classes = len(set(colors.values()))
+        if new_classes == classes:
+            return colors
+        classes = new_classes
 
 
-def _renamed(bag: Bag, renaming: dict[BlankNode, BlankNode]) -> Bag:
+def _rename_nodes(bag: Bag, renaming: dict[BlankNode, BlankNode]) -> Bag:
     renamed: Bag = Counter()
     for row, count in bag.items():
         renamed[tuple(renaming.get(term, term) for term in row)] += count

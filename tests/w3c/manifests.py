@@ -1,8 +1,9 @@
-"""The W3C's manifests of query, update and syntax tests, read into plain values.
+"""Reader for the W3C's manifests of query, update and syntax tests.
 
-The suites are not part of this project; see `support.requirements`. Where they are missing there are no cases, so every
-test that uses them needs the mark `needs_data("w3c")`. All IRIs are those by which the W3C publishes
-the suites, so nothing depends on where the folder is.
+The suites are not part of this project; see `support.requirements`. If they are missing there are no cases,
+so every test
+that uses them needs the mark `needs_data("w3c")`. IRIs are those under which the W3C publishes the suites, so nothing
+depends on the location of the folder.
 """
 
 from __future__ import annotations
@@ -33,14 +34,14 @@ MF = "http://www.w3.org/2001/sw/DataAccess/tests/test-manifest#"
 QT = "http://www.w3.org/2001/sw/DataAccess/tests/test-query#"
 UT = "http://www.w3.org/2009/sparql/tests/test-update#"
 
-# A query's own dataset: the graphs that have to be in the store under these names.
+# FROM and FROM NAMED clauses name files that must be loaded as named graphs.
 FROM = re.compile(r"^\s*FROM\s+(?:NAMED\s+)?<([^>]*)>", re.IGNORECASE | re.MULTILINE)
 ORDER_BY = re.compile(r"ORDER\s+BY", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
 class Data:
-    """A dataset in files: those of the default graph, and those of the named graphs with their names."""
+    """Dataset given as files: those of the default graph, and (name, file) pairs for named graphs."""
 
     default: tuple[str, ...] = ()
     named: tuple[tuple[str, str], ...] = ()
@@ -48,9 +49,11 @@ class Data:
 
 @dataclass(frozen=True)
 class Case:
-    """One test; `sparql` and `result` are the IRIs of files, `result` is a dataset where an update is tested.
+    """One test of a manifest.
 
-    `lax`: duplicates don't count (REDUCED).  `services`: each remote endpoint and the file that it holds.
+    `sparql` and `result` are IRIs of files; for an update, `result` is a dataset. With `lax`, duplicates are
+    ignored (REDUCED).
+    `services` pairs each remote endpoint with its data file.
     """
 
     name: str
@@ -63,12 +66,12 @@ class Case:
 
     @property
     def text(self) -> str:
-        """The query or update, as it is in its file."""
+        """Text of the query or update."""
         return path_of(self.sparql).read_bytes().decode()
 
     @property
     def is_sorted(self) -> bool:
-        """Whether the query as a whole, and not a part in braces, has ORDER BY."""
+        """Whether the outermost query has ORDER BY."""
         return ORDER_BY.search(self.text.rpartition("}")[2]) is not None
 
     @property
@@ -77,12 +80,12 @@ class Case:
 
     @property
     def based_text(self) -> str:
-        """The same, with the base IRI that its relative IRIs mean; its own BASE comes later and wins."""
+        """Text with the file's IRI as its base. A BASE in the text overrides it."""
         return f"BASE <{self.sparql}>\n{self.text}"
 
 
 class Manifest:
-    """A manifest as a graph, and the few questions that are asked of it."""
+    """Manifest loaded as an RDF graph, with lookup helpers."""
 
     def __init__(self, path: Path) -> None:
         self.folder = path.parent.relative_to(ROOT).as_posix()
@@ -96,17 +99,17 @@ class Manifest:
         return next(iter(self.all(subject, predicate)), None) if subject is not None else None
 
     def text(self, subject: Term | None, predicate: str) -> str | None:
-        found = self.one(subject, predicate)
-        return None if found is None else found.value
+        term = self.one(subject, predicate)
+        return None if term is None else term.value
 
     def items(self, head: Term | None) -> Iterator[Term]:
-        """The members of an RDF list."""
+        """Yield the members of an RDF list."""
         while head is not None and head != NamedNode(RDF + "nil"):
             yield self.one(head, RDF + "first")
             head = self.one(head, RDF + "rest")
 
     def tests(self) -> Iterator[Term]:
-        """In the manifest's order; those that it describes without entering them are not approved."""
+        """Yield the manifest's entries in order. Tests that are described but not listed are not approved."""
         for quad in self.store.quads_for_pattern(None, NamedNode(MF + "entries"), None):
             yield from self.items(quad.object)
 
@@ -126,7 +129,7 @@ class Manifest:
             request = self.text(action, UT + "request")
             return Case(name, kind, request, self.data(action, UT), self.data(result, UT))
         query, data = self.text(action, QT + "query"), self.data(action, QT)
-        named = tuple(dict.fromkeys(data.named + _dataset_of(query)))
+        named = tuple(dict.fromkeys(data.named + _graphs_in_from_clauses(query)))
         lax = self.text(test, MF + "resultCardinality") == MF + "LaxCardinality"
         services = tuple(
             (self.text(service, QT + "endpoint"), self.text(service, QT + "data"))
@@ -145,26 +148,26 @@ class Manifest:
         return self.text(graph, RDFS + "label"), self.text(graph, vocabulary + "graph")
 
 
-def _dataset_of(query: str) -> tuple[tuple[str, str], ...]:
-    found = (urljoin(query, iri) for iri in FROM.findall(path_of(query).read_bytes().decode()))
-    return tuple((iri, iri) for iri in found if iri.startswith(BASE) and path_of(iri).is_file())
+def _graphs_in_from_clauses(query: str) -> tuple[tuple[str, str], ...]:
+    matches = (urljoin(query, iri) for iri in FROM.findall(path_of(query).read_bytes().decode()))
+    return tuple((iri, iri) for iri in matches if iri.startswith(BASE) and path_of(iri).is_file())
 
 
 def path_of(iri: str) -> Path:
-    """The file of an IRI below BASE."""
+    """Return the local path of an IRI below BASE."""
     return ROOT / iri.removeprefix(BASE)
 
 
 @cache
 def manifests(pattern: str = "*/*/manifest.ttl") -> list[Manifest]:
-    """Those of the suites' folders, entailment aside: the broker entails nothing."""
-    found = sorted(ROOT.glob(pattern)) if ROOT.is_dir() else []
-    return [Manifest(path) for path in found if path.parent.name != "entailment"]
+    """Load the matching manifests, except those for entailment, which the broker does not support."""
+    matches = sorted(ROOT.glob(pattern)) if ROOT.is_dir() else []
+    return [Manifest(path) for path in matches if path.parent.name != "entailment"]
 
 
 @cache
 def cases(*kinds: str) -> list[Case]:
-    """All the tests of these kinds."""
+    """Return all tests of the given kinds."""
     return [
         manifest.case(test)
         for manifest in manifests()

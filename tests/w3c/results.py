@@ -1,8 +1,9 @@
-"""Answers of SPARQL as bags of rows, however they are written down, and whether two of them are the same.
+"""SPARQL results in any format as bags of rows, and their comparison.
 
-ASK's answer is one row over `boolean`; a graph is a set of rows over `subject predicate object`, a dataset has `graph`
-too.  Rows are compared up to the names of blank nodes, and literals by their value inside one datatype: a store may
-write `"1.0"^^xsd:decimal` for `"1.00"^^xsd:decimal`.
+An ASK result is one row over `boolean`. A graph is a set of rows over `subject predicate object`, and a
+dataset also has
+`graph`. Rows are compared up to the names of blank nodes, and literals by value within a datatype: a store may write
+`"1.0"^^xsd:decimal` for `"1.00"^^xsd:decimal`.
 """
 
 from __future__ import annotations
@@ -62,12 +63,12 @@ Row: TypeAlias = tuple[object, ...]
 
 
 class Disagreement(AssertionError):
-    """The answer is an answer of SPARQL, but not the expected one."""
+    """Error for well-formed results that differ from the expected results."""
 
 
 @dataclass(frozen=True)
 class Answer:
-    """`ordered`: the order of the rows counts.  `columns_ordered`: that of the variables does."""
+    """Query results. `ordered` and `columns_ordered` make the order of rows and variables significant."""
 
     variables: tuple[str, ...]
     rows: tuple[Row, ...]
@@ -75,41 +76,41 @@ class Answer:
     columns_ordered: bool = False
 
 
-# The answer to a text that is not SPARQL.
+# The result for a text with a syntax error.
 NOT_SPARQL = Answer(("not SPARQL",), ())
 
 
-def check(got: Answer, expected: Answer, *, lax: bool = False) -> None:
-    """Raise Disagreement where `got` is not what `expected` says; `lax` lets duplicates go."""
-    if set(got.variables) != set(expected.variables) or (
-        expected.columns_ordered and got.variables != expected.variables
+def check(actual: Answer, expected: Answer, *, lax: bool = False) -> None:
+    """Raise Disagreement if the results differ. With `lax`, duplicates are ignored."""
+    if set(actual.variables) != set(expected.variables) or (
+        expected.columns_ordered and actual.variables != expected.variables
     ):
-        raise Disagreement(f"variables: got {got.variables}, expected {expected.variables}")
-    left, right = _rows(got, expected.variables), _rows(expected, expected.variables)
+        raise Disagreement(f"variables: got {actual.variables}, expected {expected.variables}")
+    left, right = _normalize_rows(actual, expected.variables), _normalize_rows(expected, expected.variables)
     if expected.ordered:
-        left, right = list(enumerated(left)), list(enumerated(right))
+        left, right = list(number_rows(left)), list(number_rows(right))
     if lax:
         left, right = list(set(left)), list(set(right))
     if not isomorphic(left, right):
-        raise Disagreement(f"rows: got {_shown(left)}\nexpected {_shown(right)}")
+        raise Disagreement(f"rows: got {_format_rows(left)}\nexpected {_format_rows(right)}")
 
 
-def enumerated(rows: Iterable[Row]) -> Iterable[Row]:
-    """Each row with its place as one more column, by which a sequence becomes a bag."""
-    return ((place, *row) for place, row in enumerate(rows))
+def number_rows(rows: Iterable[Row]) -> Iterable[Row]:
+    """Prefix each row with its position, so that a bag comparison checks the order."""
+    return ((position, *row) for position, row in enumerate(rows))
 
 
-def _rows(answer: Answer, variables: tuple[str, ...]) -> list[Row]:
-    places = [answer.variables.index(name) for name in variables]
-    return [tuple(by_value(row[place]) for place in places) for row in answer.rows]
+def _normalize_rows(answer: Answer, variables: tuple[str, ...]) -> list[Row]:
+    positions = [answer.variables.index(name) for name in variables]
+    return [tuple(normalize_term(row[position]) for position in positions) for row in answer.rows]
 
 
-def _shown(rows: list[Row]) -> str:
+def _format_rows(rows: list[Row]) -> str:
     return f"{len(rows)}: " + "; ".join(sorted(" ".join(map(str, row)) for row in rows))[:2000]
 
 
-def by_value(term: object) -> object:
-    """A number, boolean, date or language tag in one spelling of all that mean the same."""
+def normalize_term(term: object) -> object:
+    """Return a number, boolean, date or language-tagged literal in a canonical form."""
     if not isinstance(term, Literal):
         return term
     if term.language is not None:
@@ -130,58 +131,58 @@ def by_value(term: object) -> object:
 
 
 def read(iri: str) -> Answer:
-    """The expected answer in a file of the suites."""
+    """Read the expected results from a file of the suites."""
     path = path_of(iri)
     media_type = MEDIA_TYPES[path.suffix]
     if path.suffix not in {".ttl", ".rdf"}:
         return decode(path.read_bytes(), media_type)
     store = Store()
     store.load(path=path, base_iri=iri, format=RdfFormat.from_media_type(media_type))
-    found = list(store.query(RESULT_SET))
-    return _result_set(found) if found else graph(store)
+    results = list(store.query(RESULT_SET))
+    return _read_result_set(results) if results else graph(store)
 
 
-def _result_set(found: list) -> Answer:
-    """DAWG's result sets in RDF; rs:index orders the rows where it is there."""
-    head = tuple(dict.fromkeys(row["head"] for row in found if row["head"] is not None))
+def _read_result_set(results: list) -> Answer:
+    """Read a result set in DAWG's RDF vocabulary. `rs:index`, if present, orders the rows."""
+    head = tuple(dict.fromkeys(row["head"] for row in results if row["head"] is not None))
     if head and head[0].datatype.value == XSD + "boolean":
         return Answer(BOOLEAN, (head,))
     variables = tuple(name.value for name in head)
     solutions: dict[object, dict[str, object]] = {}
-    places: dict[object, int] = {}
-    for row in found:
+    positions: dict[object, int] = {}
+    for row in results:
         if row["solution"] is not None:
             solution = solutions.setdefault(row["solution"], {})
             if row["variable"] is not None:
                 solution[row["variable"].value] = row["value"]
             if row["index"] is not None:
-                places[row["solution"]] = int(row["index"].value)
-    order = sorted(solutions, key=lambda solution: places.get(solution, 0))
+                positions[row["solution"]] = int(row["index"].value)
+    order = sorted(solutions, key=lambda solution: positions.get(solution, 0))
     rows = tuple(tuple(solutions[key].get(name) for name in variables) for key in order)
-    return Answer(variables, rows, ordered=bool(places))
+    return Answer(variables, rows, ordered=bool(positions))
 
 
 def decode(data: bytes, content_type: str, base: str = "http://localhost/") -> Answer:
-    """What a server said; `base` is where it said it."""
+    """Parse a response body. Relative IRIs are resolved against `base`."""
     media_type = content_type.partition(";")[0].strip().lower()
     if media_type == CSV:
-        return _csv(data.decode())
+        return _read_csv(data.decode())
     format_ = QueryResultsFormat.from_media_type(media_type)
     if format_ is not None:
-        return _solutions(parse_query_results(data, format=format_), columns_ordered=media_type == TSV)
+        return _read_solutions(parse_query_results(data, format=format_), columns_ordered=media_type == TSV)
     format_ = RdfFormat.from_media_type(media_type)
     if format_ is None:
         raise Disagreement(f"an answer of type {content_type!r}")
     return graph(parse(data, format=format_, base_iri=base))
 
 
-def _csv(text: str) -> Answer:
-    """Results CSV 3.2: a cell tells the value and not the kind of a term; only blank nodes can be known, by `_:`."""
+def _read_csv(text: str) -> Answer:
+    """Parse CSV results. Cells carry no term type, except `_:` for blank nodes (Results CSV, 3.2)."""
     head, *rows = csv.reader(text.splitlines())
-    return Answer(tuple(head), tuple(tuple(map(_cell, row)) for row in rows), columns_ordered=True)
+    return Answer(tuple(head), tuple(tuple(map(_read_cell, row)) for row in rows), columns_ordered=True)
 
 
-def _cell(text: str) -> object:
+def _read_cell(text: str) -> object:
     if text.startswith("_:"):
         return BlankNode(text[2:])
     try:
@@ -190,22 +191,22 @@ def _cell(text: str) -> object:
         return text
 
 
-def _solutions(found: QuerySolutions | QueryBoolean, *, columns_ordered: bool) -> Answer:
-    if isinstance(found, QueryBoolean):
-        return Answer(BOOLEAN, ((Literal(bool(found)),),))
-    variables = tuple(variable.value for variable in found.variables)
-    return Answer(variables, tuple(tuple(row) for row in found), columns_ordered=columns_ordered)
+def _read_solutions(results: QuerySolutions | QueryBoolean, *, columns_ordered: bool) -> Answer:
+    if isinstance(results, QueryBoolean):
+        return Answer(BOOLEAN, ((Literal(bool(results)),),))
+    variables = tuple(variable.value for variable in results.variables)
+    return Answer(variables, tuple(tuple(row) for row in results), columns_ordered=columns_ordered)
 
 
 def graph(triples: Iterable[Triple | Quad]) -> Answer:
-    """A graph, whatever graph name its quads have."""
+    """Convert triples or quads to results, ignoring graph names."""
     rows = dict.fromkeys((triple.subject, triple.predicate, triple.object) for triple in triples)
     return Answer(TRIPLE, tuple(rows))
 
 
-def evaluated(found: QuerySolutions | QueryBoolean | QueryTriples, media_type: str) -> Answer:
-    """What the engine said, by the way of the same format as the expected answer."""
-    if isinstance(found, QueryTriples):
-        return graph(found)
+def evaluated(results: QuerySolutions | QueryBoolean | QueryTriples, media_type: str) -> Answer:
+    """Convert the engine's results by serializing them in the format of the expected results."""
+    if isinstance(results, QueryTriples):
+        return graph(results)
     format_ = QueryResultsFormat.from_media_type(media_type) or QueryResultsFormat.JSON
-    return decode(found.serialize(format=format_), format_.media_type)
+    return decode(results.serialize(format=format_), format_.media_type)

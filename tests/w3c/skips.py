@@ -1,4 +1,4 @@
-"""The tests that cannot pass (skips.toml), and how pytest is told of them."""
+"""Expected failures, listed in skips.toml, as pytest parameters."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
 
 @cache
 def listed() -> dict[str, str]:
-    """Their names and the reasons."""
+    """Return the reason for each expected failure, by test name."""
     return tomllib.loads(Path(__file__).with_name("skips.toml").read_text(encoding="utf-8"))
 
 
 def parametrize(cases: Iterable[Case], raises: type[Exception] = Disagreement) -> pytest.MarkDecorator:
-    """One pytest case for each test; a listed one must fail by `raises`, and must not begin to pass unnoticed."""
+    """Parametrize a test with the cases. A listed case must fail with `raises`."""
     return pytest.mark.parametrize(
         "case", [pytest.param(case, id=case.name, marks=_marks(case.name, raises)) for case in cases]
     )
@@ -37,7 +37,7 @@ def _marks(name: str, raises: type[Exception]) -> list[pytest.MarkDecorator]:
 
 
 def parametrize_listed(cases: Iterable[Case]) -> pytest.MarkDecorator:
-    """One pytest case for each listed test."""
+    """Parametrize a test with only the listed cases."""
     return pytest.mark.parametrize(
         "case", [pytest.param(case, id=case.name) for case in cases if case.name in listed()]
     )

@@ -1,4 +1,4 @@
-"""The tests of SPARQL 1.1 Federated Query, with real endpoints in the places of those that they name."""
+"""The SPARQL 1.1 Federated Query tests, with local servers in place of the endpoints that they name."""
 
 from __future__ import annotations
 
@@ -24,25 +24,25 @@ if TYPE_CHECKING:
 
 
 CASES = [case for case in cases("QueryEvaluationTest") if "/service/" in case.name]
-NOWHERE = {"http://invalid.endpoint.org/sparql": "http://127.0.0.1:1/sparql"}
+UNREACHABLE_ENDPOINTS = {"http://invalid.endpoint.org/sparql": "http://127.0.0.1:1/sparql"}
 
 
 class OxigraphServer(Gate):
-    """`oxigraph serve`, by whose graphs the remote endpoints are played."""
+    """`oxigraph serve`, with one graph for each simulated remote endpoint."""
 
     store_path = "/store"
 
 
 @pytest.fixture(scope="module")
 def remote(oxigraph) -> Iterator[OxigraphServer]:
-    """The server of the remote endpoints."""
+    """Server that simulates the remote endpoints."""
     server = OxigraphServer(oxigraph.url)
     yield server
     server.close()
 
 
 @pytest.fixture(scope="module")
-def federating() -> Iterator[Gate]:
+def federating_gate() -> Iterator[Gate]:
     """A broker that may reach any endpoint."""
     running = RunningBroker.start("--set", "sparql.service_hosts=*")
     gate = Gate(running.http)
@@ -52,51 +52,51 @@ def federating() -> Iterator[Gate]:
 
 
 @parametrize(CASES, raises=Refused)
-def test_the_gate_asks_the_endpoints_of_service(federating, remote, case):
-    """The answer joins what the broker holds with what the other endpoints say."""
-    answer, names = asked(federating, remote, case)
+def test_service_query_gives_the_expected_results(federating_gate, remote, case):
+    answer, urls = run_case(federating_gate, remote, case)
 
-    check(moved_back(answer, names), read(case.result))
+    check(restore_endpoint_names(answer, urls), read(case.result))
 
 
 @parametrize_listed(CASES)
-def test_the_engine_alone_fails_as_well(remote, engine, case):
-    """A listed test fails without the gate as well."""
+def test_expected_failure_also_fails_in_the_bare_engine(remote, engine, case):
     with pytest.raises(RuntimeError):
-        asked(engine, remote, case)
+        run_case(engine, remote, case)
 
 
-def asked(endpoint: Gate | Engine, remote: OxigraphServer, case: Case) -> tuple[Answer, dict[str, str]]:
-    """The endpoint's answer, and where the other endpoints are for it."""
+def run_case(endpoint: Gate | Engine, remote: OxigraphServer, case: Case) -> tuple[Answer, dict[str, str]]:
+    """Run a test's query. Return the results, and the local URL of each remote endpoint."""
     remote.hold(Data(named=case.services))
-    names = NOWHERE | {name: place(remote, name) for name, _ in case.services}
+    urls = UNREACHABLE_ENDPOINTS | {name: endpoint_url(remote, name) for name, _ in case.services}
     endpoint.hold(case.data)
-    move(endpoint, names)
-    return endpoint.query(moved(case.based_text, names), MEDIA_TYPES[".srx"]), names
+    rewrite_data(endpoint, urls)
+    return endpoint.query(rewrite_text(case.based_text, urls), MEDIA_TYPES[".srx"]), urls
 
 
-def place(remote: OxigraphServer, name: str) -> str:
-    """Where the endpoint of this name is played: its graph is the default graph there."""
+def endpoint_url(remote: OxigraphServer, name: str) -> str:
+    """Return the URL that serves the named endpoint's graph as the default graph."""
     return f"{remote.url}{remote.query_path}?default-graph-uri={quote(name, safe='')}"
 
 
-def moved(text: str, names: dict[str, str]) -> str:
-    """The text with the endpoints where they are."""
-    for name, url in names.items():
+def rewrite_text(text: str, urls: dict[str, str]) -> str:
+    """Replace endpoint names in a text with their local URLs."""
+    for name, url in urls.items():
         text = text.replace(f"<{name}>", f"<{url}>")
     return text
 
 
-def move(endpoint: Gate | Engine, names: dict[str, str]) -> None:
-    """The same for the data that the endpoint holds."""
-    pairs = " ".join(f"(<{name}> <{url}>)" for name, url in names.items())
+def rewrite_data(endpoint: Gate | Engine, urls: dict[str, str]) -> None:
+    """Replace endpoint names in the endpoint's data with their local URLs."""
+    pairs = " ".join(f"(<{name}> <{url}>)" for name, url in urls.items())
     endpoint.update(
         f"DELETE {{ ?s ?p ?name }} INSERT {{ ?s ?p ?url }} "
         f"WHERE {{ VALUES (?name ?url) {{ {pairs} }} ?s ?p ?name }}"
     )
 
 
-def moved_back(answer: Answer, names: dict[str, str]) -> Answer:
-    """The answer with the endpoints by their names."""
-    back = {NamedNode(url): NamedNode(name) for name, url in names.items()}
-    return Answer(answer.variables, tuple(tuple(back.get(term, term) for term in row) for row in answer.rows))
+def restore_endpoint_names(answer: Answer, urls: dict[str, str]) -> Answer:
+    """Replace local URLs in results with the original endpoint names."""
+    original_names = {NamedNode(url): NamedNode(name) for name, url in urls.items()}
+    return Answer(
+        answer.variables, tuple(tuple(original_names.get(term, term) for term in row) for row in answer.rows)
+    )

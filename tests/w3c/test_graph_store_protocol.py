@@ -14,14 +14,13 @@ PROSE = "sparql11/http-rdf-update/manifest.ttl"
 @pytest.mark.parametrize(
     "dialogue", dialogues("sparql11/graph-store-protocol/manifest-*.ttl"), ids=lambda found: found.name
 )
-def test_graphs_are_put_got_posted_and_deleted(gate, dialogue):
-    """Each request of the suite gets the status, location and graph that it must get."""
+def test_graph_store_requests_get_the_expected_responses(gate, dialogue):
     dialogue.play(gate, lambda exchange: gate.store_path + exchange.target.removeprefix("/gsp"), {})
 
 
-# The tests in prose are one story: each begins where an earlier one ended.  Here each begins from an empty store and
-# tells what has to come before.  Their statuses are those that the later suite allows; two slips of the prose (a
-# missing full stop, and John Doe, who was overwritten by Jane Doe) are put right as there.
+# Each prose test continues where an earlier one ended. Here each starts from an empty store and repeats the steps
+# that it needs. The statuses are those that the later suite allows. Two mistakes of the prose (a missing period,
+# and John Doe after Jane Doe overwrote him) are corrected as in that suite.
 
 PREFIXES = """@prefix foaf: <http://xmlns.com/foaf/0.1/> .
 @prefix v: <http://www.w3.org/2006/vcard/ns#> .
@@ -46,44 +45,44 @@ DONE, DONE_OR_CREATED = (200, 204), (200, 201, 204)
 
 
 def put(target: str, body: str, statuses: tuple[int, ...]) -> Exchange:
-    """PUT of a graph."""
+    """Build a PUT of a graph."""
     return Exchange("PUT", target, statuses, IS_TURTLE, body)
 
 
 def post(
     target: str, body: str, statuses: tuple[int, ...] = DONE, *, location: str | None = None
 ) -> Exchange:
-    """POST to a graph, or to the store."""
+    """Build a POST to a graph or to the store."""
     return Exchange("POST", target, statuses, IS_TURTLE, body, location=location)
 
 
 def get(target: str, graph: str) -> Exchange:
-    """GET that must give this graph."""
+    """Build a GET that must return the given graph."""
     return Exchange("GET", target, (200,), (("Accept", TURTLE),), media_type=TURTLE, graph=graph)
 
 
-def plain(method: str, target: str, *statuses: int, media_type: str | None = None) -> Exchange:
-    """A request without a body."""
+def bodiless(method: str, target: str, *statuses: int, media_type: str | None = None) -> Exchange:
+    """Build a request without a body."""
     return Exchange(method, target, statuses, media_type=media_type)
 
 
 ONE, TWO, FOUR = "/person/1.ttl", "/person/2.ttl", "/person/4.ttl"
 PUT_JOHN, PUT_JANE = put(ONE, JOHN, (201,)), put(ONE, JANE, DONE_OR_CREATED)
 NEW = post("", ALICE, (201,), location="$NEWPATH$")
-STORY: dict[str, tuple[Exchange, ...]] = {
+PROSE_TESTS: dict[str, tuple[Exchange, ...]] = {
     "put__initial_state": (PUT_JOHN,),
     "get_of_put__initial_state": (PUT_JOHN, get("?graph=$STORE$/person/1.ttl", JOHN)),
     "put__graph_already_in_store": (PUT_JOHN, put(ONE, JANE, DONE)),
     "get_of_put__graph_already_in_store": (PUT_JOHN, PUT_JANE, get(ONE, JANE)),
     "put__default_graph": (put("?default", ALICE, DONE_OR_CREATED),),
     "get_of_put__default_graph": (put("?default", ALICE, DONE_OR_CREATED), get("?default", ALICE)),
-    "delete__existing_graph": (put(TWO, ALICE, (201,)), plain("DELETE", TWO, *DONE)),
+    "delete__existing_graph": (put(TWO, ALICE, (201,)), bodiless("DELETE", TWO, *DONE)),
     "get_of_delete__existing_graph": (
         put(TWO, ALICE, (201,)),
-        plain("DELETE", TWO, *DONE),
-        plain("GET", TWO, 404),
+        bodiless("DELETE", TWO, *DONE),
+        bodiless("GET", TWO, 404),
     ),
-    "delete__nonexistent_graph": (plain("DELETE", TWO, 404),),
+    "delete__nonexistent_graph": (bodiless("DELETE", TWO, 404),),
     "post__existing_graph": (PUT_JANE, post(ONE, NAME)),
     "get_of_post__existing_graph": (PUT_JANE, post(ONE, NAME), get(ONE, JANE + NAME)),
     "post__multipart_formdata": (PUT_JANE, Exchange("POST", ONE, DONE, IS_FORM, FORM)),
@@ -96,25 +95,23 @@ STORY: dict[str, tuple[Exchange, ...]] = {
     "post__create__new_graph": (NEW,),
     "get_of_post__create__new_graph": (NEW, get("$NEWPATH$", ALICE)),
     "get_of_post__after_noop": (NEW, post("$NEWPATH$", ""), get("$NEWPATH$", ALICE)),
-    "head_on_an_existing_graph": (PUT_JANE, plain("HEAD", ONE, 200, media_type=TURTLE)),
-    "head_on_a_nonexisting_graph": (plain("HEAD", FOUR, 404),),
+    "head_on_an_existing_graph": (PUT_JANE, bodiless("HEAD", ONE, 200, media_type=TURTLE)),
+    "head_on_a_nonexisting_graph": (bodiless("HEAD", FOUR, 404),),
 }
 
 
-@pytest.mark.parametrize("name", STORY)
-def test_the_tests_in_prose_hold(gate, name):
-    """What the deprecated suite describes in words is so, each test by itself."""
+@pytest.mark.parametrize("name", PROSE_TESTS)
+def test_requests_of_the_prose_suite_get_the_expected_responses(gate, name):
 
     def target(exchange: Exchange) -> str:
         return exchange.target if exchange.target.startswith("$NEW") else gate.store_path + exchange.target
 
-    dialogue = Dialogue(name, Data(), STORY[name])
+    dialogue = Dialogue(name, Data(), PROSE_TESTS[name])
     dialogue.play(gate, target, {"$STORE$": gate.url + gate.store_path})
 
 
 @pytest.mark.needs_data("w3c")
-def test_every_test_in_prose_is_here():
-    """The table has the tests of the manifest, no more and no fewer."""
+def test_prose_table_matches_the_manifest():
     (manifest,) = manifests(PROSE)
 
-    assert {test.value.rpartition("#")[2] for test in manifest.tests()} == set(STORY)
+    assert {test.value.rpartition("#")[2] for test in manifest.tests()} == set(PROSE_TESTS)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from w3c.exchanges import Dialogue, Exchange
 
 
-PREFIX = "/sparql/"  # what each absolute path of the manifest begins with, to be replaced by the endpoint's
+PREFIX = "/sparql/"  # the manifest's path prefix, which is replaced by the endpoint's path
 
 
 @pytest.mark.needs_data("w3c")
@@ -21,8 +21,7 @@ PREFIX = "/sparql/"  # what each absolute path of the manifest begins with, to b
     "dialogue", dialogues("sparql11/protocol/manifest.ttl"), ids=lambda found: found.name
 )
 @pytest.mark.parametrize("paths", ["one-path", "two-paths"])
-def test_the_protocol_is_followed(gate, dialogue, paths):
-    """Each request of the suite gets the status, format and answer that it must get."""
+def test_protocol_requests_get_the_expected_responses(gate, dialogue, paths):
 
     def target(exchange: Exchange) -> str:
         if paths == "one-path":
@@ -35,7 +34,7 @@ def test_the_protocol_is_followed(gate, dialogue, paths):
 
 
 def is_update(dialogue: Dialogue, exchange: Exchange) -> bool:
-    """What the sender means by it, where the media type is wrong or missing too."""
+    """Return whether a request is meant as an update, even if its media type is wrong or missing."""
     content_type = dict(exchange.headers).get("content-type", "")
     if content_type.startswith((QUERY, UPDATE)):
         return content_type.startswith(UPDATE)

@@ -18,40 +18,38 @@ if TYPE_CHECKING:
     from w3c.manifests import Case
 
 
-# Those with remote endpoints are in test_federated_query.py.
+# Tests with remote endpoints are in test_federated_query.py.
 CASES = [case for case in cases("QueryEvaluationTest", "CSVResultFormatTest") if "/service/" not in case.name]
 
 
 @parametrize(CASES)
-def test_the_gate_gives_the_expected_answer(gate, case):
-    """In each results format the broker's answer is the suite's, up to the names of blank nodes."""
-    check(answer(gate, case), expected(case), lax=case.lax)
+def test_query_gives_the_expected_results(gate, case):
+    check(run_query(gate, case), expected_results(case), lax=case.lax)
 
 
 @parametrize_listed(CASES)
-def test_the_engine_alone_gives_the_same_wrong_answer(gate, engine, case):
-    """A listed test fails without the gate as well, and the gate's answer is the engine's."""
-    alone = replace(answer(engine, case), columns_ordered=False)
+def test_expected_failure_gives_the_same_results_as_the_bare_engine(gate, engine, case):
+    engine_results = replace(run_query(engine, case), columns_ordered=False)
 
     with pytest.raises(Disagreement):
-        check(alone, replace(expected(case), columns_ordered=False), lax=case.lax)
-    check(answer(gate, case), alone)
+        check(engine_results, replace(expected_results(case), columns_ordered=False), lax=case.lax)
+    check(run_query(gate, case), engine_results)
 
 
-def answer(endpoint, case: Case) -> Answer:
-    """What the endpoint says to the test's query."""
+def run_query(endpoint, case: Case) -> Answer:
+    """Load a test's data and run its query."""
     endpoint.hold(case.data)
-    return endpoint.query(case.based_text, accept(case))
+    return endpoint.query(case.based_text, accept_header(case))
 
 
-def accept(case: Case) -> str:
-    """The format of the expected answer; a result set in RDF is DAWG's own, so JSON will do for it."""
+def accept_header(case: Case) -> str:
+    """Return the media type of the expected results. JSON replaces DAWG's RDF result sets."""
     suffix = PurePosixPath(case.result).suffix
     media_type = MEDIA_TYPES[suffix]
     return f"{MEDIA_TYPES['.srj']}, {media_type}" if suffix in {".ttl", ".rdf"} else media_type
 
 
-def expected(case: Case) -> Answer:
-    """The suite's answer; the order of its rows counts where the query asks for one."""
-    found = read(case.result)
-    return replace(found, ordered=found.ordered or (case.is_sorted and found.variables != TRIPLE))
+def expected_results(case: Case) -> Answer:
+    """Read the expected results. Row order counts if the query has ORDER BY."""
+    results = read(case.result)
+    return replace(results, ordered=results.ordered or (case.is_sorted and results.variables != TRIPLE))

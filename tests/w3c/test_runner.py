@@ -1,4 +1,4 @@
-"""The judges of this folder can say no, and what skips.toml lists is there."""
+"""The comparison helpers of this folder detect differences, and the suites are read completely."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ INTEGER, DECIMAL = NamedNode(XSD + "integer"), NamedNode(XSD + "decimal")
 
 
 def ring(*nodes: BlankNode) -> list[tuple[object, ...]]:
-    """Each node beside the next, the last beside the first."""
+    """Return rows that link the nodes in a cycle."""
     return list(zip(nodes, (*nodes[1:], nodes[0]), strict=True))
 
 
@@ -39,8 +39,7 @@ NODES = [BlankNode(f"n{number}") for number in range(6)]
         (ring(*NODES), ring(*NODES[::2], *NODES[1::2])),
     ],
 )
-def test_bags_that_differ_in_names_only_are_the_same(left, right):
-    """The order of the rows and the names of the blank nodes count for nothing."""
+def test_bags_that_differ_in_order_or_blank_node_names_are_isomorphic(left, right):
     assert isomorphic(left, right)
 
 
@@ -59,8 +58,7 @@ def test_bags_that_differ_in_names_only_are_the_same(left, right):
         (ring(*NODES), ring(*NODES[:3]) + ring(*NODES[3:])),
     ],
 )
-def test_bags_that_differ_otherwise_are_not(left, right):
-    """A row more, another term, or two nodes for one make another bag, even where each node looks alike."""
+def test_bags_with_different_rows_or_structure_are_not_isomorphic(left, right):
     assert not isomorphic(left, right)
 
 
@@ -80,8 +78,7 @@ def test_bags_that_differ_otherwise_are_not(left, right):
         (Literal("a", language="EN"), Literal("a", language="en")),
     ],
 )
-def test_literals_of_one_value_are_the_same(left, right):
-    """How a number is spelt counts for nothing."""
+def test_literals_with_the_same_value_are_equal(left, right):
     check(Answer(("v",), ((left,),)), Answer(("v",), ((right,),)))
 
 
@@ -96,8 +93,7 @@ def test_literals_of_one_value_are_the_same(left, right):
         (Literal("a"), NamedNode("urn:a")),
     ],
 )
-def test_literals_of_another_kind_are_not(left, right):
-    """The datatype counts, and so does the spelling of a text."""
+def test_literals_with_different_datatype_or_text_differ(left, right):
     with pytest.raises(Disagreement):
         check(Answer(("v",), ((left,),)), Answer(("v",), ((right,),)))
 
@@ -116,8 +112,7 @@ ROWS = ((X, Y), (Y, X))
         NOT_SPARQL,
     ],
 )
-def test_answers_can_disagree(expected):
-    """By a variable, by duplicates, and by an order where order counts."""
+def test_check_detects_differences_in_variables_duplicates_and_order(expected):
     with pytest.raises(Disagreement):
         check(Answer(("s", "o"), ROWS), expected)
 
@@ -130,26 +125,22 @@ def test_answers_can_disagree(expected):
         Answer(("s", "o"), ROWS, ordered=True, columns_ordered=True),
     ],
 )
-def test_answers_can_agree(expected):
-    """Whatever the order is where it does not count."""
+def test_check_ignores_order_unless_required(expected):
     check(Answer(("s", "o"), ROWS), expected)
 
 
-def test_duplicates_go_where_they_may():
-    """REDUCED may leave out duplicates, and nothing else."""
+def test_lax_check_ignores_only_duplicates():
     check(Answer(("s", "o"), ROWS), Answer(("s", "o"), ROWS * 2), lax=True)
     with pytest.raises(Disagreement):
         check(Answer(("s", "o"), ROWS[:1]), Answer(("s", "o"), ROWS), lax=True)
 
 
-def test_an_answer_of_an_unknown_type_disagrees():
-    """What is no results format and no RDF format is no answer."""
+def test_decode_rejects_an_unknown_media_type():
     with pytest.raises(Disagreement):
         decode(b"<html>", "text/html")
 
 
-def test_cells_of_csv_are_values():
-    """CSV tells numbers, texts and blank nodes apart by their looks only."""
+def test_csv_cells_decode_to_numbers_strings_and_blank_nodes():
     answer = decode(b'n,t,b\r\n1.0E2,"a,b",_:x\r\n', "text/csv; charset=utf-8")
 
     assert answer.variables == ("n", "t", "b")
@@ -161,16 +152,14 @@ SYNTAX_KINDS = tuple(sign + syntax for sign in SIGNS for syntax in SYNTAXES)
 
 
 @pytest.mark.needs_data("w3c")
-def test_only_tests_of_the_suites_are_listed():
-    """A name in skips.toml is the name of a test, and not of an update: all of those pass."""
-    found = cases("QueryEvaluationTest", "CSVResultFormatTest", *SYNTAX_KINDS)
+def test_skips_name_only_existing_query_and_syntax_tests():
+    all_cases = cases("QueryEvaluationTest", "CSVResultFormatTest", *SYNTAX_KINDS)
 
-    assert set(listed()) <= {case.name for case in found}
+    assert set(listed()) <= {case.name for case in all_cases}
 
 
 @pytest.mark.needs_data("w3c")
-def test_the_suites_are_read_whole():
-    """There are as many tests as the manifests enter, entailment aside."""
+def test_all_manifest_entries_are_loaded():
     counts = Counter(
         (case.name.partition("/")[0], case.kind)
         for case in cases("QueryEvaluationTest", "CSVResultFormatTest", "UpdateEvaluationTest", *SYNTAX_KINDS)

@@ -1,4 +1,4 @@
-"""The three tests of SPARQL 1.1 Service Description, at each path where there are queries."""
+"""The three SPARQL 1.1 Service Description tests, at each query path."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ PREFIX sd: <{SD}>
 """
 SCHEMA = NamedNode("urn:schema")
 
-# The description is the default graph.  Types may be left to the domains and ranges; a wrong one may not be given.
+# The description is the default graph. A type may be implied by a domain or range, but must not contradict it.
 VIOLATIONS = {
-    "a term that the vocabulary has not": """SELECT DISTINCT ?term {
+    "a term outside the vocabulary": """SELECT DISTINCT ?term {
         ?s ?p ?o BIND(IF(STRSTARTS(STR(?p), STR(sd:)), ?p, ?o) AS ?term)
         FILTER(isIRI(?term) && STRSTARTS(STR(?term), STR(sd:)))
         FILTER NOT EXISTS { GRAPH <urn:schema> { ?term ?any ?thing } } }""",
@@ -44,7 +44,7 @@ VIOLATIONS = {
         ?s a sd:Service FILTER NOT EXISTS { ?s sd:endpoint ?o } }""",
 }
 
-# One description for each of them that has it.
+# One invalid description for each violation.
 VIOLATORS = [
     "[] a sd:Servant",
     "[] a sd:Graph ; sd:feature sd:EmptyGraphs",
@@ -56,8 +56,8 @@ VIOLATORS = [
 ]
 
 
-def beside_the_schema(document: bytes, format_: RdfFormat, base: str) -> Store:
-    """A description, with the vocabulary in a graph of its own."""
+def load_with_schema(document: bytes, format_: RdfFormat, base: str) -> Store:
+    """Load a description into the default graph, and the vocabulary into a named graph."""
     store = Store()
     store.load(document, format=format_, base_iri=base)
     path = Path(__file__).with_name("service-description.ttl")
@@ -65,46 +65,44 @@ def beside_the_schema(document: bytes, format_: RdfFormat, base: str) -> Store:
     return store
 
 
-def described(gate, endpoint: str, accept: str = "text/turtle") -> Store:
-    """The description that a GET without a query gets."""
+def fetch_description(gate, endpoint: str, accept: str = "text/turtle") -> Store:
+    """Fetch the service description with a GET without a query."""
     reply = expect(gate.send("GET", getattr(gate, endpoint), headers=[("Accept", accept)]))
     format_ = RdfFormat.from_media_type(reply.media_type)
     assert format_ is not None, reply.content_type
-    return beside_the_schema(reply.body, format_, gate.url + getattr(gate, endpoint))
+    return load_with_schema(reply.body, format_, gate.url + getattr(gate, endpoint))
 
 
 @at_each_endpoint
 @pytest.mark.parametrize(
     "accept", ["*/*", "text/turtle", "application/rdf+xml", "application/n-triples", "application/ld+json"]
 )
-def test_returns_rdf(gate, endpoint, accept):
-    """GET on the endpoint gives RDF, in the format that is asked for."""
-    description = described(gate, endpoint, accept)
+def test_description_is_served_in_each_rdf_format(gate, endpoint, accept):
+    description = fetch_description(gate, endpoint, accept)
 
     assert list(description.quads_for_pattern(None, None, None))
 
 
 @at_each_endpoint
-def test_has_endpoint_triple(gate, endpoint):
-    """The description is of a service whose endpoint is the place that it was got from."""
+def test_description_names_its_own_endpoint(gate, endpoint):
     url = gate.url + getattr(gate, endpoint)
 
-    assert described(gate, endpoint).query(f"{PREFIXES} ASK {{ ?s a sd:Service ; sd:endpoint <{url}> }}")
+    assert fetch_description(gate, endpoint).query(
+        f"{PREFIXES} ASK {{ ?s a sd:Service ; sd:endpoint <{url}> }}"
+    )
 
 
 @at_each_endpoint
 @pytest.mark.parametrize("violation", VIOLATIONS)
-def test_conforms_to_schema(gate, endpoint, violation):
-    """The description says what the vocabulary lets it say, and leaves out nothing that it must say."""
-    found = described(gate, endpoint).query(PREFIXES + VIOLATIONS[violation])
+def test_description_conforms_to_the_schema(gate, endpoint, violation):
+    rows = fetch_description(gate, endpoint).query(PREFIXES + VIOLATIONS[violation])
 
-    assert [str(row) for row in found] == []
+    assert [str(row) for row in rows] == []
 
 
 @pytest.mark.parametrize(("violation", "description"), list(zip(VIOLATIONS, VIOLATORS, strict=True)))
-def test_each_violation_is_found(violation, description):
-    """The checks of the schema can fail."""
+def test_schema_checks_detect_each_violation(violation, description):
     document = f"@prefix sd: <{SD}> . {description} ."
-    store = beside_the_schema(document.encode(), RdfFormat.TURTLE, "urn:here")
+    store = load_with_schema(document.encode(), RdfFormat.TURTLE, "urn:here")
 
     assert list(store.query(PREFIXES + VIOLATIONS[violation]))

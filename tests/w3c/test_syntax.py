@@ -17,28 +17,25 @@ NEGATIVE = cases("NegativeSyntaxTest", "NegativeSyntaxTest11", "NegativeUpdateSy
 
 
 @parametrize(POSITIVE)
-def test_sparql_is_not_called_a_syntax_error(gate, case):
-    """What is SPARQL is evaluated, or refused for what it asks."""
-    if verdict(gate, case) is Verdict.NOT_SPARQL:
+def test_valid_sparql_is_not_a_syntax_error(gate, case):
+    if check_syntax(gate, case) is Verdict.NOT_SPARQL:
         raise Disagreement("refused as a syntax error")
 
 
 @parametrize(NEGATIVE)
-def test_what_is_not_sparql_is_refused(gate, case):
-    """What is not SPARQL gets 400 and the code of syntax errors, if not for LOAD before."""
-    if verdict(gate, case) is Verdict.SPARQL:
+def test_invalid_sparql_is_refused(gate, case):
+    if check_syntax(gate, case) is Verdict.SPARQL:
         raise Disagreement("taken as SPARQL")
 
 
 @parametrize_listed(POSITIVE + NEGATIVE)
-def test_the_engine_alone_is_of_the_same_opinion(gate, engine, case):
-    """A listed test fails without the gate as well."""
+def test_expected_failure_also_fails_in_the_bare_engine(gate, engine, case):
     wrong = Verdict.SPARQL if case.kind.startswith("Negative") else Verdict.NOT_SPARQL
 
-    assert (verdict(engine, case), verdict(gate, case)) == (wrong, wrong)
+    assert (check_syntax(engine, case), check_syntax(gate, case)) == (wrong, wrong)
 
 
-def verdict(endpoint, case) -> Verdict:
-    """What the endpoint says of the test's text."""
+def check_syntax(endpoint, case) -> Verdict:
+    """Return the endpoint's verdict on a test's text."""
     endpoint.hold(Data())
     return endpoint.verdict(case.text, update=case.is_update)

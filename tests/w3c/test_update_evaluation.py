@@ -16,20 +16,19 @@ if TYPE_CHECKING:
 
 @pytest.mark.needs_data("w3c")
 @pytest.mark.parametrize("case", cases("UpdateEvaluationTest"), ids=lambda case: case.name)
-def test_the_update_leaves_the_expected_dataset(gate, case):
-    """After the update the broker holds the suite's quads, up to the names of blank nodes."""
-    check(outcome(gate, case), expected(case))
+def test_update_leaves_the_expected_dataset(gate, case):
+    check(run_update(gate, case), expected_quads(case))
 
 
-def outcome(endpoint, case: Case) -> Answer:
-    """The quads that the endpoint has after the test's update."""
+def run_update(endpoint, case: Case) -> Answer:
+    """Load a test's data, run its update, and return the resulting quads."""
     endpoint.hold(case.data)
     endpoint.update(case.based_text)
     return endpoint.everything()
 
 
-def expected(case: Case) -> Answer:
-    """The suite's dataset, read by an engine of its own."""
+def expected_quads(case: Case) -> Answer:
+    """Read the expected dataset with a separate engine."""
     reader = Engine()
     reader.hold(case.result)
     return reader.everything()

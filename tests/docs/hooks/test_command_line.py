@@ -1,4 +1,4 @@
-"""The page of the command line has every command with every option."""
+"""The generated command-line reference lists every command and option."""
 
 from __future__ import annotations
 
@@ -21,35 +21,31 @@ def commands(group, path):
 
 @pytest.fixture(scope="module")
 def sections():
-    """What stands below each command's heading."""
+    """Text of each command's section, by command."""
     parts = command_line_page().split("\n## ")[1:]
     return {part.partition(" {")[0]: part for part in parts}
 
 
 def test_each_command_has_a_section_with_its_options(sections):
-    """Groups as well."""
-    there = dict(commands(cli, "triplewire"))
-    assert set(sections) == set(there)
-    for path, command in there.items():
+    commands_by_path = dict(commands(cli, "triplewire"))
+    assert set(sections) == set(commands_by_path)
+    for path, command in commands_by_path.items():
         for parameter in command.params:
             if isinstance(parameter, click.Option) and not parameter.hidden:
                 assert parameter.opts[0] in sections[path], (path, parameter.opts)
 
 
-def test_older_names_are_not_taught(sections):
-    """They go on working, and nobody has to learn them."""
+def test_deprecated_names_are_not_documented(sections):
     page = "".join(sections.values())
     assert "triplewire token" not in page
     assert "--chunk-least" not in page
 
 
-def test_an_example_is_a_block_of_its_own(sections):
-    """Word for word, as it is typed."""
+def test_example_is_rendered_as_a_code_block(sections):
     assert "```sh\ntriplewire serve --data data\n```" in sections["triplewire serve"]
 
 
-def test_a_word_of_help_is_no_markup(sections):
-    """Placeholders in angle brackets would be tags, and stars emphasis."""
+def test_markup_characters_in_help_are_escaped(sections):
     outside = "".join(sections["triplewire consume"].split("`")[::2])
     assert "<" not in outside.replace("\\<", "")
     assert "\\*" in outside or "*" not in outside

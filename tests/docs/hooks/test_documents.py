@@ -1,4 +1,4 @@
-"""Documents of the repository's root become pages."""
+"""Documents in the repository's root become documentation pages."""
 
 from __future__ import annotations
 
@@ -8,8 +8,7 @@ from docs.conftest import ROOT
 from documents import changelog_page, security_page
 
 
-def test_the_documents_become_pages():
-    """Under a title that says what they are, and with links that lead to the other pages."""
+def test_root_documents_get_titles_and_working_links():
     page = security_page(ROOT)
     assert page.startswith("# Security promises\n")
     for link in re.findall(r"\]\((?!http)([^)#]+)", page):

@@ -1,12 +1,11 @@
-"""The folders are laid out as the package for mkdocstrings."""
+"""The source folders are linked into a package layout for mkdocstrings."""
 
 from __future__ import annotations
 
 from docs.conftest import ROOT
 
 
-def test_the_package_is_laid_out_by_links():
-    """Doing it again changes nothing."""
+def test_package_links_are_created_idempotently():
     from generated import on_startup
 
     for _ in range(2):

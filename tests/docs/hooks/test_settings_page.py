@@ -1,4 +1,4 @@
-"""The page of the settings has each one, and what conf/broker.toml says of it."""
+"""The generated settings reference lists every setting with its description from conf/broker.toml."""
 
 from __future__ import annotations
 
@@ -13,26 +13,24 @@ def page():
 
 
 def rows(page):
-    """Section and key of each row."""
-    section, found = "", {}
+    """Return the table cells of each setting, by its dotted name."""
+    section, cells_by_setting = "", {}
     for line in page.splitlines():
         if line.startswith("## `["):
             section = line.removeprefix("## `[").removesuffix("]`")
         elif line.startswith("| `"):
             cells = [cell.strip() for cell in line.split(" | ")]
-            found[f"{section}.{cells[0].strip('| `')}"] = cells[1:]
-    return found
+            cells_by_setting[f"{section}.{cells[0].strip('| `')}"] = cells[1:]
+    return cells_by_setting
 
 
-def test_every_setting_is_there(page):
-    """Those of the code, each by its section."""
-    there = set(rows(page))
-    assert {name for name in all_settings() if name != "sparql.prefixes"} <= there
-    assert "streams.events.window_s" in there
+def test_every_setting_is_documented(page):
+    documented = set(rows(page))
+    assert {name for name in all_settings() if name != "sparql.prefixes"} <= documented
+    assert "streams.events.window_s" in documented
 
 
-def test_a_row_says_default_kind_and_meaning(page):
-    """As conf/broker.toml has them; the kind is that of the code."""
+def test_row_has_default_type_and_description(page):
     default, kind, meaning = rows(page)["scheduler.queue_size"]
     assert (default, kind) == ("`1000`", "whole number")
     assert meaning.startswith("Maximum number of queued updates")
@@ -42,16 +40,15 @@ def test_a_row_says_default_kind_and_meaning(page):
 
 
 @pytest.mark.parametrize(
-    ("text", "told"),
+    ("text", "expected"),
     [
         ("[http]\nnothing = 1\n", "http.nothing"),
         ("[http]\nport 8000\n", "line 2"),
         ("[nowhere]\na = 1\n", "nowhere.a"),
     ],
 )
-def test_what_is_not_understood_stops_the_build(tmp_path, text, told):
-    """A setting that the code has not, or a line of another form."""
+def test_unknown_setting_or_malformed_line_fails_the_build(tmp_path, text, expected):
     (tmp_path / "conf").mkdir()
     (tmp_path / "conf" / "broker.toml").write_text(text, encoding="utf-8")
-    with pytest.raises(ValueError, match=told):
+    with pytest.raises(ValueError, match=expected):
         settings_page(tmp_path)
